@@ -82,6 +82,7 @@ class Cluster(Client):
         self._launcher = LauncherProcess(config)
         self._stop = weakref.finalize(self, self._launcher.stop)
         try:
+            self._launcher.start_cluster()
             self._launcher.wait_until_ready()
             super().__init__(self.address, timeout=timeout)
         except BaseException:

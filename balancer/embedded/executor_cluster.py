@@ -13,7 +13,7 @@ from balancer.embedded.call_runner import ADDRESS_VARIABLE
 from balancer.embedded.executor_options import ExecutorOptions
 from balancer.embedded.handler_names import refuse_during_import
 from balancer.embedded.launcher_process import LauncherProcess, LogReader
-from balancer.embedded.private_directory import make_private_directory
+from balancer.embedded.private_directory import new_private_path
 from balancer.embedded.worker_starts import StartedWorker, WorkerStarts
 
 LONGEST_S = DURATION_MAX_S
@@ -30,22 +30,25 @@ class ExecutorCluster:
         """Start the cluster, and return at once. Raise RuntimeError in a worker that imports the
         Executor's script."""
         refuse_during_import()
-        self.directory = directory = make_private_directory(f"failover-executor-{getpid()}-")
-        self.socket_path = f"{directory}/clients"
+        self.directory = new_private_path(f"failover-executor-{getpid()}-")
+        self.socket_path = f"{self.directory}/clients"
+        config = _config(f"ipc://{self.socket_path}", options)
+        self._name, self._workers_max = config.name, options.workers
+        self.workers = 1
+        """How many workers were started."""
+        address = str(self.directory / "start")
+        self._launcher = LauncherProcess(
+            config,
+            log_reader=log_reader,
+            environment={ADDRESS_VARIABLE: address},
+            private_directory=self.directory,
+        )
         with ExitStack() as undo:
-            undo.callback(shutil.rmtree, directory)
-            self._starts = WorkerStarts(directory, options)
+            undo.callback(self._launcher.kill)
+            self.directory.mkdir(mode=0o700)
+            self._starts = WorkerStarts(address, options)
             undo.callback(self._starts.close)
-            config = _config(f"ipc://{self.socket_path}", options)
-            self._name, self._workers_max = config.name, options.workers
-            self.workers = 1
-            """How many workers were started."""
-            self._launcher = LauncherProcess(
-                config,
-                log_reader=log_reader,
-                environment={ADDRESS_VARIABLE: self._starts.address},
-                private_directory=directory,
-            )
+            self._launcher.start_cluster()
             undo.pop_all()
 
     def wait_for_worker(self, timeout_s: float) -> bool:

@@ -43,8 +43,12 @@ class LauncherProcess:
         environment: Mapping[str, str] | None = None,
         private_directory: Path | None = None,
     ) -> None:
-        """Start the launcher. Its processes also get the variables of ``environment``. At its end,
-        it removes ``private_directory``."""
+        """Start the launcher, which waits for ``start_cluster``. Its processes also get the
+        variables of ``environment``.
+
+        At its end, the launcher removes ``private_directory``. Make this directory only after the
+        launcher has started: it is then removed even if this process is killed at any moment.
+        """
         self._pid = os.getpid()
         self._drain_timeout_s = config.drain_timeout_s
         self.has_ended = False
@@ -60,24 +64,26 @@ class LauncherProcess:
         self._last_error = ""
         self._lifeline, theirs = socket.socketpair()
         _lifelines.add(self._lifeline)
+        to_remove = [str(private_directory)] if private_directory is not None else []
         with theirs:
             self._process = subprocess.Popen(
-                [*python("balancer.launcher"), str(theirs.fileno())],
+                [*python("balancer.launcher"), str(theirs.fileno()), *to_remove],
                 stdin=subprocess.DEVNULL,
                 stderr=subprocess.PIPE,
                 pass_fds=[theirs.fileno()],
                 start_new_session=True,  # Ctrl-C at the terminal reaches this process alone
                 env={**os.environ, **(environment or {})},
             )
-        settings = {"config": to_json(config), "import_path": _import_path()}
-        if private_directory is not None:
-            settings["private_directory"] = str(private_directory)
-        self._lifeline.sendall(json.dumps(settings).encode() + b"\n")
+        self._settings = {"config": to_json(config), "import_path": _import_path()}
         assert self._process.stderr is not None
         reader = threading.Thread(
             target=self._pass_on_log, args=(self._process.stderr,), name="cluster-log", daemon=True
         )
         reader.start()
+
+    def start_cluster(self) -> None:
+        """Have the launcher start the cluster, and return at once."""
+        self._lifeline.sendall(json.dumps(self._settings).encode() + b"\n")
 
     def wait_until_ready(self) -> None:
         """Wait until all workers have started, and each pool has one. Raise ClusterFailed if the
@@ -103,6 +109,7 @@ class LauncherProcess:
         if os.getpid() != self._pid:
             return  # a forked child has a copy of this object
         self._process.send_signal(signal.SIGTERM)
+        self._process.send_signal(signal.SIGCONT)  # it may be frozen
         try:
             self._process.wait(self._drain_timeout_s + KILL_GRACE_S)
         except subprocess.TimeoutExpired:
@@ -114,9 +121,10 @@ class LauncherProcess:
         """Kill all processes of the cluster, and wait until they are gone."""
         if os.getpid() == self._pid:
             self._lifeline.close()
+            self._process.send_signal(signal.SIGCONT)  # it may be frozen
             try:
                 self._process.wait(KILL_GRACE_S)
-            except subprocess.TimeoutExpired:  # it is frozen; its processes end with it
+            except subprocess.TimeoutExpired:  # its processes end with it
                 self._process.kill()
                 self._process.wait()
 

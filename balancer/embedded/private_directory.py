@@ -3,21 +3,19 @@
 import os
 import stat
 from pathlib import Path
-from tempfile import mkdtemp
 
 from balancer.control.runtime_directory import parent_of_sockets
 
 
-def make_private_directory(prefix: str) -> Path:
-    """Return a new directory that only our user and root can open or replace.
+def new_private_path(prefix: str) -> Path:
+    """Return a path at which only our user and root can replace a directory. Nothing is there yet.
 
     Raise PermissionError if that is impossible. Another user who could put a directory in its
     place could have this process run any code.
     """
-    path = Path(mkdtemp(prefix=prefix, dir=parent_of_sockets()))  # its mode is 0700
+    path = parent_of_sockets() / f"{prefix}{os.urandom(5).hex()}"
     for parent in path.parents:
         if is_replaceable_in(parent):
-            path.rmdir()
             raise PermissionError(
                 f"other users can replace what lies in {parent}: take the right to write there "
                 "from them, or set its sticky bit"

@@ -9,7 +9,6 @@ import sys
 import threading
 import time
 from multiprocessing import spawn
-from pathlib import Path
 
 from balancer.embedded.call_runner import PID_BYTES, STDOUT
 from balancer.embedded.executor_options import ExecutorOptions
@@ -53,8 +52,7 @@ class StartedWorker:
 class WorkerStarts:
     """Listens for new workers in a thread of its own, until it is closed."""
 
-    def __init__(self, directory: Path, options: ExecutorOptions) -> None:
-        self.address = str(directory / "start")
+    def __init__(self, address: str, options: ExecutorOptions) -> None:
         self._options = options
         self._main = spawn.get_preparation_data("executor")
         if not can_import_main():
@@ -62,7 +60,7 @@ class WorkerStarts:
         self.workers: list[StartedWorker] = []
         """All that have started, and may have died since."""
         self._listener = socket.socket(socket.AF_UNIX)
-        self._listener.bind(self.address)
+        self._listener.bind(address)
         self._listener.listen(128)
         threading.Thread(target=self._serve, name="executor-starts", daemon=True).start()
 

@@ -1,6 +1,7 @@
 """Run a cluster for another process, which gives its configuration over a socket.
 
-The cluster ends when the other end of the socket is closed, so it never outlives its owner.
+The cluster ends when the other end of the socket is closed, so it never outlives its owner. Neither
+does the directory that the owner names as the second argument.
 """
 
 import json
@@ -15,7 +16,15 @@ from balancer.launcher.launcher import run
 
 def main() -> int:
     """Run the cluster; return the exit code."""
-    owner = socket.socket(fileno=int(sys.argv[1]))
+    descriptor, *directories = sys.argv[1:]
+    try:
+        return _run_for(socket.socket(fileno=int(descriptor)))
+    finally:
+        for directory in directories:
+            shutil.rmtree(directory, ignore_errors=True)
+
+
+def _run_for(owner: socket.socket) -> int:
     owner.set_inheritable(False)
     with owner, owner.makefile("rb") as stream:
         line = stream.readline()
@@ -23,11 +32,7 @@ def main() -> int:
             return 0  # the owner has ended already
         settings = json.loads(line)
         config = from_json(settings["config"])
-        exit_code = run(config, _refuse_reload, owner=owner, import_path=settings["import_path"])
-        if "private_directory" in settings:
-            # The owner may have been killed.
-            shutil.rmtree(settings["private_directory"], ignore_errors=True)
-        return exit_code
+        return run(config, _refuse_reload, owner=owner, import_path=settings["import_path"])
 
 
 def _refuse_reload() -> Config:

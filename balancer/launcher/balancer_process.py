@@ -2,6 +2,7 @@
 
 import os
 import random
+import signal
 import time
 from collections.abc import Callable
 
@@ -99,6 +100,12 @@ class BalancerProcess:
         """Send a message to the balancer, or drop it if no balancer is running."""
         if self._channel is not None:
             self._channel.send(message)
+
+    def drain(self, timeout_s: float) -> None:
+        """Have the balancer answer what it has accepted, and end."""
+        self.send({"op": "drain", "timeout_s": timeout_s})
+        if self.process is not None:
+            self.process.signal(signal.SIGCONT)  # it may be frozen
 
     def on_exit(self) -> str | None:
         """Handle the end of the process: restart it if it is still wanted. Return an error text if

@@ -90,7 +90,7 @@ class Shutdown:
         if self._balancer.process is None:
             self.stop_workers()
             return
-        self._balancer.send({"op": "drain", "timeout_s": timeout_s})
+        self._balancer.drain(timeout_s)
         self._kill_alarm.set(timeout_s + DRAIN_MARGIN_S, self._balancer.kill)
 
     def _kill_all(self) -> None:

@@ -1,5 +1,6 @@
 """One worker process from start to exit: its reports, its link to the balancer, and its end."""
 
+import signal
 import time
 from typing import Any, Protocol
 
@@ -235,6 +236,7 @@ class WorkerProcess:
             # its log.
             if not self.boot_error:
                 self._process.signal(STOP_SIGNAL)
+                self._process.signal(signal.SIGCONT)  # it may be frozen
             self._alarm.set(
                 STOP_GRACE_S, lambda: self.kill(f"it did not stop within {STOP_GRACE_S:g} s")
             )

@@ -23,7 +23,19 @@ def use_after_fork(executor):
     os.waitpid(child, 0)
 
 
+def kill_itself_at(event):
+    """Kill this process in the middle of its start, when Python reports the audit event."""
+
+    def on_event(name, _):
+        if name == event:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    sys.addaudithook(on_event)
+
+
 def main(end):
+    if end.startswith("killed at "):
+        kill_itself_at(end.removeprefix("killed at "))
     executor = Executor(1)
     executor.submit(report, "runs").result()
     match end:

@@ -16,6 +16,16 @@ from tests.cluster.running import wait_until
 from tests.embedded import calls
 from tests.embedded.test_cluster import program
 
+ENDS = {
+    "returns": (0, "runs\nan Executor cannot be used after a fork: .*\n0\n1\n2\n"),
+    "killed": (-signal.SIGKILL, "runs\n"),
+    "killed at os.mkdir": (-signal.SIGKILL, ""),
+    "killed at socket.bind": (-signal.SIGKILL, ""),
+    "interrupted": (-signal.SIGINT, "runs\n"),
+    "interrupted in its block": (-signal.SIGINT, "runs\n"),
+}
+"""The exit code and the output of each program."""
+
 
 def directories_of(pid: int) -> list[Path]:
     """Those of the Executors that the process has started; each is removed after its processes."""
@@ -25,17 +35,9 @@ def directories_of(pid: int) -> list[Path]:
     ]
 
 
-@pytest.mark.parametrize(
-    ("end", "exit_code", "output"),
-    [
-        ("returns", 0, "runs\nan Executor cannot be used after a fork: .*\n0\n1\n2\n"),
-        ("killed", -signal.SIGKILL, "runs\n"),
-        ("interrupted", -signal.SIGINT, "runs\n"),
-        ("interrupted in its block", -signal.SIGINT, "runs\n"),
-    ],
-    ids=["returns", "killed", "interrupted", "interrupted in its block"],
-)
-def test_nothing_outlives_its_program(end: str, exit_code: int, output: str) -> None:
+@pytest.mark.parametrize("end", ENDS)
+def test_nothing_outlives_its_program(end: str) -> None:
+    exit_code, output = ENDS[end]
     with program("-m", "tests.embedded.executor_owner", end) as owner:
         shown, _ = owner.communicate(timeout=60)
         assert owner.returncode == exit_code
@@ -47,6 +49,24 @@ def test_a_signal_handler_may_submit_and_shut_down() -> None:
     with program("-m", "tests.embedded.executor_signals") as signalled:
         assert signalled.communicate(timeout=60) == ("7\n", "")
         assert signalled.returncode == 0
+
+
+@pytest.mark.parametrize("frozen", ["launcher", "balancer", "worker"])
+def test_a_frozen_process_does_not_delay_the_end(
+    frozen: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    with Executor(1) as executor:
+        executor.submit(int).result()
+        [directory] = path_of("any").parent.glob(f"executor-{os.getpid()}-*")
+        status = ask(directory.name, "status")
+        pids = {
+            "launcher": status["cluster"]["launcher_pid"],
+            "balancer": status["cluster"]["balancer_pid"],
+            "worker": status["workers"][0]["pid"],
+        }
+        os.kill(pids[frozen], signal.SIGSTOP)
+    assert not directories_of(os.getpid())
+    assert not caplog.records  # nothing had to be killed
 
 
 def test_a_callback_may_shut_down_the_executor_that_calls_it(tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import tempfile
 import threading
 import traceback
 from collections.abc import Callable
@@ -38,17 +39,19 @@ def test_no_other_cluster_runs_pickled_calls() -> None:
         load("balancer.embedded.call_runner:CallRunner")
 
 
-def test_nobody_can_replace_the_directory_of_its_sockets(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    tmp_path.chmod(0o777)
-    monkeypatch.setattr(private_directory, "parent_of_sockets", lambda: tmp_path)
-    with pytest.raises(BrokenProcessPool, match=str(tmp_path)):
-        Executor(1).submit(int)
-    assert list(tmp_path.iterdir()) == []
-    tmp_path.chmod(0o1777)
-    made = private_directory.make_private_directory("test-")
-    assert made.stat().st_mode & 0o777 == 0o700
+def test_nobody_can_replace_the_directory_of_its_sockets(monkeypatch: pytest.MonkeyPatch) -> None:
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:  # tmp_path is too long for sockets
+        parent = Path(name)
+        parent.chmod(0o777)
+        monkeypatch.setattr(private_directory, "parent_of_sockets", lambda: parent)
+        with pytest.raises(BrokenProcessPool, match=name):
+            Executor(1).submit(int)
+        assert list(parent.iterdir()) == []
+        parent.chmod(0o1777)
+        with Executor(1) as executor:
+            executor.submit(int)
+            [made] = parent.glob("failover-executor-*")
+            assert made.stat().st_mode & 0o777 == 0o700
 
 
 def test_an_initializer_that_fails_says_why() -> None:
