@@ -24,7 +24,7 @@ from balancer.core.retry_budget import RetryBudget
 from balancer.core.worker_states import Signal, State
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_EJECTED, _FORWARDED = State.EJECTED, Signal.FORWARDED
+_EJECTED, _FORWARDED, _EACH = State.EJECTED, Signal.FORWARDED, Batching.EACH
 _WITHOUT_WORK = {Why.UNDELIVERED, Why.EMPTY, Why.RETRY}
 
 
@@ -52,16 +52,14 @@ class Attempts:
         if request.deadline - now < self.limits.try_start_min_s:
             self._requests.refuse(request, Reason.DEADLINE, now)
             return
-        may_batch = self.limits.batch_max > 1 and member.batching is Batching.EACH
+        may_batch = self.limits.batch_max > 1 and member.batching is _EACH
         wants_time = may_batch and member.pool.service.should_sample(self.limits.batch_budget_s)
         [forward] = self._begin_tries((request,), member, now, wants_time)
         if forward.attempt == 1:
             self._budget.record_first_tries(now, 1)
         counts_as_sample = wants_time or not may_batch
         own_s = request.own_try_timeout_s
-        self._assign(
-            (request.id,), member, now, forward.expires_at, own_s, counts_as_sample=counts_as_sample
-        )
+        self._assign((request.id,), member, now, forward.expires_at, own_s, counts_as_sample)
         self._actions.append(forward)
         if member.pool.hedge_rules is not None:
             member.pool.hedge_rules.begin_try(member.pool.name, now, self._deadlines)
@@ -143,7 +141,6 @@ class Attempts:
         now: float,
         expires_at: float,
         own_try_timeout_s: float | None,
-        *,
         counts_as_sample: bool = True,
     ) -> None:
         """Mark the worker as busy with these requests, and set the timer of the attempt."""

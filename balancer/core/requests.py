@@ -117,8 +117,9 @@ class Requests:
         routes = self.routes
         pools = routes.pools if routes.are_all_equal else routes.assign(event.route, affinity)
         request = Request(event, now, deadline, limits.try_timeout_s, pools, affinity)
+        if not of_client:
+            self._clients[event.client] = of_client
         self._open[request.id] = of_client[request.id] = request
-        self._clients[event.client] = of_client
         if event.once:
             self.once_ids.add(request)
         self.deadlines.set_deadline(request.id, deadline)

@@ -122,7 +122,7 @@ class Scheduler:
         end of an attempt may allow them to run.
         """
         limits, queue = self.limits, self._queue
-        while member.state is _IDLE:
+        while queue.places and member.state is _IDLE:
             if limits.batch_wait_s:
                 request = self._first_ready_to_batch(member, now)
             else:

@@ -65,7 +65,8 @@ class BalancerStream:
             sent_bytes = self._socket.send(data, _NOSIGNAL)
         except OSError:  # if the connection is lost, ``receive`` will notice that
             return False
-        self.send(data[sent_bytes:])  # other systems may take a part
+        if sent_bytes < len(data):  # other systems may take a part
+            self.send(data[sent_bytes:])
         return True
 
     def receive(self) -> list[Sequence[bytes]]:

@@ -17,6 +17,7 @@ from balancer.embedded.pickled_calls import check_call
 from balancer.embedded.waiting_calls import WaitingCalls
 from balancer.embedded.worker_deaths import Death, WorkerDeaths
 from balancer.wire.client_request import encode_payload
+from balancer.wire.encoding import decode_payload
 from balancer.wire.reply import Reply, Try, decode_reply
 
 LOG_TIMEOUT_S = 2.0
@@ -74,8 +75,9 @@ class CallSender:
 
     def next_deadline(self) -> float:
         """Return when ``advance`` must be called even if nothing arrives."""
-        explained_until = [one.explained_until for one in self._failures]
-        return min([self._check_at, self._connection.next_deadline(), *explained_until])
+        deadline = min(self._check_at, self._connection.next_deadline())
+        # The oldest failure is the first.
+        return min(deadline, self._failures[0].explained_until) if self._failures else deadline
 
     def advance(self) -> None:
         """Settle the calls that have ended, and send the next ones."""
@@ -167,14 +169,16 @@ class CallSender:
     # --- outcomes ---------------------------------------------------------------------------------
 
     def _on_ended(self, group: CallGroup, answer: bytes | Reply) -> None:
-        reply = decode_reply(answer) if isinstance(answer, bytes) else answer
-        if reply.status == 200:
-            took_s, *outcomes = reply.body
+        # Only a failure needs a whole Reply, which is slow to create.
+        fields = decode_payload(answer) if isinstance(answer, bytes) else {}
+        if fields.get("status") == 200:
+            took_s, *outcomes = fields["body"]
             if outcomes:
                 self._sizes.record(took_s, len(outcomes))
             self._settle(group, outcomes)
             self._return(group, goes_alone=not outcomes)
             return
+        reply = decode_reply(answer) if isinstance(answer, bytes) else answer
         # "undelivered" means that the worker had not begun, and that the next one got the calls.
         attempt = next((one for one in reply.tried if one.why != "undelivered"), None)
         self._failures.append(Failure(group, reply, attempt, monotonic() + LOG_TIMEOUT_S))

@@ -161,7 +161,7 @@ class ExecutorThread(threading.Thread):
                 self._lock.run(sender.advance)
                 if cluster.can_grow:
                     cluster.grow(len(self.calls) + self._lock.run(sender.count_calls))
-                if self._lock.run(self._is_done, sender):
+                if self.calls.is_closed and self._lock.run(self._is_done, sender):
                     return
                 self._sleep(connection, sender.next_deadline())
         finally:

@@ -205,10 +205,9 @@ class Frontend:
         self.open_requests[request] = tuple.__new__(
             ClientRequest, (connection, envelope, header, payload)
         )
-        if header is client_request.NO_HEADER:
-            return RequestArrived(request, connection.id, len(payload), sender=frames[0])
-        self.has_priorities |= header.priority != client_request.NO_HEADER.priority
-        return RequestArrived(
+        if header.priority != client_request.NO_HEADER.priority:
+            self.has_priorities = True
+        return RequestArrived(  # keyword arguments would double the cost of this call
             request,
             connection.id,
             len(payload),

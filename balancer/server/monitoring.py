@@ -65,7 +65,9 @@ class Monitoring:
     ) -> list[LogMessage]:
         """Count an event and its actions, and return the resulting log messages. ``event`` is None
         if a timer caused the actions."""
-        if type(event) is not ReplyArrived:
+        if type(event) is RequestArrived:  # quicker than a pattern
+            self._counters.requests += 1
+        elif type(event) is not ReplyArrived:
             self._count_event(event)
         messages: list[LogMessage] = []
         uncounted = self._uncounted
@@ -91,14 +93,13 @@ class Monitoring:
         return messages
 
     def _count_event(self, event: Event | None) -> None:
-        counters = self._counters
         match event:
             case RequestsArrived(arrivals):
-                counters.requests += len(arrivals)
-            case RequestArrived() | RequestUnreadable() | StreamArrived() | PieceAsked():
-                counters.requests += 1
+                self._counters.requests += len(arrivals)
+            case RequestUnreadable() | StreamArrived() | PieceAsked():
+                self._counters.requests += 1
             case SlotAdded(slot, pool):
-                counters.add(slot, pool)
+                self._counters.add(slot, pool)
 
     def _count(self) -> None:
         """Count the successful requests stored so far."""

@@ -19,6 +19,8 @@ from balancer.zmq_socket import has_message
 
 STREAMED_BYTES_MAX = LARGE_BYTES - 4096
 """A payload below this size fits into a message on the stream, together with its header."""
+# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_ANSWER = Outcome.ANSWER
 
 
 class StreamLink(Link):
@@ -61,6 +63,10 @@ class StreamLink(Link):
         return descriptors if self._stream is None else [*descriptors, self._stream.fileno()]
 
     # --- tasks ------------------------------------------------------------------------------------
+
+    def streams(self, size_bytes: int) -> bool:
+        """Return True if such a payload goes over the stream, which reports a failed delivery."""
+        return self._stream is not None and size_bytes < STREAMED_BYTES_MAX
 
     def send_request(
         self, name: str, attempt: Forward, payload: Blob, route: str | None = None
@@ -116,7 +122,7 @@ class StreamLink(Link):
                 value = frame_of(piece)
                 if value and len(value) <= self._max_body_bytes:
                     self._expected_replies = 0
-                    return ReplyArrived(self.worker, WorkerReply(Outcome.ANSWER, 200, value))
+                    return ReplyArrived(self.worker, WorkerReply(_ANSWER, 200, value))
             frames = stream.assemble(piece)
         if frames is not None:
             return self._to_event(frames)

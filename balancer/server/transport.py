@@ -249,7 +249,7 @@ class Transport:
         """Send a request to its worker immediately. The worker is idle until the task arrives, so
         everything else that follows from its last reply is done later."""
         _, _, header, payload = self.frontend.open_requests[action.request]
-        if not header.once or self._may_run_once(action, header):
+        if not header.once or self._may_run_once(action, header, len(payload)):
             name = f"{self._boot}-{action.request}"  # an inlined ``request_name``
             route = header.route
             if route is not None and len(route) > ROUTE_CHARACTERS_MAX:
@@ -272,7 +272,9 @@ class Transport:
     def _ask_next(self, action: Continue) -> None:
         self.links.ask_next(action.forward, self.request_name(action.forward.request))
 
-    def _may_run_once(self, action: Forward, header: client_request.Header) -> bool:
+    def _may_run_once(
+        self, action: Forward, header: client_request.Header, size_bytes: int
+    ) -> bool:
         """Return True if a ``once`` request may be sent now. The launcher must store its id first.
         Also check the worker's connection: if the worker is known to be dead, the task counts as
         undelivered and another worker may get it."""
@@ -281,7 +283,7 @@ class Transport:
             # Report the request as expired before it began: the worker is idle and no code has run.
             self.emit(ReplyArrived(action.worker, WorkerReply(Outcome.EXPIRED)))
             return False
-        self.links.watch(action.worker)
+        self.links.watch(action.worker, size_bytes)
         return True
 
     # --- delayed calls and closing ----------------------------------------------------------------

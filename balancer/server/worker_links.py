@@ -134,10 +134,10 @@ class Links:
         if link is not None:
             self.needs_check[link] = None
 
-    def watch(self, worker: WorkerId) -> None:
-        """Look whether the worker has died, so that a task for it counts as undelivered."""
+    def watch(self, worker: WorkerId, size_bytes: int) -> None:
+        """Look whether the worker has died, so that a task of this size counts as undelivered."""
         link = self.open.get(worker)
-        if link is not None:
+        if link is not None and not (isinstance(link, StreamLink) and link.streams(size_bytes)):
             link.watch()
 
     # --- opening ----------------------------------------------------------------------------------

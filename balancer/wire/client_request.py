@@ -56,6 +56,10 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
         payload = frames[-1]
         if payload and not frames[-2]:
             return NO_HEADER, payload
+    elif count == 4 and frames[2] == _latest.frame and not frames[1]:
+        payload = frames[3]
+        if payload and 0 < len(frames[0]) <= ENVELOPE_FRAME_BYTES_MAX:
+            return _latest.header, payload
     sizes = list(map(len, frames))
     try:
         end = sizes.index(0) + 1
@@ -73,6 +77,7 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
         try:
             fields = decode_map(body[0])
             header = _decode_header(fields)
+            _latest.frame, _latest.header = body[0], header
         except WireError as error:
             unreadable = Unreadable(f"header: {error}", _readable_id(fields))
             return _find_too_large(body) or unreadable
@@ -96,6 +101,17 @@ def _find_too_large(body: Sequence[Any]) -> Unreadable | None:
 
 NO_HEADER = Header()
 """The header of a request that has none."""
+
+
+class _LatestHeader:
+    """The last valid header. Many clients send the same one again and again."""
+
+    def __init__(self) -> None:
+        self.frame: object = None
+        self.header = NO_HEADER
+
+
+_latest = _LatestHeader()
 
 
 def _decode_header(fields: Mapping[str, Any]) -> Header:

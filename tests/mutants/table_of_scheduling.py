@@ -21,7 +21,7 @@ SCHEDULING: dict[str, Slips] = {
             "        requests = dict[Request, None]()\n",
         ),
         "a free worker takes one request and no more": (
-            "        while member.state is _IDLE:\n            if limits",
+            "        while queue.places and member.state is _IDLE:\n            if limits",
             "        while not queue.size_bytes:\n            if limits",
         ),
         "the end of a suspect's try is no news to the next suspect": (

@@ -939,3 +939,16 @@ def test_a_reply_can_be_kept_and_sent_on() -> None:
     reply = Reply(503, reason="exhausted", tried=(Try("a-1", "died", 2.5),))
     assert copy.deepcopy(reply) == reply
     assert pickle.loads(pickle.dumps(reply)) == reply  # noqa: S301  # our own bytes
+
+
+def test_a_repeated_header_makes_no_invalid_request_valid():
+    header = client_request.encode_header(priority=2)
+    for _ in range(2):
+        found, payload = client_request.decode_request([b"id", b"", header, b"\x01"])
+        assert (found.priority, payload) == (2, b"\x01")
+    for frames in (
+        [b"id", b"", header, b""],
+        [b"i" * 256, b"", header, b"\x01"],
+        [b"id", b"proxy", header, b"\x01"],
+    ):
+        assert isinstance(client_request.decode_request(frames), client_request.Unreadable)
