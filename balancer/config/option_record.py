@@ -6,6 +6,8 @@ from balancer.config.value_types import ValueType
 from balancer.core.limits import Limits
 
 VARIABLE_PREFIX = "CLUSTER_"
+CLUSTER, TIME, FAILOVER, BATCHES, BOUNDS = "cluster", "time", "failover", "batches", "limits"
+"""The groups in which the help text lists the options."""
 _LIMITS = Limits()
 
 
