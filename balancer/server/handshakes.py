@@ -9,6 +9,7 @@ from itertools import count
 from balancer.core.events import ClientId
 from balancer.core.limits import Limits
 from balancer.server.client_connection import ClientConnection
+from balancer.server.client_heartbeats import ClientHeartbeats
 from balancer.server.listener import Acceptor, Listener
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request, size_limits
@@ -55,6 +56,7 @@ class Handshakes:
         self._end = end
         self._frame_bytes_max = size_limits.frame_bytes_max(limits.max_body_bytes)
         self._unread_max = max(UNREAD_ANSWERS_MAX, 2 * limits.client_limit)
+        self._heartbeats = ClientHeartbeats(after)
         self._numbers = count(1)
         self._acceptor: Acceptor | None = None
         self.connections: set[ClientConnection] = set()
@@ -84,6 +86,7 @@ class Handshakes:
         peer = Peer(self._frame_bytes_max, _FRAMES_MAX)
         connection = ClientConnection(accepted, id, peer, self._unread_max)
         peer.on_identity = partial(self._on_identity, connection)
+        peer.on_time_to_live = partial(self._heartbeats.expect, accepted)
         self.connections.add(connection)
         self.incomplete.add(connection)
         callback = partial(self._on_ready, connection)

@@ -7,12 +7,10 @@ import msgpack
 
 from balancer.core.record_decorator import record
 from balancer.wire.encoding import Blob, WireError, decode_map, read_duration_s, read_field
+from balancer.wire.envelope import ENVELOPE_FRAME_BYTES_MAX, ENVELOPE_FRAMES_MAX, count_frames
 from balancer.wire.skipped_frames import TOO_LARGE
 
 VERSION = 1
-ENVELOPE_FRAMES_MAX = 7
-ENVELOPE_FRAME_BYTES_MAX = 255
-"""Longest possible routing id. An envelope contains nothing else."""
 ID_LENGTH_MAX = 255
 FRAMES_MAX = ENVELOPE_FRAMES_MAX + 1 + 2
 """Envelope, the empty frame, header and payload. Further frames are not kept."""
@@ -61,13 +59,16 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
         if payload and 0 < len(frames[0]) <= ENVELOPE_FRAME_BYTES_MAX:
             return _latest.header, payload
     sizes = list(map(len, frames))
-    try:
-        end = sizes.index(0) + 1
-    except ValueError:
+    end = count_frames(sizes)
+    if not end:
         return Unreadable("no empty frame between envelope and body")
     body = frames[end:]
-    if end > ENVELOPE_FRAMES_MAX + 1 or len(body) > 2:
-        return _find_too_large(body) or Unreadable("too many frames")
+    if end > ENVELOPE_FRAMES_MAX + 1:
+        return Unreadable(f"too many frames: an envelope may have {ENVELOPE_FRAMES_MAX}")
+    if len(body) > 2:
+        if count > FRAMES_MAX or body[-1] is TOO_LARGE or not _is_surely_header(body[-2]):
+            return _find_too_large(body) or Unreadable(_TOO_MANY_FRAMES)
+        body = body[-2:]
     if max(sizes[:end]) > ENVELOPE_FRAME_BYTES_MAX:
         return Unreadable(f"an envelope frame is above {ENVELOPE_FRAME_BYTES_MAX} bytes")
     if not body:
@@ -85,6 +86,18 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
         error_text = "the payload is empty, which is not valid msgpack"
         return Unreadable(error_text, header.id)
     return header, body[-1]
+
+
+_TOO_MANY_FRAMES = "too many frames: send a payload, or a header and a payload"
+_HEADER_KEYS = {"v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id"}
+
+
+def _is_surely_header(frame: Blob) -> bool:
+    """Return False if the frame may be a part of the payload, which must not be dropped."""
+    try:
+        return decode_map(frame).keys() <= _HEADER_KEYS
+    except WireError:
+        return False
 
 
 def _find_too_large(body: Sequence[Any]) -> Unreadable | None:

@@ -1,13 +1,14 @@
 """Decode ZMTP messages from a byte stream."""
 
 from balancer.wire.encoding import LARGE_BYTES, WireError
+from balancer.wire.envelope import ENVELOPE_FRAME_BYTES_MAX, RETURNED_FRAMES_MAX, count_frames
 from balancer.wire.skipped_frames import CLAIM_BYTES_MAX, DISCARDED, TOO_LARGE, FrameTooLarge
 from balancer.wire.zmtp_heads import COMMAND, MORE, Framing, Head
 
 _TINY_BYTES = 4096
 
 Message = tuple[list[bytes], bytes]
-"""The frames, and the encoded frames up to the first empty one, which precede the reply."""
+"""The frames, and the encoded envelope, which precedes the reply."""
 
 
 def _take_usual(data: bytes, at: int, most: int, messages: list[Message]) -> int:
@@ -51,6 +52,13 @@ FRAMES_PER_MESSAGE = 16
 """Most frames that ``take`` reads for each message wanted. Almost no message has more."""
 
 
+def _continues_envelope(frames: list[bytes], size_bytes: int) -> bool:
+    """Return True if the next frame may belong to an envelope that is too long."""
+    return (
+        len(frames) < RETURNED_FRAMES_MAX and size_bytes <= ENVELOPE_FRAME_BYTES_MAX and all(frames)
+    )
+
+
 class Decoder:
     """Decodes messages: ``feed`` it received bytes and ``take`` complete messages. ``take`` raises
     WireError for invalid data, once it has returned all messages before them."""
@@ -74,8 +82,8 @@ class Decoder:
     )
 
     def __init__(self, framing: Framing, frame_bytes_max: int, frames_max: int) -> None:
-        """Keep at most ``frames_max`` frames of a message. Discard larger frames than
-        ``frame_bytes_max`` if they arrive in pieces."""
+        """Keep at most ``frames_max`` frames of a message, or its whole envelope. Discard larger
+        frames than ``frame_bytes_max`` if they arrive in pieces."""
         self.framing = framing
         self.commands: list[bytes] = []
         """Commands received between messages. The caller removes them."""
@@ -156,7 +164,7 @@ class Decoder:
                     is_all_here = not frames
                     continue
             at = stop
-            if len(frames) < self._frames_max:
+            if len(frames) < self._frames_max or _continues_envelope(frames, stop - start):
                 frames.append(data[start:stop])
             if not flags:
                 messages.append((frames, envelope or self._envelope(frames)))
@@ -164,8 +172,8 @@ class Decoder:
                 envelope = b""
                 begin, is_all_here = at, True
                 room -= 1
-            elif not (frames[-1] or envelope) and is_all_here:
-                envelope = data[begin:at]
+            elif not frames[-1]:  # after a second empty frame, ``_envelope`` finds the end
+                envelope, is_all_here = data[begin:at] if is_all_here else b"", False
         self._at, self.has_more = at, room <= 0 or frames_room <= 0
         return messages
 
@@ -180,10 +188,10 @@ class Decoder:
 
     def _envelope(self, frames: list[bytes]) -> bytes:
         """Encode the envelope again, for a message that arrived in pieces or has no body."""
-        if b"" not in frames or any(frame is DISCARDED for frame in frames):
+        if any(frame is DISCARDED for frame in frames):
             return b""
         write = self.framing.write
-        end = frames.index(b"") + 1
+        end = count_frames([*map(len, frames)])
         return b"".join(write(MORE, len(frame)) + frame for frame in frames[:end])
 
     @property

@@ -41,7 +41,7 @@ _READY = encode_ready(b"ROUTER")
 _IDENTITY_BYTES_MAX = 255
 _PING = b"\x04PING"
 _PING_CONTEXT_AT = len(_PING) + 2
-"""The context follows the time to live, which is not needed for the answer."""
+"""The context follows the time to live, which is in tenths of a second."""
 _PING_CONTEXT_BYTES_MAX = 16
 
 
@@ -57,8 +57,10 @@ class Peer:
         "_queued_bytes",
         "_version",
         "framing",
+        "is_quiet_since_ping",
         "is_ready",
         "on_identity",
+        "on_time_to_live",
         "to_send",
     )
 
@@ -70,6 +72,9 @@ class Peer:
         """The handshake is complete. Only messages and commands follow."""
         self.on_identity: Callable[[bytes], None] | None = None
         """Called with the client's identity, if it has one, before its first message."""
+        self.on_time_to_live: Callable[[Peer, float], None] | None = None
+        """Called with this peer and the seconds within which a PING promises further data."""
+        self.is_quiet_since_ping = False
         self.framing = FRAMING
         """How to encode frames for this peer."""
         self._limits = frame_bytes_max, frames_max
@@ -95,6 +100,7 @@ class Peer:
         return self._decoder is not None and self._decoder.has_more
 
     def feed(self, data: bytes) -> None:
+        self.is_quiet_since_ping = False
         if self._decoder is not None:
             self._decoder.feed(data)
         else:
@@ -192,26 +198,33 @@ class Peer:
             if command.startswith(_PING):
                 context = command[_PING_CONTEXT_AT : _PING_CONTEXT_AT + _PING_CONTEXT_BYTES_MAX]
                 self.to_send += encode_command(b"PONG", context)
+                ttl_s = int.from_bytes(command[len(_PING) : _PING_CONTEXT_AT], "big") / 10
+                self.is_quiet_since_ping = ttl_s > 0
+                if ttl_s and self.on_time_to_live is not None:
+                    self.on_time_to_live(self, ttl_s)
         commands.clear()
 
 
 def _read_ready(command: bytes) -> bytes:
-    """Return the peer's identity. Raise WireError unless its socket type can send requests."""
+    """Return the peer's identity. Raise WireError if its socket type cannot send requests."""
     name, data = _split_name(command)
     if name != b"READY":
         raise WireError("expected a READY command")
-    socket_type, identity = b"", b""
+    socket_type, identity, is_truncated = None, b"", False
     while data:
         name, data = _split_name(data)
         end = 4 + int.from_bytes(data[:4], "big")
         if len(data) < end:
-            break  # the command is truncated: use what precedes this
+            is_truncated = True
+            break  # use what precedes this
         value, data = data[4:end], data[end:]
         if name.lower() == b"socket-type":
             socket_type = value
         if name.lower() == b"identity":
             identity = value
-    if socket_type not in _SOCKET_TYPES:
+    if socket_type is None and is_truncated:
+        raise WireError("its READY command is truncated")
+    if socket_type is not None and socket_type not in _SOCKET_TYPES:  # optional in RFC 37
         raise WireError(f"its socket type {_quoted(socket_type)} cannot send requests")
     return identity
 

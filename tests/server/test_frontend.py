@@ -267,7 +267,7 @@ def test_of_ten_thousand_frames_only_a_few_are_kept(loop: Loop, connect: Connect
             client.send_multipart([b"", *[b"x"] * 10_000])
             (event,) = loop.read()
             assert isinstance(event, RequestUnreadable)
-            assert event.error == "too many frames"
+            assert event.error.startswith("too many frames")
             loop.frontend.refuse(Refuse(event.request, Reason.MALFORMED))
             loop.frontend.flush()
             assert client.recv_multipart()[0] == b""

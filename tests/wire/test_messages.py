@@ -126,7 +126,7 @@ def test_an_envelope_may_be_as_long_as_proxies_make_it(count: int) -> None:
 
 def test_one_more_envelope_frame_is_too_many() -> None:
     envelope = [b"e"] * (client_request.ENVELOPE_FRAMES_MAX + 1)
-    assert refused(PAYLOAD, envelope=envelope).error == "too many frames"
+    assert refused(PAYLOAD, envelope=envelope).error.endswith("an envelope may have 7")
 
 
 @pytest.mark.parametrize(("extra", "is_read"), [(0, True), (1, False)])
@@ -152,7 +152,10 @@ def test_nothing_is_no_request() -> None:
         ([], "no body frame"),
         ([b""], "the payload is empty, which is not valid msgpack"),
         ([pack({}), b""], "the payload is empty, which is not valid msgpack"),
-        ([pack({}), PAYLOAD, PAYLOAD], "too many frames"),
+        (
+            [pack({}), PAYLOAD, PAYLOAD],
+            "too many frames: send a payload, or a header and a payload",
+        ),
         ([b"", PAYLOAD], "header: not msgpack"),
     ],
 )

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 import pytest
 
 from balancer.wire.encoding import LARGE_BYTES, WireError
+from balancer.wire.envelope import RETURNED_FRAMES_MAX, count_frames
 from balancer.wire.skipped_frames import CLAIM_BYTES_MAX, TOO_LARGE
 from balancer.wire.zmtp_frames import FRAMES_PER_MESSAGE, Decoder, Message
 from balancer.wire.zmtp_heads import FRAMING, OLD_FRAMING, Framing, encode_command
@@ -51,7 +52,7 @@ def cut(data: bytes, dice: random.Random, most: int) -> Iterable[bytes]:
 
 def as_message(frames: list[bytes], framing: Framing = FRAMING) -> Message:
     """With the envelope as it was written."""
-    end = frames.index(b"") + 1 if b"" in frames else 0
+    end = count_frames([*map(len, frames)])
     # It goes ahead of more, even where nothing came after it.
     return frames, write([*frames[:end], b"body"], framing)[: -len(b"..body")] if end else b""
 
@@ -235,7 +236,7 @@ def test_an_envelope_without_end_is_not_kept_either() -> None:
     frames = [*[b"x"] * 5_000, b"", b"y"]
     for most_bytes in (1, 700, 100_000):
         found = read(new(), cut(write(frames), random.Random(3), most_bytes))
-        assert found == [(frames[:FRAMES_MAX], b"")]
+        assert found == [(frames[:RETURNED_FRAMES_MAX], b"")]
 
 
 @pytest.mark.parametrize(

@@ -191,8 +191,6 @@ def test_a_peer_is_ready_when_it_has_said_what_it_is() -> None:
         GREETING + ready((b"Socket-Type", b"PUB")),
         GREETING + ready((b"Socket-Type", b"PULL"), (b"Identity", b"DEALER")),
         GREETING + ready((b"Socket-Type", b"")),
-        GREETING + ready((b"Identity", b"Socket-Type")),
-        GREETING + ready(),
         GREETING + encode_command(b"READY", b"\x0bSocket-Type\0\0\0\x07DEALER"),
         GREETING + encode_command(b"READY", b"\x0bSocket-Type\0\0"),
         GREETING + encode_command(b"READY", b"\xffSocket-Type\0\0\0\x06DEALER"),

@@ -1,0 +1,96 @@
+"""Clients that use more of ZeroMQ than most do are treated as a ROUTER socket treats them."""
+
+import socket
+from contextlib import contextmanager
+
+import pytest
+import zmq
+from msgpack import packb, unpackb
+
+from balancer.wire.zmtp_client import encode_message
+from balancer.wire.zmtp_heads import encode_command
+from tests.cluster.running import Cluster, plain_client
+from tests.server.dealer import GREETING, READY
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster("workers.demo:echo", "-w", "1") as cluster:
+        yield cluster
+
+
+def exchange(cluster, frames):
+    with plain_client(cluster.address, zmq.DEALER) as client:
+        client.socket.send_multipart(frames)
+        *envelope, reply = client.socket.recv_multipart()
+    return envelope, unpackb(reply)
+
+
+@contextmanager
+def raw_client(cluster, data):
+    port = int(cluster.address.rpartition(":")[2])
+    with socket.create_connection(("127.0.0.1", port), timeout=20) as client:
+        client.sendall(GREETING + data)
+        yield client
+
+
+def receives(client, wanted):
+    """Return False if the connection ends first."""
+    data = b""
+    while wanted not in data and (piece := client.recv(4096)):
+        data += piece
+    return wanted in data
+
+
+def is_served(client):
+    client.sendall(encode_message([b"", packb("served")]))
+    return receives(client, b"served")
+
+
+def ping(ttl_s):
+    return encode_command(b"PING", round(ttl_s * 10).to_bytes(2, "big"))
+
+
+@pytest.mark.parametrize("size", [1, 200_000])
+@pytest.mark.parametrize("header", [[], [packb({"priority": 0})]])
+@pytest.mark.parametrize("envelope", [[b"", b"a", b""], [b"a", b"", b"b", b""]])
+def test_envelopes_within_envelopes_come_back(cluster, envelope, header, size):
+    returned, reply = exchange(cluster, [*envelope, *header, packb("x" * size)])
+    assert (returned, reply["body"]) == (envelope, "x" * size)
+
+
+def test_frames_before_a_header_are_ignored(cluster):
+    _, reply = exchange(cluster, [b"", b"service", packb({"id": "a"}), packb(7)])
+    assert (reply["id"], reply["body"]) == ("a", 7)
+
+
+def test_no_part_of_a_payload_is_taken_for_a_header(cluster):
+    _, reply = exchange(cluster, [b"", packb({}), packb({"width": 3}), packb(7)])
+    assert "send a payload, or a header and a payload" in reply["error"]
+
+
+@pytest.mark.parametrize("size", [1, 200_000])
+@pytest.mark.parametrize("proxies", [8, 11, 200])
+def test_the_error_for_a_long_envelope_finds_its_way_back(cluster, proxies, size):
+    envelope = [*(b"proxy %d" % number for number in range(proxies)), b""]
+    returned, reply = exchange(cluster, [*envelope, packb("x" * size)])
+    assert (returned, reply["status"]) == (envelope, 400)
+    assert "an envelope may have 7" in reply["error"]
+
+
+def test_a_client_need_not_name_its_socket_type(cluster):
+    with raw_client(cluster, encode_command(b"READY", b"")) as client:
+        assert is_served(client)
+
+
+def test_only_a_client_that_outlasts_its_time_to_live_in_silence_is_disconnected(cluster):
+    with (
+        raw_client(cluster, READY + ping(0)) as unlimited,
+        raw_client(cluster, READY + ping(600)) as patient,
+        raw_client(cluster, READY + ping(2)) as talking,
+    ):
+        assert receives(talking, b"PONG")
+        assert is_served(talking)
+        with raw_client(cluster, READY + ping(2)) as silent:
+            assert not receives(silent, b"anything more")
+        assert all(map(is_served, [unlimited, patient, talking]))
