@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from balancer.cli.arguments import COMMANDS
+from balancer.cli.help_texts import COMMANDS
 from tests.cluster.running import PROJECT
 
 PYTHON = ".venv/bin/python"

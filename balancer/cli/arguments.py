@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, NoReturn
 
 from balancer.cli import compiled_check
+from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, OPERANDS, USAGE
 from balancer.command_name import PROGRAM
 from balancer.config.checked_values import ConfigError
 from balancer.config.option_record import Option
@@ -17,65 +18,6 @@ from balancer.printable_text import printable_line
 
 VERSION = "0.1.0"
 OK, FAILED, BAD_CONFIGURATION, INTERRUPTED = 0, 1, 2, 130
-COMMANDS = {
-    "check": "Check the configuration and import every handler, without starting anything.",
-    "status": "Show what a running cluster, its workers and its queue are doing.",
-    "top": "Watch a running cluster in the terminal, and control its workers.",
-    "drain": "Drain a worker: finish its current request, then stop it.",
-    "ready": "Start a worker that was drained or has failed for good.",
-    "restart": "Replace a worker, or all one after another, without losing a request.",
-    "kill": "Kill a worker, as kill -9 does.",
-    "scale": "Change the number of workers in a pool of a running cluster.",
-    "events": "Show what happens in a running cluster, as it happens.",
-    "trace": "Show the attempts of one request, or of the latest, with results and durations.",
-    "stop": "Stop a running cluster after it has finished its requests; return when it has ended.",
-    "bench": "Measure a running cluster under load, optionally while its workers are killed.",
-}
-_OPERANDS = {
-    **dict.fromkeys(("drain", "ready", "kill"), "WORKER "),
-    "restart": "[WORKER] ",
-    "scale": "POOL N ",
-    "trace": "[REQUEST] ",
-}
-
-_USAGE = f"""{PROGRAM} [HANDLER ...] [options]        run a cluster
-       {PROGRAM} check [HANDLER ...] [options]  check whether its handlers import
-       {PROGRAM} status [--json] [--name NAME]  show a running cluster
-       {PROGRAM} top [--interval 1s]            watch it and control its workers
-       {PROGRAM} events | trace [REQUEST]       show events, or attempts of requests
-       {PROGRAM} drain | ready | restart | kill WORKER
-       {PROGRAM} scale POOL N
-       {PROGRAM} stop [--name NAME]             finish its requests, then stop it
-       {PROGRAM} bench [options]                measure it under load"""
-_DESCRIPTION = """\
-Run Python functions in a supervised pool of worker processes behind one ZeroMQ address.
-A worker that dies or hangs is replaced, and the request it held goes to the next one.
-
-HANDLER is module:attribute, a function or a class. Several handlers make several pools,
-tried in that order. Without one, the demo runs."""
-_EPILOG = f"""\
-examples:
-  {PROGRAM}                                the demo on tcp://127.0.0.1:5555
-  {PROGRAM} jobs:resize -w 8               8 processes of resize() in jobs.py
-  {PROGRAM} fast:answer slow:answer        slow gets what fast has no answer for
-  {PROGRAM} jobs:resize --try-timeout 5s   move on after 5 s without an answer
-  {PROGRAM} --config cluster.toml          options and pools from a file
-  {PROGRAM} jobs:resize --print-config > cluster.toml
-  {PROGRAM} check jobs:resize              does it import? starts nothing
-  {PROGRAM} status                         what every worker does right now
-
-values:
-  durations: 30, 30s, 500ms, 5m, 2h    sizes: 1000000, 64KiB, 16MiB    shares: 20%, 0.2
-
-where options come from:
-  Each option --try-timeout is CLUSTER_TRY_TIMEOUT in the environment and try_timeout in a
-  TOML file. The command line wins over the environment, the environment over the file.
-  Handlers: CLUSTER_HANDLERS="a:b c:d", in the file handlers = ["a:b", "c:d"] or tables
-  [[pool]] with handler, workers and name, or with endpoints, probe and name for workers
-  that are already running. Both may have routes, weight, policy and overflow.
-
-exit codes: 0 stopped as asked, 1 the pool failed, 2 bad arguments or configuration,
-  3 could not bind"""
 
 
 class Cluster(NamedTuple):
@@ -111,17 +53,17 @@ def parse_command(
 
     ``add_options`` adds the options that only this command has.
     """
-    usage = f"{PROGRAM} {command} {_OPERANDS.get(command, '')}[options]"
+    usage = f"{PROGRAM} {command} {OPERANDS.get(command, '')}[options]"
     parser = _Parser(usage=usage, description=COMMANDS[command])
     if add_options is not None:
         add_options(parser)
     for option in OPTIONS:
-        if option.name in ("name", "config"):
+        if option.name in ("name", "config", "runtime_dir"):
             parser.add_argument(option.flag, metavar=option.kind.metavar, help=option.help)
     if command == "status":
         parser.add_argument("--json", action="store_true", help="print JSON, a stable format")
         parser.add_argument(
-            "--check", action="store_true", help="exit with 1 if no worker can get requests"
+            "--check", action="store_true", help="exit with 1 if the cluster cannot answer requests"
         )
     parser.add_argument("-h", "--help", action="help", help="show this and exit")
     return vars(parser.parse_args(argv))
@@ -150,7 +92,7 @@ def _cluster_parser(command: str) -> argparse.ArgumentParser:
         usage = f"{PROGRAM} {command} [HANDLER ...] [options as for running]"
         parser = _Parser(usage, COMMANDS[command])
     else:
-        parser = _Parser(_USAGE, _DESCRIPTION, _EPILOG)
+        parser = _Parser(USAGE, DESCRIPTION, EPILOG)
     parser.add_argument("handlers", metavar="HANDLER", nargs="*", help=argparse.SUPPRESS)
     groups: dict[str, argparse._ArgumentGroup] = {}
     for option in OPTIONS:
@@ -165,6 +107,8 @@ def _cluster_parser(command: str) -> argparse.ArgumentParser:
             help="print the configuration as a TOML file for --config, and exit",
         )
         other.add_argument("--version", action=_ShowVersion, help="show the version and exit")
+    if command == "systemd":
+        other.add_argument("--user", action="store_true", help="print a unit for systemctl --user")
     other.add_argument("-h", "--help", action="help", help="show this and exit")
     return parser
 

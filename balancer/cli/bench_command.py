@@ -18,9 +18,9 @@ from balancer.bench.worker_killer import WorkerKiller
 from balancer.cli.arguments import FAILED, INTERRUPTED, OK, fail
 from balancer.cli.bench_arguments import BenchArguments, parse_bench
 from balancer.cli.cluster_commands import fail_without_cluster
+from balancer.cli.shared_options import select_cluster
 from balancer.command_name import TO_TYPE
 from balancer.config.checked_values import ConfigError
-from balancer.config.cluster import load_name
 from balancer.control.queries import NotRunning, ask
 
 
@@ -28,7 +28,7 @@ def bench(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     """Run the command. Return 0 if every request was answered with status 200, 1 if not, and 130
     after Ctrl-C."""
     arguments = parse_bench(argv)
-    name = load_name(arguments.cluster, environ)
+    name = select_cluster(arguments.cluster, environ)
     try:
         address, cluster = _find(arguments, name)
         found = _measure(arguments.plan, address, cluster)

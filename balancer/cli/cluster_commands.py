@@ -8,19 +8,20 @@ from typing import Any
 
 from balancer.cli.arguments import FAILED, INTERRUPTED, OK, fail, parse_command
 from balancer.cli.events_command import add_events_options, show_events
-from balancer.cli.shared_options import add_json, count, print_json
+from balancer.cli.shared_options import add_json, count, print_json, select_cluster
 from balancer.cli.trace_command import add_trace_options, show_traces
 from balancer.command_name import TO_TYPE
-from balancer.config.cluster import Config, load_name
+from balancer.config.cluster import Config
+from balancer.control.discovery import hidden_directory_of, other_user_of
 from balancer.control.queries import (
     IN_ROTATION,
     NotRunning,
     ask,
-    other_user_of,
     running_names,
     wait_until_gone,
 )
 from balancer.control.status_text import render
+from balancer.printable_text import printable_line
 
 STOP_MARGIN_S = 15.0
 """Time that a launcher may need after its drain_timeout to end every process."""
@@ -34,7 +35,7 @@ def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> i
     asked = parse_command(argv, word, _OPTIONS.get(word))
     as_json, must_check = asked.pop("json", False), asked.pop("check", False)
     words = {key: asked.pop(key) for key in _WORDS if key in asked}
-    name = load_name(asked, environ)
+    name = select_cluster(asked, environ)
     try:
         if word == "status":
             return show_status(name, as_json, ask, must_check=must_check)
@@ -53,7 +54,7 @@ def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> i
 
 def show_status(name: str, as_json: bool, ask: Ask, *, must_check: bool = False) -> int:
     """Print the cluster's status. ``ask`` raises NotRunning if there is no cluster. With
-    ``must_check``, return FAILED if no worker can get requests."""
+    ``must_check``, return FAILED if no worker can get requests or the cluster is stopping."""
     status = ask(name, "status")
     if as_json:
         del status["op"]
@@ -61,6 +62,7 @@ def show_status(name: str, as_json: bool, ask: Ask, *, must_check: bool = False)
     else:
         print(render(status), end="", flush=True)
     can_serve = any(worker["state"] in IN_ROTATION for worker in status["workers"])
+    can_serve &= not status["cluster"]["draining"]
     return OK if can_serve or not must_check else FAILED
 
 
@@ -85,6 +87,11 @@ def fail_without_cluster(name: str, error: Exception) -> int:
 
 def not_running(name: str) -> str:
     """Return a text that says what to do when there is no cluster of that name."""
+    if (directory := hidden_directory_of(name)) is not None:
+        return (
+            f"cluster {name!r} is running, but {printable_line(str(directory))} was removed or is "
+            "hidden, as by PrivateTmp=yes: restart it with a --runtime-dir outside /tmp"
+        )
     user = other_user_of(name)
     if user is not None:
         return (

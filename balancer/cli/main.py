@@ -8,7 +8,6 @@ from collections.abc import Callable
 from balancer.cli import compiled_check
 from balancer.cli.arguments import (
     BAD_CONFIGURATION,
-    COMMANDS,
     FAILED,
     OK,
     Done,
@@ -17,10 +16,12 @@ from balancer.cli.arguments import (
     parse_cluster,
 )
 from balancer.cli.check_command import check_handlers
+from balancer.cli.help_texts import COMMANDS
 from balancer.command_name import TO_TYPE
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, load
 from balancer.config.print_config import to_toml
+from balancer.descriptor_limit import raise_descriptor_limit
 
 
 def main(argv: list[str]) -> int:
@@ -67,7 +68,12 @@ def _command(word: str, argv: list[str]) -> int:
         config = load(arguments.flags, arguments.handlers, os.environ)
         _refuse_without_packages()
         _refuse_outdated_modules()
+        raise_descriptor_limit()
         return check_handlers(config)
+    if word == "systemd":
+        from balancer.cli.systemd_command import print_unit
+
+        return print_unit(argv, os.environ)
     if word == "top":
         from balancer.cli.top_command import top
 

@@ -2,7 +2,19 @@
 
 import argparse
 import json
+from collections.abc import Mapping
 from typing import Any
+
+from balancer.config.cluster import load_name_and_directory
+from balancer.control.discovery import look_first_in
+
+
+def select_cluster(flags: Mapping[str, str], environ: Mapping[str, str]) -> str:
+    """Return the name of the cluster that a command talks to. Later connections look for it in its
+    ``runtime_dir`` first."""
+    name, runtime_dir = load_name_and_directory(flags, environ)
+    look_first_in(runtime_dir)
+    return name
 
 
 def add_last(parser: argparse.ArgumentParser, default: int, maximum: int) -> None:

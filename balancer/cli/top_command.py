@@ -5,9 +5,9 @@ import sys
 from collections.abc import Mapping, Sequence
 
 from balancer.cli.arguments import how_to_install, parse_command
+from balancer.cli.shared_options import select_cluster
 from balancer.command_name import TO_TYPE
 from balancer.config.checked_values import ConfigError
-from balancer.config.cluster import load_name
 from balancer.config.value_types import duration
 
 INTERVAL_MIN_S = 0.1
@@ -19,7 +19,7 @@ def top(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     """Show a running cluster until the user quits; return the exit code."""
     flags = parse_command(argv, "top", _add_interval)
     interval_s = flags.pop("interval", INTERVAL_S)
-    name = load_name(flags, environ)
+    name = select_cluster(flags, environ)
     _refuse_without_terminal(environ)
     try:
         from balancer.top.app import run

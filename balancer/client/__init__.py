@@ -2,11 +2,15 @@
 
 from typing import TYPE_CHECKING, Any
 
+from balancer.supported_systems import refuse_windows
+
 if TYPE_CHECKING:
     from balancer.client.async_client import AsyncClient
     from balancer.client.client import Client
 
 __all__ = ["AsyncClient", "Client"]
+
+refuse_windows()
 
 
 def __getattr__(name: str) -> Any:

@@ -15,6 +15,7 @@ from typing import Any
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, Client
 from balancer.client.reply_text import body_text, json_text, reply_details, reply_json
 from balancer.printable_text import printable_block
+from balancer.saved_text import check_line, lookalike_hint, read_lines
 from balancer.units import format_duration_s, parse_duration_s
 from balancer.wire.reply import Reply
 
@@ -23,6 +24,7 @@ EXIT_USAGE = 2
 _PROMPT = "You: "
 _REPLY_PREFIX = "Load Balancer: "
 _EXIT_WORD = "exit"
+_READ_BYTES = 64 * 1024
 SLOW_S = 2.0
 """After this time without an answer, a message at the terminal says what may be wrong."""
 
@@ -43,7 +45,9 @@ class Style:
         try:
             return json.loads(text)
         except (ValueError, RecursionError) as error:
-            raise ValueError(f"{printable_block(text)} is not JSON: {error}") from error
+            at = getattr(error, "pos", len(text))
+            hint = lookalike_hint(text[at : at + 1])
+            raise ValueError(f"{printable_block(text)} is not JSON: {error}{hint}") from error
 
     def answer(self, reply: Reply) -> str:
         """Return the text to print for a reply: its body, or its error if it has none."""
@@ -85,14 +89,30 @@ def _run(client: Client, style: Style, requests: Sequence[str]) -> int:
         return _send_all(client, style, requests)
     if sys.stdin.isatty():
         return _run_prompt(client, style)
-    return _send_all(client, style, _lines(style))
+    return _send_lines(client, style)
 
 
-def _lines(style: Style) -> Iterator[str]:
-    for line in sys.stdin:
-        # An empty line is no JSON value, but it is a valid text request.
-        if line.strip() or not style.is_json:
-            yield line.rstrip("\r\n")
+def _send_lines(client: Client, style: Style) -> int:
+    """Send each line of the standard input that is not empty."""
+    exit_code = 0
+    chunks = iter(lambda: os.read(sys.stdin.fileno(), _READ_BYTES), b"")
+    try:
+        for number, line in enumerate(read_lines(chunks, sys.stdin.encoding), 1):
+            if line.strip():
+                exit_code |= _send_line(client, style, line, number)
+    except ValueError as error:
+        print(f"The input cannot be read: {error}", file=sys.stderr)
+        return EXIT_FAILED
+    return exit_code
+
+
+def _send_line(client: Client, style: Style, line: str, number: int) -> int:
+    try:
+        check_line(line, number)
+    except ValueError as error:
+        print(f"This request cannot be sent: {error}", file=sys.stderr, flush=True)
+        return EXIT_FAILED
+    return _send_all(client, style, [line])
 
 
 def _send_all(client: Client, style: Style, texts: Iterable[str]) -> int:
@@ -152,6 +172,7 @@ def _parser(environ: Mapping[str, str]) -> argparse.ArgumentParser:
         prog="python -m balancer.client",
         description="Send requests to a running cluster and print the replies.",
         epilog="Without a REQUEST, each line of the standard input is sent as one request. "
+        "Empty lines are skipped. "
         "At a terminal there is a prompt; enter 'exit' to leave it. "
         "Exit status: 0 all requests were answered, 1 some were not, 2 bad arguments.",
     )
@@ -195,7 +216,7 @@ def _timeout_s(text: str) -> float:
 
 
 def _default_addresses(environ: Mapping[str, str]) -> list[str]:
-    return [environ.get("CLUSTER_BIND") or DEFAULT_ADDRESS]
+    return [environ.get("CLUSTER_BIND", "").rstrip("\r\n") or DEFAULT_ADDRESS]
 
 
 def _accept_any_text() -> None:

@@ -68,3 +68,19 @@ def read_web_address(text: str) -> str:
             "with TLS and passwords before it to let others in"
         )
     return text
+
+
+def read_directory(text: str) -> str:
+    """Return the absolute path of a directory for sockets."""
+    if not text or not text.isprintable():
+        raise ValueError(f"{text!r} is not a directory; write it like /run/jobs")
+    return os.path.abspath(os.path.expanduser(text))
+
+
+def read_hosts(text: str) -> str:
+    """Accept host names that commas separate, each with or without a port."""
+    hosts = [host.strip().lower() for host in text.split(",")]
+    for host in hosts:
+        if not re.fullmatch(r"([a-z0-9_.-]+|\[[0-9a-f:.]+\])(:[0-9]{1,5})?", host):
+            raise ValueError(f"{host!r} is not a host name; write it like jobs.example.org")
+    return ",".join(hosts)

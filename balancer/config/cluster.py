@@ -25,6 +25,7 @@ class Config:
     bind: str = "tcp://127.0.0.1:5555"
     ipc_mode: int = 0o600
     """The permissions of the socket if ``bind`` is an ipc address."""
+    runtime_dir: str | None = None
     pools: tuple[Pool, ...] = ()
     limits: Limits = field(default_factory=Limits)
     startup_timeout_s: float = 120.0
@@ -39,6 +40,8 @@ class Config:
     dashboard_admin: bool = False
     http: str | None = None
     """HOST:PORT of the HTTP gateway; None without one."""
+    allowed_hosts: str | None = None
+    """Further host names of both web servers, separated by commas."""
     reload: bool = False
 
     def worker_slots(self) -> list[tuple[str, str, str]]:
@@ -114,10 +117,13 @@ def _build(
     return config
 
 
-def load_name(flags: Mapping[str, str], environ: Mapping[str, str]) -> str:
-    """Return the name of the cluster that a command talks to, from the same sources as ``load``."""
+def load_name_and_directory(
+    flags: Mapping[str, str], environ: Mapping[str, str]
+) -> tuple[str, str | None]:
+    """Return the name and runtime_dir of the cluster that a command talks to, from the same
+    sources as ``load``."""
     settings = {**read_file(flags, environ).settings, **read_texts(flags, environ)}
-    return str(settings.get("name", "default"))
+    return str(settings.get("name", "default")), settings.get("runtime_dir")
 
 
 # --- what follows from them -------------------------------------------------------------------

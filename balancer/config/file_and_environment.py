@@ -1,5 +1,6 @@
 """Read options from the command line, the environment and a TOML file."""
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -8,6 +9,7 @@ from balancer.config.misspelt_names import check_keys, check_variables
 from balancer.config.options import OPTIONS
 from balancer.config.pools import POOL_KEYS, read_pool
 from balancer.config.value_types import HANDLER
+from balancer.saved_text import check_line, lookalike_hint, read_lines
 
 
 class File(NamedTuple):
@@ -24,15 +26,13 @@ def read_texts(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[str
     for option in OPTIONS:
         if option.name in flags:
             settings[option.name] = read_value(option.kind, flags[option.name], option.flag)
-        elif environ.get(option.variable):
-            settings[option.name] = read_value(
-                option.kind, environ[option.variable], option.variable
-            )
+        elif text := _variable(environ, option.variable):
+            settings[option.name] = read_value(option.kind, text, option.variable)
     return settings
 
 
 def read_file(flags: Mapping[str, str], environ: Mapping[str, str]) -> File:
-    path = flags.get("config") or environ.get("CLUSTER_CONFIG")
+    path = flags.get("config") or _variable(environ, "CLUSTER_CONFIG")
     if not path:
         return File({})
     data = _parse_file(path)
@@ -54,14 +54,32 @@ def read_file(flags: Mapping[str, str], environ: Mapping[str, str]) -> File:
     )
 
 
+def _variable(environ: Mapping[str, str], name: str) -> str:
+    """Return the value without the line end that a file of variables from Windows leaves in it."""
+    return environ.get(name, "").rstrip("\r\n")
+
+
 def _parse_file(path: str) -> dict[str, Any]:
     import tomllib
 
+    lines = _read_lines(path)
+    try:
+        return tomllib.loads("\n".join([*lines, ""]))
+    # A number with too many digits raises a plain ValueError.
+    except (ValueError, RecursionError) as error:
+        place = re.search(r"\(at line (\d+), column (\d+)\)$", str(error))
+        character = lines[int(place[1]) - 1][int(place[2]) - 1 : int(place[2])] if place else ""
+        raise ConfigError(f"{path} is not TOML: {error}{lookalike_hint(character)}") from error
+
+
+def _read_lines(path: str) -> list[str]:
     try:
         with open(path, "rb") as file:
-            return tomllib.load(file)
+            lines = list(read_lines([file.read()]))
+        for number, line in enumerate(lines, 1):
+            check_line(line, number)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from error
-    # Invalid UTF-8 and a number with too many digits raise a plain ValueError.
-    except (ValueError, RecursionError) as error:
+    except ValueError as error:
         raise ConfigError(f"{path} is not TOML: {error}") from error
+    return lines

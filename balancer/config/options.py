@@ -5,15 +5,18 @@ from balancer.config.option_record import CLUSTER, TIME, Option
 from balancer.config.value_types import (
     ADDRESS,
     COUNT,
+    DIRECTORY,
     DURATION,
     DURATION_OR_ZERO,
     FILE,
+    HOSTS,
     NAME,
     SIZE,
     SWITCH,
     WEB_ADDRESS,
     WORKERS,
     choice,
+    or_none,
     or_off,
 )
 
@@ -49,6 +52,14 @@ OPTIONS: tuple[Option, ...] = (
         help="which users of this machine may connect if bind is an ipc address",
         field="ipc_mode",
         default=0o600,
+    ),
+    Option(
+        name="runtime_dir",
+        kind=or_none("auto", DIRECTORY),
+        group=CLUSTER,
+        help="the directory for the cluster's private sockets; auto: /tmp, or if that"
+        " is read-only, XDG_RUNTIME_DIR or TMPDIR",
+        field="runtime_dir",
     ),
     Option(
         name="workers",
@@ -118,6 +129,13 @@ OPTIONS: tuple[Option, ...] = (
         group=CLUSTER,
         help="answer HTTP requests with JSON on this loopback address",
         field="http",
+    ),
+    Option(
+        name="allowed_hosts",
+        kind=or_off(HOSTS),
+        group=CLUSTER,
+        help="host names that a proxy sends to dashboard and http, separated by commas",
+        field="allowed_hosts",
     ),
     Option(
         name="reload",

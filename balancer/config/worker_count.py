@@ -8,14 +8,10 @@ def default_worker_count(*, is_alone: bool) -> int:
     return usable_cpus() if is_alone else 1
 
 
-def usable_cpus(cpu_max_path: str = "/sys/fs/cgroup/cpu.max") -> int:
-    """Return the number of CPUs that this process may use: its affinity, and the container's quota
-    rounded up."""
+def usable_cpus() -> int:
+    """Return the number of CPUs that this process may use: its affinity, and the quota of its
+    container or service rounded up."""
+    from balancer.config.cpu_quota import quota_cpus  # The balancer and commands do not need it.
+
     cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    try:
-        with open(cpu_max_path, encoding="ascii") as file:
-            quota, period = file.read().split()
-            return cpus if quota == "max" else max(1, min(cpus, -(-int(quota) // int(period))))
-    # Without the file there is no container quota. Other contents come from an unknown kernel.
-    except (OSError, ValueError, ZeroDivisionError):
-        return cpus
+    return min(cpus, quota_cpus() or cpus)

@@ -179,9 +179,9 @@ def decode_message(line: bytes | bytearray) -> Message | None:
     return message if isinstance(message, dict) and isinstance(message.get("op"), str) else None
 
 
-def listen(name: str) -> socket.socket:
+def listen(name: str, runtime_dir: str | None = None) -> socket.socket:
     """Return the launcher's listening socket for commands. Its directory is private already."""
-    path = control_path(name)
+    path = control_path(name, runtime_dir)
     unready = path.with_suffix(".new")
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(str(unready))

@@ -26,7 +26,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
-from balancer.control.runtime_directory import control_path, parent_of_sockets, path_of
+from balancer.control.discovery import control_paths, known_names
 
 IN_ROTATION = ("idle", "busy")
 """The states of workers that get requests, as ``status`` names them."""
@@ -38,22 +38,31 @@ class NotRunning(Exception):
 
 def connect(name: str, timeout_s: float = 5.0) -> socket.socket:
     """Return a connection to the running cluster. Raise NotRunning if there is none."""
-    connection = socket.socket(socket.AF_UNIX)
-    connection.settimeout(timeout_s)
     give_up_at = time.monotonic() + timeout_s
     while True:
         try:
-            connection.connect(str(control_path(name)))
-            return connection
+            return _connect_once(name, timeout_s)
         except BlockingIOError as error:
             # The accept backlog is full: unix(7), EAGAIN.
-            if time.monotonic() > give_up_at:
-                connection.close()
+            if time.monotonic() >= give_up_at:
                 raise NotRunning(name) from TimeoutError(*error.args)
             time.sleep(0.01)
         except OSError as error:
-            connection.close()
             raise NotRunning(name) from error
+
+
+def _connect_once(name: str, timeout_s: float | None) -> socket.socket:
+    for path in control_paths(name):
+        connection = socket.socket(socket.AF_UNIX)
+        connection.settimeout(timeout_s)
+        try:
+            connection.connect(str(path))
+            return connection
+        except OSError as error:
+            connection.close()
+            if isinstance(error, BlockingIOError | TimeoutError):
+                raise
+    raise ConnectionRefusedError
 
 
 def ask(name: str, op: str, timeout_s: float = 5.0, **fields: Any) -> Message:
@@ -88,34 +97,21 @@ def follow(name: str, question: Message) -> Iterator[Message]:
 def running_names() -> list[str]:
     """Return the names of all clusters of this user that accept a connection."""
     names = []
-    for path in sorted(control_path("x").parent.parent.glob("*/control.sock")):
+    for name in known_names():
         with contextlib.suppress(NotRunning):
-            connect(path.parent.name, timeout_s=0.2).close()
-            names.append(path.parent.name)
+            connect(name, timeout_s=0.2).close()
+            names.append(name)
     return names
-
-
-def other_user_of(name: str) -> str | None:
-    """Return the user who has a cluster of this name, if that is another one. Only root can find
-    out."""
-    own = path_of(name)
-    for path in parent_of_sockets().glob(f"failover-cluster-*/{name}"):
-        if path != own:
-            try:
-                return path.owner()
-            except KeyError:  # a user without a name
-                return f"#{path.stat().st_uid}"
-    return None
 
 
 def wait_until_gone(name: str, timeout_s: float) -> bool:
     """Wait for the launcher of that name to end. Return False if it is still running."""
     deadline = time.monotonic() + timeout_s
-    with socket.socket(socket.AF_UNIX) as connection:
-        try:
-            connection.connect(str(control_path(name)))
-        except OSError:
-            return True
+    try:
+        connection = _connect_once(name, None)
+    except OSError:
+        return True
+    with connection:
         connection.settimeout(max(0.0, deadline - time.monotonic()) or None)
         try:
             return connection.recv(1) == b""

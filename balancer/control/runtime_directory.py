@@ -2,9 +2,11 @@
 
 Its path is ``/tmp/failover-cluster-UID/NAME``. That is short, because the path of a Unix socket may
 have at most 107 bytes. It is the same in every shell of a user, so that commands find it. Where
-/tmp cannot be written, as in some containers, variables name another directory.
+/tmp cannot be written, as in some containers, variables name another directory. The option
+``runtime_dir`` overrides both.
 """
 
+import contextlib
 import fcntl
 import os
 import stat
@@ -12,6 +14,7 @@ from pathlib import Path
 
 from balancer.command_name import TO_TYPE
 
+CONTROL = "control.sock"
 _TMP = "/tmp"
 _OWNER = "pid"
 _PATH_BYTES_MAX = 80
@@ -22,37 +25,58 @@ class NameTaken(Exception):
     """Another launcher of this name is running; the text says which."""
 
 
-def parent_of_sockets() -> Path:
-    """Return /tmp, or if that cannot be written, the directory that XDG_RUNTIME_DIR or TMPDIR
-    names."""
+def usual_parents() -> list[str]:
+    """Return /tmp and the directories that XDG_RUNTIME_DIR and TMPDIR name. /tmp is first, because
+    the others may be removed when a login or a batch job ends."""
     named = (os.environ.get(variable, "") for variable in ("XDG_RUNTIME_DIR", "TMPDIR"))
-    for path in (_TMP, *filter(os.path.isabs, named)):
-        if os.access(path, os.W_OK | os.X_OK):
-            return Path(path)
-    return Path(_TMP)
+    return [_TMP, *filter(os.path.isabs, named)]
 
 
-def path_of(name: str) -> Path:
-    return parent_of_sockets() / f"failover-cluster-{os.getuid()}" / name
+def parent_of_sockets() -> Path:
+    """Return the first of the usual directories that can be written, or else /tmp."""
+    return Path(
+        next((path for path in usual_parents() if os.access(path, os.W_OK | os.X_OK)), _TMP)
+    )
 
 
-def control_path(name: str) -> Path:
-    return path_of(name) / "control.sock"
+def path_of(name: str, runtime_dir: str | None = None) -> Path:
+    return Path(runtime_dir or parent_of_sockets(), f"failover-cluster-{os.getuid()}", name)
+
+
+def control_path(name: str, runtime_dir: str | None = None) -> Path:
+    return path_of(name, runtime_dir) / CONTROL
 
 
 class RuntimeDirectory:
     """Owns the directory while the cluster runs. Files of a dead cluster of the same name are
     removed."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, runtime_dir: str | None = None) -> None:
         """Raise NameTaken or PermissionError, with a text that says what to do, if that is
         impossible."""
-        self.path = path_of(name)
+        self.path = path_of(name, runtime_dir)
+        self._usual: RuntimeDirectory | None = None
         _check_length(self.path)
+        if runtime_dir is not None:
+            with contextlib.suppress(OSError):  # the next step reports it
+                os.makedirs(runtime_dir, 0o755)
         _make_private(self.path.parent)
         self._lock = self._take_lock(name)
         self._sweep()
-        (self.path / _OWNER).write_text(f"{os.getpid()}\n")
+        with contextlib.suppress(OSError):  # a full disk; the pid is only for a message
+            (self.path / _OWNER).write_text(f"{os.getpid()}\n")
+        if runtime_dir is not None and os.path.realpath(path_of(name)) != str(self.path.resolve()):
+            self._link_from_usual_place(name)
+
+    def _link_from_usual_place(self, name: str) -> None:
+        """Take the name in the usual place, too, and leave a link there for the commands."""
+        try:
+            with contextlib.suppress(OSError):
+                self._usual = RuntimeDirectory(name)
+                (self._usual.path / CONTROL).symlink_to(self.path / CONTROL)
+        except NameTaken:
+            self.close()
+            raise
 
     def _take_lock(self, name: str) -> int:
         """Lock the directory itself. A lock file could be lost when /tmp is cleaned up, but
@@ -104,9 +128,12 @@ class RuntimeDirectory:
             Path(path).unlink(missing_ok=True)
 
     def close(self) -> None:
-        self._sweep()
-        self.path.rmdir()
+        with contextlib.suppress(FileNotFoundError):  # a logout removes XDG_RUNTIME_DIR
+            self._sweep()
+            self.path.rmdir()
         os.close(self._lock)
+        if self._usual is not None:
+            self._usual.close()
 
     def _sweep(self) -> None:
         for entry in self.path.iterdir():
@@ -130,8 +157,7 @@ def _is_at(descriptor: int, path: Path) -> bool:
 def _check_length(path: Path) -> None:
     if path.parents[1] != Path(_TMP) and len(os.fsencode(path)) > _PATH_BYTES_MAX:
         raise PermissionError(
-            f"{path} is too long for sockets: set XDG_RUNTIME_DIR or TMPDIR to a directory with a "
-            "shorter path"
+            f"{path} is too long for sockets: give --runtime-dir a directory with a shorter path"
         )
 
 
@@ -145,7 +171,7 @@ def _make_private(path: Path) -> None:
     except OSError as error:
         raise PermissionError(
             f"cannot create {path} for the sockets of the cluster ({error.strerror}): make "
-            f"{path.parent} writable, or set TMPDIR to a directory that is"
+            f"{path.parent} writable, or give --runtime-dir a directory that is"
         ) from error
     status = path.lstat()
     if status.st_uid != os.getuid() or not stat.S_ISDIR(status.st_mode):

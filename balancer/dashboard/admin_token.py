@@ -21,10 +21,15 @@ class AdminToken:
         """Raise Refused unless the dashboard's own page sent the request with this token."""
         if not is_sent_by_our_page(request.headers):
             raise Refused(403, "only the dashboard's own page may send this request")
-        scheme, _, token = request.headers.get("authorization", "").partition(" ")
-        is_known = hmac.compare_digest(token.encode(), self._token.encode())
-        if scheme.lower() != "bearer" or not is_known:
+        if not hmac.compare_digest(_token_of(request).encode(), self._token.encode()):
             raise Refused(401, "wrong token")
         content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
         if content_type != "application/json":
             raise Refused(415, "the body must be application/json")
+
+
+def _token_of(request: Request) -> str:
+    """Return the token. The page sends it in a header of its own, because the password of a proxy
+    occupies ``Authorization``."""
+    scheme, _, token = request.headers.get("authorization", "").partition(" ")
+    return request.headers.get("x-admin-token", token if scheme.lower() == "bearer" else "")

@@ -11,8 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 from balancer.control.channel import LINE_BYTES_MAX, Message
-from balancer.control.queries import NotRunning
-from balancer.control.runtime_directory import control_path
+from balancer.control.queries import NotRunning, connect
 
 POLL_INTERVAL_S = 1.0
 POLL_INTERVAL_MIN_S = 0.2
@@ -148,7 +147,7 @@ async def _connection(name: str) -> AsyncIterator[_Connection]:
     try:
         async with asyncio.timeout(REPLY_TIMEOUT_S):
             reader, writer = await asyncio.open_unix_connection(
-                control_path(name), limit=LINE_BYTES_MAX
+                sock=connect(name, timeout_s=0.0), limit=LINE_BYTES_MAX
             )
     except OSError as error:
         raise NotRunning(name) from error

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import CollectorRegistry
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response, StreamingResponse
@@ -17,6 +17,7 @@ from balancer.dashboard.metrics import StatusCollector
 from balancer.dashboard.worker_actions import Admin
 
 _PAGE = Path(__file__).parent / "page"
+_METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 _TYPES = {
     ".html": "text/html",
     ".css": "text/css",
@@ -47,7 +48,7 @@ class Application:
         )
 
     async def _metrics(self, _: Request) -> Response:
-        return Response(generate_latest(self._registry), media_type=CONTENT_TYPE_PLAIN_0_0_4)
+        return Response(generate_latest(self._registry), media_type=_METRICS_TYPE)
 
     async def _healthz(self, _: Request) -> Response:
         return PlainTextResponse("ok\n")
@@ -56,6 +57,8 @@ class Application:
         status = self._state.history.status
         if status is None:
             return PlainTextResponse("the cluster does not answer\n", 503)
+        if status["cluster"]["draining"]:
+            return PlainTextResponse("the cluster is stopping\n", 503)
         ready = sum(worker["state"] in IN_ROTATION for worker in status["workers"])
         return PlainTextResponse(f"{ready} in rotation\n", 200 if ready else 503)
 
@@ -79,7 +82,8 @@ class Application:
             viewer = self._state.add_viewer()
         except TooManyViewers:
             return PlainTextResponse("too many viewers are connected\n", 503)
-        return StreamingResponse(self._state.viewers.read(viewer), media_type=media_type)
+        headers = {"x-accel-buffering": "no"}  # or NGINX holds the events back
+        return StreamingResponse(self._state.viewers.read(viewer), 200, headers, media_type)
 
 
 def _page_routes() -> Sequence[Route]:

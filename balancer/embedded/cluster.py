@@ -12,6 +12,7 @@ from balancer.client.calls import Request, checked_seconds
 from balancer.client.client import DEFAULT_TIMEOUT_S
 from balancer.client.map_window import Plan
 from balancer.client.named_calls import CallableByName
+from balancer.config.addresses import read_directory
 from balancer.config.cluster import from_options
 from balancer.control.queries import NotRunning, ask
 from balancer.control.runtime_directory import path_of
@@ -68,7 +69,9 @@ class Cluster(Client):
             raise ValueError("a cluster needs at least one handler")
         self.name = str(options.setdefault("name", f"py-{getpid()}-{next(_numbers)}"))
         """The name by which the commands find the cluster: ``status --name NAME``."""
-        self.address = str(options.setdefault("bind", f"ipc://{path_of(self.name)}/clients"))
+        runtime_dir = options["runtime_dir"] = str(options.get("runtime_dir") or "auto")
+        sockets = path_of(self.name, None if runtime_dir == "auto" else read_directory(runtime_dir))
+        self.address = str(options.setdefault("bind", f"ipc://{sockets}/clients"))
         """Where other clients connect."""
         self._local: LocalHandlers | None = None
         is_local = options.get("workers") == 0

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import resource
 import socket
 from collections.abc import Mapping
 
@@ -21,9 +20,6 @@ from balancer.web.cross_site_guard import Guard
 KEEP_ALIVE_S = 75
 """How long an idle connection is kept. A client that reuses one just as it is closed loses its
 request, so this is longer than what most clients keep one for."""
-
-DESCRIPTORS = 2048
-"""Enough for all connections, and for twice the clients of the cluster, which need nine each."""
 
 
 def _refuse(status: int, error: str, headers: Mapping[str, str] | None) -> Response:
@@ -56,7 +52,6 @@ async def serve(
     configuration: Message, hosts: frozenset[str], listener: socket.socket, launcher: socket.socket
 ) -> None:
     """Serve until the launcher says stop or is gone."""
-    _raise_descriptor_limit()
     paths = ClusterPaths(configuration["cluster"])
     clients = ClusterClients(configuration["bind"])
     documentation = Documentation(configuration["name"], paths, configuration["import_path"])
@@ -82,11 +77,3 @@ async def serve(
                 await serving
                 return
     os._exit(1)  # the launcher is gone
-
-
-def _raise_descriptor_limit() -> None:
-    """Raise the soft limit of open files as far as the gateway may need and the system allows."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    most = DESCRIPTORS if hard == resource.RLIM_INFINITY else min(DESCRIPTORS, hard)
-    if soft != resource.RLIM_INFINITY and soft < most:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, hard))

@@ -128,6 +128,8 @@ def refuse_what_cannot_change(old: Config, new: Config) -> None:
         "dashboard": (old.dashboard, new.dashboard),
         "ipc_access": (old.ipc_mode, new.ipc_mode),
         "dashboard_admin": (old.dashboard_admin, new.dashboard_admin),
+        "runtime_dir": (old.runtime_dir, new.runtime_dir),
+        "allowed_hosts": (old.allowed_hosts, new.allowed_hosts),
         "http": (old.http, new.http),
         "reload": (old.reload, new.reload),
     }

@@ -45,7 +45,7 @@ class ControlServer:
         self._queries = BalancerQueries(self._loop, balancer)
         self._connections: dict[ControlConnection, None] = {}
         """Open connections, ordered by their latest request, the oldest first."""
-        self._listener = listen(context.config.name)
+        self._listener = listen(context.config.name, context.config.runtime_dir)
         self._loop.selector.register(self._listener, selectors.EVENT_READ, self._accept)
 
     def close(self) -> None:

@@ -15,6 +15,7 @@ from balancer.command_name import PROGRAM
 from balancer.config.cluster import Config
 from balancer.control.channel import Message
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
+from balancer.descriptor_limit import raise_descriptor_limit
 from balancer.launcher.balancer_process import BalancerProcess
 from balancer.launcher.config_reload import Reload
 from balancer.launcher.context import (
@@ -28,8 +29,10 @@ from balancer.launcher.dashboard_process import DashboardProcess
 from balancer.launcher.event_loop import Loop
 from balancer.launcher.http_process import HttpProcess
 from balancer.launcher.log import Console, as_json
+from balancer.launcher.service_manager import notify_ready, take_notify_address
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.source_watcher import missing_package
+from balancer.launcher.terminal import Terminal
 from balancer.launcher.worker_commands import CommandRefused, Operations
 from balancer.launcher.worker_supervisor import WorkerSupervisor
 from balancer.printable_text import printable_line
@@ -54,9 +57,10 @@ def run(
     if config.reload and (trouble := missing_package()):
         return _print_error(config, trouble, BAD_CONFIGURATION)
     try:
-        directory = RuntimeDirectory(config.name)
+        directory = RuntimeDirectory(config.name, config.runtime_dir)
     except (NameTaken, PermissionError) as error:
         return _print_error(config, str(error), BAD_CONFIGURATION)
+    raise_descriptor_limit()
     launcher = Launcher(config, read_again, directory, import_path)
     if owner is not None:
         launcher.end_with(owner)
@@ -92,6 +96,7 @@ class Launcher:
         # nohup(1) starts a program with SIGHUP ignored.
         self._must_outlive_terminal = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
         self._is_announced = False
+        self._notify_address = take_notify_address()
         self._balancer = BalancerProcess(
             self._loop,
             self._console,
@@ -156,6 +161,7 @@ class Launcher:
             self._loop.selector.unregister(owner)
             self.shutdown.on_owner_gone()
 
+        self._notify_address = ""  # the owner is the service
         self._loop.selector.register(owner, selectors.EVENT_READ, on_closed)
 
     def _is_empty(self) -> bool:
@@ -205,6 +211,7 @@ class Launcher:
             self._is_announced = True
             self._console.release()
             self._log(f"ready on {self._config.bind}")
+            notify_ready(self._notify_address)
 
     # --- the workers ------------------------------------------------------------------------------
 
@@ -270,24 +277,3 @@ class Launcher:
 
     def _log(self, text: str, level: str = "info") -> None:
         self._console.write("cluster", text, level, event="cluster")
-
-
-class Terminal:
-    """The controlling terminal, if there was one at the start."""
-
-    def __init__(self) -> None:
-        self._was_there_at_start = _has_terminal()
-
-    @property
-    def is_gone(self) -> bool:
-        """True if the terminal was closed. The kernel reports that with SIGHUP, which also asks for
-        a reload."""
-        return self._was_there_at_start and not _has_terminal()
-
-
-def _has_terminal() -> bool:
-    try:
-        os.close(os.open("/dev/tty", os.O_RDWR | os.O_NOCTTY))
-    except OSError:
-        return False
-    return True

@@ -57,7 +57,9 @@ class WebProcess(HelperProcess):
         if self._process is not None:
             with contextlib.suppress(OSError):  # it has ended already, and ``reap`` will notice
                 send_listener(self._process.connection, self._listener)
-            self.send({"op": "configure", "hosts": [], **self.configuration()})
+            allowed = self._context.config.allowed_hosts
+            hosts = allowed.split(",") if allowed else []
+            self.send({"op": "configure", "hosts": hosts, **self.configuration()})
 
     def send(self, message: Message) -> None:
         """Send a message to the server if it runs."""

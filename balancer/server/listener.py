@@ -2,7 +2,6 @@
 
 import math
 import os
-import resource
 import selectors
 import socket
 from collections.abc import Callable
@@ -26,6 +25,8 @@ from errno import (
 )
 from pathlib import Path
 from time import monotonic
+
+from balancer.descriptor_limit import raise_descriptor_limit as raise_descriptor_limit
 
 ACCEPTED_PER_TURN = 16
 NO_DESCRIPTORS_PAUSE_S = 0.1
@@ -220,14 +221,6 @@ def _is_taken(path: str) -> bool:
         except OSError:
             return False
         return True
-
-
-def raise_descriptor_limit() -> int:
-    """Raise the soft limit of open files to the hard limit, and return it."""
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = hard if hard != resource.RLIM_INFINITY else 1 << 20
-    resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-    return wanted
 
 
 def descriptors_for_clients(descriptors: int, workers: int) -> int:

@@ -42,7 +42,8 @@ class App:
     ) -> None:
         self._terminal = terminal
         self._signals = signals
-        self._selector = selectors.DefaultSelector()
+        # On macOS, kqueue and poll do not work with every terminal device.
+        self._selector = selectors.SelectSelector()
         self._model = Model(name, interval_s)
         self._connection = ClusterConnection(self._model, self._selector, time.monotonic)
         self._keys = KeyDecoder()

@@ -119,9 +119,7 @@ def _reopened(terminal_fd: int) -> int:
 
 
 def _is_writable(fd: int, give_up_at: float) -> bool:
-    poll = select.poll()
-    poll.register(fd, select.POLLOUT)
-    return bool(poll.poll(max(0.0, give_up_at - time.monotonic()) * 1000))
+    return bool(select.select([], [fd], [], max(0.0, give_up_at - time.monotonic()))[1])
 
 
 class SignalPipe:
@@ -131,7 +129,9 @@ class SignalPipe:
     """
 
     def __init__(self) -> None:
-        self._read_end, self._write_end = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        self._read_end, self._write_end = os.pipe()
+        os.set_blocking(self._read_end, False)
+        os.set_blocking(self._write_end, False)
         self._wakeup_before = signal.set_wakeup_fd(self._write_end, warn_on_full_buffer=False)
         self._handlers_before = {number: signal.signal(number, _ignore) for number in _CAUGHT}
 

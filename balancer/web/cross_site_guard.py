@@ -79,9 +79,10 @@ class Guard:
         if _head_bytes(scope) > HEAD_BYTES_MAX:
             return self._refuse(431, "the request head exceeds 8 KiB", None)
         host = headers.get("host", "").lower()
-        if host not in self._hosts:
+        if host not in self._hosts and host.rpartition(":")[0] not in self._hosts:
             known = ", ".join(sorted(self._hosts))
-            return self._refuse(421, f"unknown host name: this server is {known}", None)
+            fix = "give the name of a proxy with --allowed-hosts"
+            return self._refuse(421, f"unknown host name: this server is {known}; {fix}", None)
         if scope["method"] not in METHODS:
             allowed = ", ".join(METHODS)
             return self._refuse(405, f"method not allowed: use {allowed}", {"allow": allowed})
@@ -97,7 +98,7 @@ def _is_ours(headers: Headers, host: str) -> bool:
     other than browsers send neither header.
     """
     origins, sites = headers.getlist("origin"), headers.getlist("sec-fetch-site")
-    return all(_is_origin_of(host, origin) for origin in origins) and all(
+    return all(_is_origin_of(host, origin, sites) for origin in origins) and all(
         site in _ALLOWED_SITES for site in sites
     )
 
@@ -108,15 +109,18 @@ def is_sent_by_our_page(headers: Headers) -> bool:
     Requests that change something need this stricter check: a missing origin is not enough.
     """
     host = headers.get("host", "").lower()
-    return _is_origin_of(host, headers.get("origin", "")) and (
-        headers.get("sec-fetch-site") == "same-origin"
-    )
+    sites = headers.getlist("sec-fetch-site")
+    return sites == ["same-origin"] and _is_origin_of(host, headers.get("origin", ""), sites)
 
 
-def _is_origin_of(host: str, origin: str) -> bool:
-    """Return True if the origin belongs to this host. HTTPS is allowed, because a proxy may have
-    added TLS."""
-    return origin.lower() in (f"http://{host}", f"https://{host}")
+def _is_origin_of(host: str, origin: str, sites: list[str]) -> bool:
+    """Return True if the origin belongs to this host, or to a TLS proxy in front of it.
+
+    A proxy may replace the host name. The browser then confirms with ``same-origin``, which no page
+    can set, that the page came from that proxy. Its certificate rules out DNS rebinding.
+    """
+    is_proxy = origin.startswith("https://") and sites == ["same-origin"]
+    return is_proxy or origin.lower() in (f"http://{host}", f"https://{host}")
 
 
 def _head_bytes(scope: Scope) -> int:

@@ -174,7 +174,7 @@ def test_ctrl_c_ends_a_waiting_request_quietly() -> None:
 def test_each_line_of_a_pipe_is_a_request() -> None:
     with balancing(knowing) as up:
         status, output, errors = run("--connect", up.address, stdin="a\n b \n\nexit\nunknown\nlast")
-        assert (status, output) == (1, "a\n b \n\nexit\nlast\n")
+        assert (status, output) == (1, "a\n b \nexit\nlast\n")
         assert errors.startswith("Error 503")
         assert run("--connect", up.address, stdin="") == (0, "", "")
         assert run("--connect", up.address, "--json", stdin="1\n\n[2]\n") == (0, "1\n[2]\n", "")

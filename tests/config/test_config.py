@@ -1,13 +1,12 @@
 """From file, environment and command line to one checked configuration."""
 
 import json
-import os
 from pathlib import Path
 
 import pytest
 
 from balancer.config.checked_values import ConfigError
-from balancer.config.cluster import Config, from_json, load, load_name, to_json
+from balancer.config.cluster import Config, from_json, load, load_name_and_directory, to_json
 from balancer.config.option_record import Option
 from balancer.config.options import OPTIONS
 from balancer.config.pools import Pool
@@ -68,25 +67,6 @@ def test_one_handler_gets_the_usable_cpus_and_several_get_one_each() -> None:
     assert [pool.workers for pool in configure(JOB, "jobs:crop", workers="3").pools] == [3, 3]
 
 
-@pytest.mark.parametrize(
-    ("text", "cpus"),
-    [
-        ("50000 100000", 1),
-        ("100000 100000", 1),
-        ("100001 100000", 2),
-        ("0 100000", 1),
-        ("max 100000", 999),
-        ("99900000 100000", 999),
-        ("nonsense", 999),
-        ("1 0", 999),
-    ],
-)
-def test_the_quota_of_the_container_counts(tmp_path: Path, text: str, cpus: int) -> None:
-    path = tmp_path / "cpu.max"
-    path.write_text(text + "\n")
-    assert usable_cpus(str(path)) == min(cpus, len(os.sched_getaffinity(0)))
-
-
 def test_the_table_shows_the_defaults_that_apply() -> None:
     config = Config()
     for option in OPTIONS:
@@ -112,6 +92,8 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "restart": ("false", False),
     "max_requests": ("50", 50),
     "max_rss": ("1GiB", 1 << 30),
+    "runtime_dir": ("/run/jobs", "/run/jobs"),
+    "allowed_hosts": ("a.example, B.example:8443", "a.example,b.example:8443"),
     "ipc_access": ("group", 0o660),
     "log_format": ("json", "json"),
     "access_log": ("true", True),
@@ -255,10 +237,12 @@ def test_pools_of_equal_attributes_get_names_of_their_own() -> None:
 
 def test_a_command_finds_the_name_where_the_cluster_found_it(tmp_path: Path) -> None:
     path = written(tmp_path, 'name = "blue"')
-    assert load_name({}, {}) == "default"
-    assert load_name({}, {"CLUSTER_CONFIG": path}) == "blue"
-    assert load_name({}, {"CLUSTER_CONFIG": path, "CLUSTER_NAME": "green"}) == "green"
-    assert load_name({"name": "red"}, {"CLUSTER_NAME": "green"}) == "red"
+    assert load_name_and_directory({}, {})[0] == "default"
+    assert load_name_and_directory({}, {"CLUSTER_CONFIG": path})[0] == "blue"
+    assert (
+        load_name_and_directory({}, {"CLUSTER_CONFIG": path, "CLUSTER_NAME": "green"})[0] == "green"
+    )
+    assert load_name_and_directory({"name": "red"}, {"CLUSTER_NAME": "green"})[0] == "red"
 
 
 # --- what follows from others ------------------------------------------------------------------

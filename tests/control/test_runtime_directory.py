@@ -177,7 +177,10 @@ def test_without_tmp_a_variable_says_where_it_is(
 
 @pytest.mark.parametrize(
     ("folder", "message"),
-    [("", "set TMPDIR to a directory that is"), ("long" * 20, "a directory with a shorter path")],
+    [
+        ("", "give --runtime-dir a directory that is"),
+        ("long" * 20, "a directory with a shorter path"),
+    ],
     ids=["none", "too long"],
 )
 def test_a_place_that_cannot_have_sockets_is_refused(

@@ -59,7 +59,7 @@ def test_head_of_the_stream_ends(dashboard: Dashboard) -> None:
 
 def test_every_file_of_the_page_is_served_and_no_other(dashboard: Dashboard) -> None:
     page = dashboard.get("/").text
-    assert "/page/main.js" in page
+    assert '"page/main.js"' in page
     for path in ("/page/", "/page/../metrics.py", "/page/%2e%2e/metrics.py", "/page/nothing.js"):
         assert dashboard.get(path).status == 404
 

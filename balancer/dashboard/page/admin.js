@@ -14,9 +14,9 @@ export function keep(text) {
 // Send the action and return a description of what was done. The message of an error that it throws
 // can be shown to the user.
 export async function act(action, worker) {
-  const response = await fetch(`/admin/${action}`, {
+  const response = await fetch(`admin/${action}`, {
     method: "POST",
-    headers: { Authorization: `Bearer ${token()}`, "Content-Type": "application/json" },
+    headers: { "X-Admin-Token": token(), "Content-Type": "application/json" },
     body: JSON.stringify({ worker }),
   });
   const answer = await response.json();

@@ -20,7 +20,7 @@ let answeredAt = null;
 let heardAt = performance.now();
 
 function connect() {
-  const stream = new EventSource("/stream");
+  const stream = new EventSource("stream");
   stream.addEventListener("past", (message) => {
     const past = JSON.parse(message.data);
     charts.begin(past.points, past.events);

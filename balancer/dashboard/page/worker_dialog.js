@@ -99,7 +99,7 @@ export class WorkerDialog {
 
   async read() {
     const name = this.name;
-    const response = await fetch(`/worker/${encodeURIComponent(name)}.json`);
+    const response = await fetch(`worker/${encodeURIComponent(name)}.json`);
     if (!response.ok || this.name !== name) return;
     const details = await response.json();
     byId("worker-events").replaceChildren(...details.events.reverse().map(lineOf));

@@ -1,0 +1,94 @@
+"""Find the control socket of a cluster, also if it was started in another environment."""
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from balancer.control.runtime_directory import CONTROL, control_path, path_of, usual_parents
+
+_runtime_dir: str | None = None
+
+
+class Listed(NamedTuple):
+    """A running cluster of any user. Its directory may lie in another mount namespace."""
+
+    directory: Path
+    uid: int
+
+
+def look_first_in(runtime_dir: str | None) -> None:
+    """Make this process prefer the clusters that were started with this ``runtime_dir``."""
+    global _runtime_dir
+    _runtime_dir = runtime_dir
+
+
+def control_paths(name: str) -> Iterator[Path]:
+    """Yield the paths at which our user's cluster of this name may listen, the likeliest first."""
+    if _runtime_dir is not None:
+        yield from _socket_if_ours(path_of(name, _runtime_dir))
+    yield control_path(name)
+    for parent in usual_parents():
+        yield from _socket_if_ours(path_of(name, parent))
+    for directory, uid in listed_clusters():
+        if (directory.name, uid) == (name, os.getuid()):
+            yield from _socket_if_ours(directory)
+
+
+def known_names() -> list[str]:
+    """Return the names of our user's clusters. Some of them may have been killed."""
+    names = {path.parent.name for path in path_of("x").parent.glob(f"*/{CONTROL}")}
+    return sorted(
+        names | {one.directory.name for one in listed_clusters() if one.uid == os.getuid()}
+    )
+
+
+def listed_clusters() -> list[Listed]:
+    """Return the clusters in Linux's table of Unix sockets, which every user can read."""
+    try:
+        table = os.fsdecode(Path("/proc/net/unix").read_bytes())
+    except OSError:
+        return []
+    # The table has the name that a socket was bound to, before it was renamed.
+    found = re.findall(r" (/.*failover-cluster-([0-9]{1,10})/[^/\n]+)/control\.new$", table, re.M)
+    return [Listed(Path(directory), int(uid)) for directory, uid in dict.fromkeys(found)]
+
+
+def other_user_of(name: str) -> str | None:
+    """Return another user that has a cluster of this name. Outside Linux, only root finds one."""
+    for directory, uid in listed_clusters():
+        if directory.name == name and uid != os.getuid():
+            return user_name(uid)
+    own = path_of(name)
+    for of_user in own.parents[1].glob("failover-cluster-*"):
+        if of_user != own.parent and os.path.isdir(of_user / name):
+            return user_name(of_user.stat().st_uid)
+    return None
+
+
+def hidden_directory_of(name: str) -> Path | None:
+    """Return the directory of our user's running cluster if this process cannot see it."""
+    for directory, uid in listed_clusters():
+        if (directory.name, uid) == (name, os.getuid()) and not os.path.exists(directory):
+            return directory
+    return None
+
+
+def user_name(uid: int) -> str:
+    """Return the name of the user, or the number as sudo takes it."""
+    import pwd
+
+    try:
+        return pwd.getpwuid(uid).pw_name
+    except KeyError:
+        return f"#{uid}"
+
+
+def _socket_if_ours(directory: Path) -> list[Path]:
+    """Return the control socket, unless another user has made a directory with our number."""
+    try:
+        owners = {path.lstat().st_uid for path in (directory.parent, directory / CONTROL)}
+    except OSError:
+        return []
+    return [directory / CONTROL] if owners == {os.getuid()} else []

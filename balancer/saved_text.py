@@ -1,0 +1,79 @@
+"""Read text as editors and shells save it: with byte-order marks, in UTF-16, with any line ends."""
+
+import codecs
+import re
+from collections.abc import Iterable, Iterator
+
+_LINE_END = re.compile(r"\r\r\n|\r\n|\r|\n")
+_BYTE_ORDER_MARK = "\ufeff"
+_DOS_END_OF_FILE = "\x1a"
+_BYTES_TO_DETECT = 4
+
+
+def read_lines(chunks: Iterable[bytes], encoding: str = "utf-8") -> Iterator[str]:
+    """Yield each line without its end as soon as it is complete. Give each to ``check_line``.
+
+    ``encoding`` applies unless the first bytes show another one. Raise ValueError if UTF-16 or
+    UTF-32 is damaged.
+    """
+    unfinished: list[str] = []
+    follows_return = False
+    for text in filter(None, _decode(iter(chunks), encoding)):
+        *ends, rest = _LINE_END.split(text.removeprefix("\n") if follows_return else text)
+        follows_return = text.endswith("\r")
+        for end in ends:
+            # Files that were joined with cat have a mark at the start of each.
+            yield "".join([*unfinished, end]).lstrip(_BYTE_ORDER_MARK)
+            unfinished.clear()
+        unfinished.append(rest)
+    if last := "".join(unfinished).lstrip(_BYTE_ORDER_MARK).removesuffix(_DOS_END_OF_FILE):
+        yield last
+
+
+def check_line(line: str, number: int) -> None:
+    """Raise ValueError if the line has another encoding. Code pages cannot be told apart, so none
+    is guessed."""
+    if "\0" in line:
+        raise ValueError(
+            f"line {number} has a zero byte, as UTF-16 and binary files have; save it as UTF-8"
+        )
+    if undecoded := re.search("[\udc80-\udcff]", line):
+        raise ValueError(
+            f"line {number} is not UTF-8: its byte 0x{ord(undecoded[0]) & 0xFF:02X} may be from a "
+            "code page such as Windows-1252; save it as UTF-8, or use iconv -f cp1252 -t utf-8"
+        )
+
+
+def lookalike_hint(character: str) -> str:
+    """Return the end of a message if a parser has stopped at a character that is invisible or
+    resembles ASCII. Word processors and web pages put these into a text."""
+    import unicodedata
+
+    if character.isascii() or character.isalnum():
+        return ""
+    name = unicodedata.name(character, "control character").lower()
+    return f"; that is U+{ord(character):04X} ({name}): remove it, or type its plain ASCII form"
+
+
+def _decode(chunks: Iterator[bytes], encoding: str) -> Iterator[str]:
+    import json  # A cluster without a configuration file starts sooner without it.
+
+    start = b""
+    for chunk in chunks:
+        start += chunk
+        # The writer of a short line may wait for its answer before it writes more.
+        if len(start) >= _BYTES_TO_DETECT or (start.strip() and start.endswith((b"\n", b"\r"))):
+            break
+    if (detected := json.detect_encoding(start)) != "utf-8":
+        encoding = detected
+    is_wide = encoding.startswith(("utf-16", "utf-32"))
+    decoder = codecs.getincrementaldecoder(encoding)("strict" if is_wide else "surrogateescape")
+    try:
+        yield decoder.decode(start)
+        yield from map(decoder.decode, chunks)
+        yield decoder.decode(b"", final=True)
+    except UnicodeError as error:
+        raise ValueError(
+            f"it begins as {encoding.upper()}, but is cut off or continues in another encoding; "
+            "save it as UTF-8"
+        ) from error

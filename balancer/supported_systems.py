@@ -1,0 +1,12 @@
+"""Tell users of Windows that it is not supported, before an import of a Unix module fails."""
+
+import sys
+
+_MESSAGE = "failover-cluster does not support Windows: run it in WSL 2 or in a Linux container"
+
+
+def refuse_windows(*, is_command: bool = False) -> None:
+    """Raise ImportError on Windows. End a command with one line instead."""
+    if sys.platform == "win32":
+        is_client_command = sys.argv[:1] == ["-m"] and "balancer.client" in sys.orig_argv
+        raise SystemExit(_MESSAGE) if is_command or is_client_command else ImportError(_MESSAGE)
