@@ -17,8 +17,7 @@ def check_handlers(config: Config) -> int:
     stderr."""
     from balancer.launcher.handler_check import check
 
-    handlers = [pool.handler for pool in config.pools if pool.handler]
-    results = check(handlers, config.startup_timeout_s, _show_output)
+    results = check(config, _show_output)
     lines = {result.handler: _line(result) for result in results}
     lines |= {pool.name: _static_line(pool) for pool in config.pools if not pool.handler}
     width = max(map(len, lines))

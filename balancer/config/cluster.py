@@ -12,6 +12,7 @@ from balancer.config.misspelt_names import check_keys
 from balancer.config.options import OPTIONS
 from balancer.config.pools import POOL_KEYS, Pool, build_pools, check_weights, read_pool
 from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX
+from balancer.config.worker_variables import Variables
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy
 from balancer.units import format_duration_s
@@ -30,6 +31,7 @@ class Config:
     limits: Limits = field(default_factory=Limits)
     startup_timeout_s: float = 120.0
     drain_timeout_s: float = 25.0
+    stop_grace_s: float = 3.0
     restart: bool = True
     max_requests: int | None = None
     max_rss_bytes: int | None = None
@@ -43,6 +45,12 @@ class Config:
     allowed_hosts: str | None = None
     """Further host names of both web servers, separated by commas."""
     reload: bool = False
+
+    @property
+    def stop_timeout_s(self) -> float:
+        """How long to wait for the cluster's end. Callers add a margin, which covers the default
+        ``stop_grace``."""
+        return self.drain_timeout_s + max(0.0, self.stop_grace_s - Config().stop_grace_s)
 
     def worker_slots(self) -> list[tuple[str, str, str]]:
         """Return the name, pool and handler of every slot for a worker process that we start."""
@@ -65,11 +73,17 @@ def from_json(data: Mapping[str, Any]) -> Config:
             **pool
             | {key: tuple(pool[key]) for key in ("endpoints", "routes")}
             | {"policy": Policy(pool["policy"])}
+            | {"env": _pairs(pool.get("env", ()))}
+            | {"worker": tuple(map(_pairs, pool.get("worker", ())))}
         )
         for pool in data["pools"]
     )
     values: dict[str, Any] = {**data, "pools": pools, "limits": Limits(**data["limits"])}
     return Config(**values)
+
+
+def _pairs(variables: Sequence[Sequence[str]]) -> Variables:
+    return tuple((name, value) for name, value in variables)
 
 
 def load(flags: Mapping[str, str], handlers: Sequence[str], environ: Mapping[str, str]) -> Config:

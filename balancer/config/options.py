@@ -161,5 +161,14 @@ OPTIONS: tuple[Option, ...] = (
         field="drain_timeout_s",
         default=25.0,
     ),
+    Option(
+        name="stop_grace",
+        kind=DURATION,
+        group=TIME,
+        help="how long a worker that stops may take for close() and its threads "
+        "before it is killed",
+        field="stop_grace_s",
+        default=3.0,
+    ),
     *LIMIT_OPTIONS,
 )

@@ -1,11 +1,11 @@
 """The pools of a cluster: their keys in the file, their names and their workers."""
 
-from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
 from balancer.config.checked_values import ConfigError, read_all, read_value
+from balancer.config.joined_pools import join_by_name
 from balancer.config.misspelt_names import check_keys
 from balancer.config.options import OPTIONS
 from balancer.config.value_types import (
@@ -20,10 +20,11 @@ from balancer.config.value_types import (
     choice,
 )
 from balancer.config.worker_count import default_worker_count
+from balancer.config.worker_variables import Variables, read_env, read_workers
 from balancer.core.pool_settings import NO_ROUTE, Policy, PoolSettings
 
 DEMO = ("workers.demo:server1", "workers.demo:server2", "workers.demo:server3")
-POOL_KEYS = {
+_VALUE_TYPES = {
     "name": NAME,
     "handler": HANDLER,
     "workers": WORKERS,
@@ -34,6 +35,7 @@ POOL_KEYS = {
     "policy": choice({policy.value: policy for policy in Policy}),
     "overflow": NAME,
 }
+POOL_KEYS = (*_VALUE_TYPES, "env", "worker")
 """The keys of a ``[[pool]]`` table."""
 
 
@@ -51,6 +53,15 @@ class Pool:
     weight: int | None = None
     policy: Policy = Policy.RECENT
     overflow: str | None = None
+    env: Variables = ()
+    """The environment variables of all its workers."""
+    worker: tuple[Variables, ...] = ()
+    """Those of its first worker, its second, and so on. The list repeats for further workers."""
+
+    def variables_of(self, number: int) -> dict[str, str]:
+        """Return the configured variables of the worker with this number, counted from 1."""
+        own = self.worker[(number - 1) % len(self.worker)] if self.worker else ()
+        return dict(self.env + own)
 
     @property
     def slots(self) -> tuple[str, ...]:
@@ -71,20 +82,24 @@ def read_pool(table: Mapping[str, Any], source: str) -> Mapping[str, Any]:
         if option.in_file and option.name in table and option.name not in POOL_KEYS:
             text = f"{option.name} holds for all pools; write it above the first [[pool]]"
             raise ConfigError(f"{source}: {text}")
-    check_keys(source, table, tuple(POOL_KEYS))
+    check_keys(source, table, POOL_KEYS)
     is_static = bool(table.get("endpoints"))
     if is_static == ("handler" in table):
         raise ConfigError(f"{source}: write either a handler or a list of endpoints")
-    misplaced = "workers" if is_static else "probe"
-    if misplaced in table:
-        owner = "handler" if is_static else "endpoints"
-        raise ConfigError(f"{source}: {misplaced} goes with {owner}; remove it")
-    return {
-        key: (read_all if key in ("endpoints", "routes") else read_value)(
-            POOL_KEYS[key], value, f"{source}: {key}"
-        )
-        for key, value in table.items()
-    }
+    for misplaced in ("workers", "env", "worker") if is_static else ("probe",):
+        if misplaced in table:
+            owner = "handler" if is_static else "endpoints"
+            raise ConfigError(f"{source}: {misplaced} goes with {owner}; remove it")
+    return {key: _read_key(key, value, f"{source}: {key}") for key, value in table.items()}
+
+
+def _read_key(key: str, value: object, source: str) -> Any:
+    if key == "env":
+        return read_env(value, source)
+    if key == "worker":
+        return read_workers(value, source)
+    read = read_all if key in ("endpoints", "routes") else read_value
+    return read(_VALUE_TYPES[key], value, source)
 
 
 def build_pools(
@@ -93,11 +108,13 @@ def build_pools(
     """Build the pools. ``workers`` comes from a stronger source than the file, so it overrides the
     number of a single pool."""
     is_alone = sum("handler" in draft for draft in drafts) == 1
-    default = settings.get("workers") or default_worker_count(is_alone=is_alone)
-    drafts = drafts or [{"handler": handler} for handler in DEMO]
+    default = default_worker_count(is_alone=is_alone)
+    drafts = join_by_name(drafts) or [{"handler": handler} for handler in DEMO]
     pools = []
     for draft, name in zip(drafts, _names(drafts), strict=True):
-        own = {"workers": workers or draft.get("workers", default)} if "handler" in draft else {}
+        named = workers or draft.get("workers") or settings.get("workers")
+        count = named or len(draft.get("worker", ())) or default
+        own = {"workers": count} if "handler" in draft else {}
         pools.append(Pool(**{"handler": None, **draft, "name": name, **own}))
     return tuple(pools)
 
@@ -119,13 +136,23 @@ def check_weights(pools: Sequence[Pool]) -> None:
             )
 
 
+def standby_notes(pools: Sequence[Pool]) -> Iterator[str]:
+    """Yield a note for each pool that stays idle behind another one from which it differs only in
+    its environment. The user may expect both to work, for example on two GPUs."""
+    first_pools: dict[tuple[str | None, tuple[str, ...]], Pool] = {}
+    for pool in pools:
+        first = first_pools.setdefault((pool.handler, pool.routes), pool)
+        is_used = pool.weight is not None or first.overflow == pool.name
+        if not is_used and (first.env, first.worker) != (pool.env, pool.worker):
+            yield (
+                f"pool {pool.name!r} gets only the requests that {first.name!r} cannot answer; "
+                "to have them share one queue, give both the same name"
+            )
+
+
 def _names(drafts: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield the name of each pool: its own, or a unique one made from its handler's attribute."""
-    counts = Counter(draft["name"] for draft in drafts if "name" in draft)
-    for name, count in counts.items():
-        if count > 1:
-            raise ConfigError(f"two pools are called {name!r}; give each a name of its own")
-    taken = set(counts)
+    taken = {draft["name"] for draft in drafts if "name" in draft}
     for draft in drafts:
         name = draft.get("name") or _free_name(draft.get("handler", ":static"), taken)
         taken.add(name)

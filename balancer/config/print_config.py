@@ -2,6 +2,7 @@
 
 from balancer.config.cluster import Config
 from balancer.config.options import OPTIONS
+from balancer.config.worker_variables import Variables
 from balancer.core.pool_settings import Policy
 
 
@@ -9,9 +10,13 @@ def to_toml(config: Config) -> str:
     """Return the text of a file that ``--config`` reads as the same configuration."""
     import json
 
-    # The strings are printable, so their JSON form is valid TOML, too.
+    # The JSON form of a string is valid TOML, too, except for the character DEL.
     def quote(value: str | tuple[str, ...]) -> str:
-        return json.dumps(value, ensure_ascii=False)
+        return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+
+    def env_line(variables: Variables) -> str:
+        pairs = ", ".join(f"{quote(name)} = {quote(value)}" for name, value in variables)
+        return f"env = {{{pairs}}}"
 
     lines = []
     for option in OPTIONS:
@@ -33,4 +38,8 @@ def to_toml(config: Config) -> str:
             lines.append(f"policy = {quote(pool.policy)}")
         if pool.overflow is not None:
             lines.append(f"overflow = {quote(pool.overflow)}")
+        if pool.env:
+            lines.append(env_line(pool.env))
+        for variables in pool.worker:
+            lines += ["", "[[pool.worker]]", env_line(variables)]
     return "\n".join(lines) + "\n"

@@ -126,6 +126,10 @@ class Attempts:
                 expires_at = now + usual_s
             if deadline < expires_at:
                 expires_at = deadline
+            # Without overtime, our worker is given up at the end of the attempt.
+            may_finish = self.limits.overtime and request.own_try_timeout_s is None
+            if not may_finish and member.is_ours:
+                deadline = expires_at
             declined = _count_declined(request, member.pool) if request.tried else 0
             tries.append(
                 Forward(

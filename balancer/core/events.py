@@ -458,6 +458,7 @@ class Forward:
     request: RequestId
     attempt: int
     remaining_s: float
+    """The time until the worker is given up."""
     expires_at: float
     """The worker must not begin after this instant."""
     wants_time: bool = False

@@ -4,7 +4,7 @@ import contextlib
 import shutil
 from contextlib import ExitStack
 from itertools import count
-from os import getpid
+from os import environ, getpid
 
 from balancer.config.cluster import Config, from_options
 from balancer.config.value_types import COUNT_MAX, DURATION_MAX_S, DURATION_MIN_S
@@ -15,6 +15,7 @@ from balancer.embedded.handler_names import refuse_during_import
 from balancer.embedded.launcher_process import LauncherProcess, LogReader
 from balancer.embedded.private_directory import new_private_path
 from balancer.embedded.worker_starts import StartedWorker, WorkerStarts
+from balancer.launcher.worker_environment import with_thread_limits
 
 LONGEST_S = DURATION_MAX_S
 """The time limit where an Executor has none."""
@@ -40,7 +41,8 @@ class ExecutorCluster:
         self._launcher = LauncherProcess(
             config,
             log_reader=log_reader,
-            environment={ADDRESS_VARIABLE: address},
+            # The launcher does not know how many workers will follow the first one.
+            environment=with_thread_limits(environ, options.workers) | {ADDRESS_VARIABLE: address},
             private_directory=self.directory,
         )
         with ExitStack() as undo:

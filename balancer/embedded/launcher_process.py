@@ -50,7 +50,7 @@ class LauncherProcess:
         launcher has started: it is then removed even if this process is killed at any moment.
         """
         self._pid = os.getpid()
-        self._drain_timeout_s = config.drain_timeout_s
+        self._stop_timeout_s = config.stop_timeout_s
         self.has_ended = False
         self._has_worker = threading.Event()
         """Set when a worker is ready or the cluster has ended."""
@@ -111,7 +111,7 @@ class LauncherProcess:
         self._process.send_signal(signal.SIGTERM)
         self._process.send_signal(signal.SIGCONT)  # it may be frozen
         try:
-            self._process.wait(self._drain_timeout_s + KILL_GRACE_S)
+            self._process.wait(self._stop_timeout_s + KILL_GRACE_S)
         except subprocess.TimeoutExpired:
             LOG.error("the cluster did not end within its drain_timeout: killing it")
         finally:

@@ -8,10 +8,10 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from balancer.launcher.child_environment import child_environment
+from balancer.launcher.release_link import Release
 
 OUTPUT_LINE_BYTES_MAX = 8192
 OUTPUT_READ_BYTES = 1 << 16
@@ -40,12 +40,16 @@ class Process:
         on_output: Callable[[str], None],
         *,
         outlives_sigterm: bool = False,
+        environment: Mapping[str, str] | None = None,
+        release: Release | None = None,
     ) -> None:
         """Start ``module`` as a program. Raise NoProcess if the system refuses that.
 
         With ``outlives_sigterm`` the process starts with SIGTERM blocked, until it unblocks the
         signal itself. A service manager sends SIGTERM to all processes at once, but only the
         launcher knows which of them are still needed.
+
+        Without ``environment`` and ``release`` it has those of the launcher.
         """
         self.exit_cause: str | None = None
         """Exit code or signal by which the process ended, as text; None while it runs."""
@@ -53,19 +57,33 @@ class Process:
         self._on_output = on_output
         self._partial = b""
         try:
-            self._start(module, arguments, [signal.SIGTERM] if outlives_sigterm else [])
+            self._start(
+                module,
+                arguments,
+                [signal.SIGTERM] if outlives_sigterm else [],
+                environment,
+                release,
+            )
         except OSError as error:
             raise NoProcess(f"no process for it ({error.strerror})") from error
         selector.register(self._output, selectors.EVENT_READ, self._read_output)
 
-    def _start(self, module: str, arguments: Sequence[str], blocked: Sequence[int]) -> None:
+    def _start(
+        self,
+        module: str,
+        arguments: Sequence[str],
+        blocked: Sequence[int],
+        environment: Mapping[str, str] | None,
+        release: Release | None,
+    ) -> None:
+        command = python(module, release.executable if release else None)
         self.connection, theirs = socket.socketpair()
         reading_end, writing_end = os.pipe()
         self._output = os.fdopen(reading_end, "rb", buffering=0)
         with theirs, os.fdopen(writing_end, "wb") as their_output, _blocking(blocked):
             try:
                 self._popen = subprocess.Popen(
-                    [*python(module), *arguments, *_launcher_arguments(theirs.fileno())],
+                    [*command, *arguments, *_launcher_arguments(theirs.fileno())],
                     stdin=subprocess.DEVNULL,
                     stdout=their_output,
                     stderr=subprocess.STDOUT,
@@ -73,7 +91,8 @@ class Process:
                     # that prints before it is killed, too, must not fail with a broken pipe.
                     pass_fds=(theirs.fileno(), reading_end),
                     start_new_session=True,
-                    env=child_environment(),
+                    env=environment,
+                    cwd=release.directory if release else None,
                 )
             except OSError:
                 self.connection.close()
@@ -194,10 +213,11 @@ def _blocking(numbers: Sequence[int]) -> Iterator[None]:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
-def python(module: str) -> list[str]:
+def python(module: str, executable: str | None = None) -> list[str]:
     """Return the command that runs a module of this package as a program."""
-    # With -P the folder of run_module.py is not on the import path.
-    return [sys.executable, "-P", _RUN_MODULE, module]
+    # With -P the folder of run_module.py is not on the import path. Unlike PYTHONUNBUFFERED, -u is
+    # not inherited by what a handler starts.
+    return [executable or sys.executable, "-Pu", _RUN_MODULE, module]
 
 
 def _launcher_arguments(descriptor: int) -> list[str]:

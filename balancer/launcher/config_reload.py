@@ -6,8 +6,9 @@ from collections.abc import Callable
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.handler_check import CheckResult, HandlersCheck
+from balancer.launcher.handler_check import CheckResult, HandlersCheck, ImportSettings
 from balancer.launcher.source_watcher import SourceWatcher
+from balancer.launcher.worker_environment import environments_by_handler
 from balancer.launcher.worker_supervisor import WorkerSupervisor
 
 
@@ -66,7 +67,8 @@ class Reload:
         if self._must_read:
             self._must_read = False
             try:
-                new_config = self._read()
+                with self._context.release_link.entered():
+                    new_config = self._read()
                 refuse_what_cannot_change(self._context.config, new_config)
             except ConfigError as error:
                 self._refuse("configuration", str(error))
@@ -78,6 +80,9 @@ class Reload:
             handlers,
             config.startup_timeout_s,
             lambda results: self._conclude(new_config, results),
+            settings=ImportSettings(
+                environments_by_handler(config), self._context.import_path, self._context.release()
+            ),
         )
         self._check.start()
 

@@ -1,13 +1,14 @@
 """What all parts of the launcher share: its loop, its log, the configuration, exit codes."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from balancer.config.cluster import Config
 from balancer.control.channel import Message
 from balancer.control.runtime_directory import RuntimeDirectory
 from balancer.launcher.event_loop import Loop
 from balancer.launcher.log import Console
+from balancer.launcher.release_link import Release, ReleaseLink
 
 POOL_FAILED, BAD_CONFIGURATION, CANNOT_BIND = 1, 2, 3
 """Exit codes of a cluster that has failed."""
@@ -25,3 +26,9 @@ class LauncherContext:
     send_to_balancer: Callable[[Message], None]
     import_path: Sequence[str] = ()
     """Where workers look for modules first. Empty: in the current directory."""
+    release_link: ReleaseLink = field(default_factory=ReleaseLink)
+
+    def release(self) -> Release | None:
+        """Return the release for a new worker, or None for the launcher's own. A Python program
+        names an ``import_path``, and its workers must run the same code as that program."""
+        return None if self.import_path else self.release_link.target()

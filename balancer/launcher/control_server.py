@@ -79,7 +79,7 @@ class ControlServer:
             case {"op": "status"}:
                 self.status(reply)
             case {"op": "stop"}:
-                reply({"op": "stop", "drain_timeout_s": self._context.config.drain_timeout_s})
+                reply({"op": "stop", "drain_timeout_s": self._context.config.stop_timeout_s})
                 self._shutdown.on_stop_request()
             case {"op": "trace"}:
                 query = _trace_query(command)

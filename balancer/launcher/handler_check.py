@@ -2,11 +2,14 @@
 
 import re
 import signal
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 
+from balancer.config.cluster import Config
 from balancer.launcher.child_process import NoProcess, Process
 from balancer.launcher.event_loop import Loop
+from balancer.launcher.release_link import Release
+from balancer.launcher.worker_environment import environments_by_handler
 from balancer.launcher.worker_reports import Report, ReportReader
 
 EXIT_GRACE_S = 1.0
@@ -35,6 +38,16 @@ class CheckResult:
         return not self.error
 
 
+@dataclass(frozen=True, slots=True)
+class ImportSettings:
+    """What a check needs to import the handlers as their workers will."""
+
+    environments: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """By handler."""
+    import_path: Sequence[str] = ()
+    release: Release | None = None
+
+
 class HandlersCheck:
     """Import all handlers in parallel and report the results in the handlers' order.
 
@@ -50,12 +63,14 @@ class HandlersCheck:
         timeout_s: float,
         on_done: Callable[[list[CheckResult]], None],
         on_output: Callable[[str, str], None] = lambda handler, line: None,
+        settings: ImportSettings | None = None,
     ) -> None:
         """``timeout_s`` limits each import, counted from the start of its process. ``on_output``
         receives the handler and each line that its import printed."""
         self._on_done = on_done
         self._imports = [
-            _Import(loop, handler, timeout_s, on_output) for handler in dict.fromkeys(handlers)
+            _Import(loop, handler, timeout_s, on_output, settings or ImportSettings())
+            for handler in dict.fromkeys(handlers)
         ]
         self._is_killed = False
 
@@ -92,13 +107,15 @@ class HandlersCheck:
             self._on_done([one.result for one in self._imports if one.result is not None])
 
 
-def check(
-    handlers: Iterable[str], timeout_s: float, on_output: Callable[[str, str], None]
-) -> list[CheckResult]:
+def check(config: Config, on_output: Callable[[str, str], None]) -> list[CheckResult]:
     """Check the handlers on a separate event loop and return the results. Main thread only."""
     results: list[CheckResult] = []
     loop = Loop()
-    work = HandlersCheck(loop, handlers, timeout_s, results.extend, on_output)
+    handlers = [pool.handler for pool in config.pools if pool.handler]
+    settings = ImportSettings(environments_by_handler(config))
+    work = HandlersCheck(
+        loop, handlers, config.startup_timeout_s, results.extend, on_output, settings
+    )
     loop.on_signal(signal.SIGCHLD, work.reap)
     try:
         work.start()
@@ -116,7 +133,12 @@ class _Import:
     """The import of one handler in its own process."""
 
     def __init__(
-        self, loop: Loop, handler: str, timeout_s: float, on_output: Callable[[str, str], None]
+        self,
+        loop: Loop,
+        handler: str,
+        timeout_s: float,
+        on_output: Callable[[str, str], None],
+        settings: ImportSettings,
     ) -> None:
         self.process: Process | None = None
         self.result: CheckResult | None = None
@@ -125,11 +147,20 @@ class _Import:
         self._handler = handler
         self._timeout_s = timeout_s
         self._on_output = on_output
+        self._settings = settings
 
     def start(self) -> None:
         arguments, selector = [self._handler, "--check"], self._loop.selector
+        arguments += [f"--import-path={folder}" for folder in self._settings.import_path]
         try:
-            self.process = Process("balancer.worker", arguments, selector, self._pass_on_output)
+            self.process = Process(
+                "balancer.worker",
+                arguments,
+                selector,
+                self._pass_on_output,
+                environment=self._settings.environments.get(self._handler),
+                release=self._settings.release,
+            )
         except NoProcess as error:
             self._conclude(str(error))
             self.is_over = True

@@ -122,6 +122,8 @@ def _write_all(descriptor: int, data: bytes) -> None:
 def _as_text(source: str, text: str, level: str, fields: dict[str, Any]) -> str:
     now = datetime.now().strftime("%H:%M:%S.%f")[:-3]
     lines = text.removesuffix("\n").split("\n")  # str.splitlines would split at more characters
+    if level == "error":  # further lines are a traceback, whose text comes from user code
+        lines[1:] = [f"| {line}" for line in lines[1:]]
     return "".join(f"{now} {source:<11} {shortened(line)}\n" for line in lines)
 
 

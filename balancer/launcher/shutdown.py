@@ -51,6 +51,9 @@ class Shutdown:
         elif self._stop_signals == 2:
             self._log(f"hurrying: {SECOND_STOP_S:g} s left; Ctrl-C again to kill")
             self._drain(SECOND_STOP_S)
+            # A long stop_grace must not delay the end.
+            limit_s = SECOND_STOP_S + DRAIN_MARGIN_S + Config().stop_grace_s
+            self._context.loop.after(limit_s, self._kill_all)
         else:
             self._log("killing everything", "warning")
             self._kill_all()

@@ -2,7 +2,9 @@
 
 from collections.abc import Iterator
 
+from balancer.config.pools import Pool
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.worker_environment import worker_environment
 from balancer.launcher.worker_process import ProcessObserver, WorkerProcess
 
 
@@ -27,6 +29,9 @@ class SlotProcesses:
         self._context = context
         self._observer = observer
         self._started = 0
+        self._pools: dict[str | None, Pool] = {}
+        """The slot's pool as it was last configured with each handler. A reload may change or
+        remove the pool while the slot still runs the old handler."""
 
     def __iter__(self) -> Iterator[WorkerProcess]:
         """Iterate over the processes as they are now, the current one first."""
@@ -50,7 +55,17 @@ class SlotProcesses:
         """Start a process. Raise NoProcess if the system has none left."""
         self._started += 1
         endpoint = self._context.directory.worker_endpoint(self._slot_number, self._started)
-        return WorkerProcess(self._slot, handler, endpoint, self._context, self._observer)
+        environment = self._environment(handler)
+        return WorkerProcess(
+            self._slot, handler, endpoint, environment, self._context, self._observer
+        )
+
+    def _environment(self, handler: str) -> dict[str, str]:
+        config = self._context.config
+        name, _, number = self._slot.rpartition("-")
+        self._pools |= {pool.handler: pool for pool in config.pools if pool.name == name}
+        pool = self._pools.get(handler) or Pool(name=name, handler=handler)
+        return worker_environment(config, pool, int(number))
 
     # --- which one is current ---------------------------------------------------------------------
 

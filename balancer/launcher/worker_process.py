@@ -17,8 +17,6 @@ worker. The worker is replaced only after this time, because a cluster that is s
 worker."""
 ABORT_GRACE_S = 0.5
 """Time that a hanging worker gets to write its stack before it is killed."""
-STOP_GRACE_S = 3.0
-"""Time that a worker gets to finish its request and stop before it is killed."""
 HELD_REQUEST_TIMEOUT_S = 0.1
 """Time that the balancer gets to report which request a dead worker held."""
 LOST_LINK_GRACE_S = 0.1
@@ -53,6 +51,7 @@ class WorkerProcess:
         name: str,
         handler: str,
         endpoint: str,
+        environment: dict[str, str],
         context: LauncherContext,
         observer: ProcessObserver,
     ) -> None:
@@ -97,6 +96,8 @@ class WorkerProcess:
             selector,
             self._on_output,
             outlives_sigterm=True,
+            environment=environment,
+            release=context.release(),
         )
         self._reports = ReportReader(self._process.connection, selector, self._on_report)
         self._alarm.set(context.config.startup_timeout_s, self._on_startup_timeout)
@@ -237,9 +238,9 @@ class WorkerProcess:
             if not self.boot_error:
                 self._process.signal(STOP_SIGNAL)
                 self._process.signal(signal.SIGCONT)  # it may be frozen
-            self._alarm.set(
-                STOP_GRACE_S, lambda: self.kill(f"it did not stop within {STOP_GRACE_S:g} s")
-            )
+            grace_s = self._context.config.stop_grace_s
+            reason = f"it did not stop within {grace_s:g} s (--stop-grace allows more)"
+            self._alarm.set(grace_s, lambda: self.kill(reason))
         self.is_stopping = True
 
     def kill(self, reason: str, restart_cause: RestartCause = RestartCause.BY_HAND) -> None:

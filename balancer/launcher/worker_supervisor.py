@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import count
 
 from balancer.config.cluster import Config, to_json
-from balancer.config.pools import Pool, with_names_as_routes, with_reported_routes
+from balancer.config.pools import Pool, standby_notes, with_names_as_routes, with_reported_routes
 from balancer.control.channel import Message
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
 from balancer.launcher.restart_policy import RestartCause
@@ -55,6 +55,8 @@ class WorkerSupervisor:
         return {process.pid for slot in self for process in slot.processes}
 
     def start(self) -> None:
+        for note in standby_notes(self._context.config.pools):
+            self._context.console.write("cluster", note, "warning")
         for slot in self:
             slot.start()
 
@@ -132,7 +134,9 @@ class WorkerSupervisor:
         """Return the latest configuration. A pool without ``routes`` has those of its workers'
         functions. With HTTP, one without functions that have names gets its own name."""
         config = self._context.config
-        pools = with_reported_routes(config.pools, self._routes)
+        # Only workers need the variables, which may be large or secret.
+        bare = [replace(pool, env=(), worker=()) for pool in config.pools]
+        pools = with_reported_routes(bare, self._routes)
         if config.http is not None:
             pools = with_names_as_routes(pools, self._routes)
         return replace(config, pools=pools)

@@ -43,24 +43,26 @@ class Current(NamedTuple):
     attempt: int
     """1 for the first worker that gets the request, then 2. In ``batch()``: the highest one."""
     deadline: float
-    """When the client stops waiting, on the clock of ``time.monotonic()``; infinite if there is no
-    deadline. In ``batch()``: the earliest deadline."""
+    """When this worker is given up, on the clock of ``time.monotonic()``; infinite if there is no
+    limit. In ``batch()``: the earliest deadline."""
     earlier_runs: int = 0
     """How many earlier attempts may have done work. In ``batch()``: the highest number."""
 
     def remaining_s(self) -> float:
-        """Return the seconds until the deadline, at least 0."""
+        """Return the seconds until this worker is given up, at least 0."""
         return max(0.0, self.deadline - time.monotonic())
 
 
 class CurrentRequest:
     """The request that ``current()`` describes."""
 
-    __slots__ = ("make_current",)
+    __slots__ = ("make_current", "task_ends_at")
 
     def __init__(self) -> None:
         self.make_current: Callable[[], Current] | None = None
         """Creates the description, but only if user code calls ``current()``, which is rare."""
+        self.task_ends_at: float | None = None
+        """When the ``try_timeout`` of the running task ends this process."""
 
 
 # One per process, not per thread or context: a worker handles one request at a time, and threads
@@ -76,7 +78,8 @@ def current() -> Current:
     """
     if current_request.make_current is None:
         raise RuntimeError("current() can only be called while a handler works on a request")
-    return current_request.make_current()
+    found, ends_at = current_request.make_current(), current_request.task_ends_at
+    return found if ends_at is None else found._replace(deadline=min(found.deadline, ends_at))
 
 
 class Handler:
@@ -251,12 +254,14 @@ def _limited(call: Callable[[Any], Any], limits: Limits) -> Callable[[Any], Any]
 
 def _within_try_timeout(call: Callable[[Any], Any], timeout_s: float) -> Callable[[Any], Any]:
     def call_within_try_timeout(request: Any) -> Any:
+        current_request.task_ends_at = time.monotonic() + timeout_s
         # The signal ends this process, even while C code holds the GIL.
         signal.setitimer(signal.ITIMER_REAL, timeout_s)
         try:
             return call(request)
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
+            current_request.task_ends_at = None
 
     return call_within_try_timeout
 

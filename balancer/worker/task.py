@@ -75,7 +75,7 @@ def _explain_unknown(name: str) -> str:
         return f"{text}: write {name} in each call, for example call.resize(request, {name}=…)"
     if name == "once":
         return f"{text}: write retries=0"
-    if name in ("workers", "weight", "policy", "routes"):
+    if name in ("workers", "weight", "policy", "routes", "env"):
         return f"{text}: write {name} in the [[pool]] table of the function"
     return text
 

@@ -209,10 +209,8 @@ def test_ctrl_c_during_the_start_is_a_stop_too(here: Path) -> None:
 # --- the environment and the output of workers ----------------------------------------------------
 
 
-def test_workers_compute_with_one_thread_unless_told_otherwise(client: PlainClient) -> None:
+def test_workers_compute_with_the_threads_that_the_user_has_set(client: PlainClient) -> None:
     environment = client.ask("environment")["body"]
-    for library in ("OPENBLAS", "NUMEXPR", "VECLIB_MAXIMUM"):
-        assert environment[f"{library}_NUM_THREADS"] == "1"
     assert environment["OMP_NUM_THREADS"] == "3"
     assert environment["MKL_NUM_THREADS"] == ""
 

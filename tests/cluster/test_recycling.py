@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from balancer.launcher.worker_process import STOP_GRACE_S
+from balancer.config.cluster import Config
 from tests.cluster.asking import asker
 from tests.cluster.running import Cluster, is_alive, wait_until
 from tests.cluster.stream import stream
@@ -53,7 +53,7 @@ def test_a_replaced_worker_finishes_what_it_holds(tmp_path: Path) -> None:
     with Cluster(JOBS, "-w", "1", "--max-requests", "1") as cluster, asker(cluster.address) as ask:
         old = ask.ask({}).body["pid"]
         # It goes on serving until somebody else is ready. Told to stop, it would not get so long.
-        slow = ask.send({"sleep_s": STOP_GRACE_S + 0.5})
+        slow = ask.send({"sleep_s": Config().stop_grace_s + 0.5})
         cluster.wait_for_log(f"for {old}): served 1 requests")
         new = ask.ask({}).body["pid"]
         reply = ask.reply(slow)

@@ -102,6 +102,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "http": ("127.0.0.1:8000", "127.0.0.1:8000"),
     "reload": ("true", True),
     "startup_timeout": ("5m", 300.0),
+    "stop_grace": ("1m", 60.0),
     "drain_timeout": ("1s", 1.0),
     "deadline": ("40s", 40.0),
     "deadline_max": ("100s", 100.0),

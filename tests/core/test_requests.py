@@ -46,7 +46,7 @@ def test_a_free_worker_gets_the_request_and_its_answer_ends_it() -> None:
 def test_a_worker_is_told_how_much_time_is_left_and_when_not_to_begin() -> None:
     story = Story("a", deadline_s=30.0, try_timeout_s=10.0)
     story.at(1000.0, request(1))
-    assert story.actions == [Forward(WorkerId("a", 1), RequestId(1), 1, 30.0, 1010.0)]
+    assert story.actions == [Forward(WorkerId("a", 1), RequestId(1), 1, 10.0, 1010.0)]
     story.at(1000.0, request(2, timeout_s=4.0))
     story.at(1001.0, answer("a"))
     assert story.actions[-1] == Forward(WorkerId("a", 1), RequestId(2), 1, 3.0, 1004.0)

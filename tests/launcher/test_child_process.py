@@ -139,17 +139,6 @@ def test_the_current_directory_is_not_searched_for_our_modules(
     assert parent.lines == ["workers True"]
 
 
-def test_libraries_compute_with_one_thread_unless_told_otherwise(
-    parent: Parent, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("OMP_NUM_THREADS", "4")
-    monkeypatch.delenv("MKL_NUM_THREADS", raising=False)
-    code = "import os; print(os.environ['OMP_NUM_THREADS'], os.environ['MKL_NUM_THREADS'])"
-    parent.start(code)
-    parent.wait_until(lambda: parent.lines)
-    assert parent.lines == ["4 1"]
-
-
 # --- what it says ---------------------------------------------------------------------------------
 
 

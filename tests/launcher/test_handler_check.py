@@ -342,9 +342,10 @@ def test_a_process_that_cannot_be_had_is_a_finding(here: Path) -> None:
     """There are descriptors enough for the loop, and for no process."""
     code = (
         "import os, resource, sys\nfrom balancer.launcher.handler_check import check\n"
+        "from balancer.config.cluster import load\nconfig = load({}, ['jobs:handle'], {})\n"
         "free = os.dup(0); resource.setrlimit(resource.RLIMIT_NOFILE, (free + 5, free + 5))\n"
         "os.close(free)\n"
-        "print(check(['jobs:handle'], 9.0, print)[0].error)"
+        "print(check(config, print)[0].error)"
     )
     done = subprocess.run(
         [sys.executable, "-c", code],

@@ -77,9 +77,11 @@ def check_times(ledger: Ledger, now: float, case: Case, worker: Worker, action: 
     remaining_s = case.deadline - now
     if remaining_s < ledger.limits.try_start_min_s - TINY_S:
         raise Violation("P1 deadline", f"a try starts with {remaining_s} s left")
+    expires_at = ledger.times_out_at(case, worker.pool, now)
+    if worker.is_ours and not (ledger.limits.overtime and case.own_try_timeout_s is None):
+        remaining_s = expires_at - now
     if abs(action.remaining_s - remaining_s) > TINY_S:
         raise Violation("P1 deadline", f"{action.remaining_s} s are left by the action")
-    expires_at = ledger.times_out_at(case, worker.pool, now)
     if abs(action.expires_at - expires_at) > TINY_S:
         raise Violation("P1 deadline", f"a try expires at {action.expires_at}, not {expires_at}")
 
