@@ -4,7 +4,7 @@ Clients import ``Client`` and ``AsyncClient``. ``Cluster`` and ``Executor`` star
 Python. A call of an Executor fails with ``WorkerDied`` or ``CallTimedOut`` if its worker fails.
 Handlers import ``Decline`` to say *not mine*, ``Retry`` to say *not now*, ``BadRequest`` to say
 *your request is wrong*, and ``current``, which returns the ``Current`` request. ``task`` marks
-functions that clients call by their names.
+functions that clients call by their names. ``register_type`` lets objects of a class be sent.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from balancer.embedded.cluster import Cluster
     from balancer.embedded.executor import Executor
     from balancer.embedded.executor_errors import CallTimedOut, WorkerDied
+    from balancer.values.registry import register_type
     from balancer.worker.handler import BadRequest, Current, Decline, Retry, current
     from balancer.worker.task import task
 
@@ -29,6 +30,7 @@ __all__ = [
     "Retry",
     "WorkerDied",
     "current",
+    "register_type",
     "task",
 ]
 
@@ -55,6 +57,10 @@ def __getattr__(name: str) -> Any:
         from balancer.embedded import executor
 
         return getattr(executor, name)
+    if name == "register_type":
+        from balancer.values.registry import register_type
+
+        return register_type
     if name == "task":
         from balancer.worker.task import task
 

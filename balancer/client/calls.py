@@ -4,13 +4,14 @@ import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Generic, TypedDict, TypeVar
+from typing import Any, ClassVar, Generic, TypedDict, TypeVar
 
 from balancer.client.error_replies import lost_reply
 from balancer.client.reconnect_policy import losses_max
+from balancer.values.payloads import pack_value, unpack_typed
+from balancer.values.unsendable import Unsendable
 from balancer.wire import client_request, encoding
 from balancer.wire.reply import Reply, decode_reply
-from balancer.wire.unpackable import explain
 
 GRACE_S = 0.05
 """How long a call waits after its deadline for the balancer's own 504, which lists the attempts."""
@@ -70,6 +71,7 @@ class Request:
     without an id ends when its connection is lost."""
     extra: Mapping[str, Any] | None = None
     """Further fields of the header, for streams."""
+    wants_types: ClassVar[bool] = True
 
     @classmethod
     def pack(
@@ -105,12 +107,10 @@ class Request:
         if priority is not None and (type(priority) is not int or priority not in PRIORITIES):
             raise ValueError(f"priority must be 0 (served first), 1 or 2, not {priority!r}")
         try:
-            packed = client_request.encode_payload(payload)
-        except (TypeError, ValueError, OverflowError) as error:
-            explained = explain(payload, "payload", error)
-            if explained is error:
-                raise
-            raise explained from error
+            packed = pack_value(payload)
+        except Unsendable as error:
+            text = f"payload cannot be packed as msgpack: {error}"
+            raise error.kind(text) from error.__cause__
         return cls(packed, timeout_s, once, try_timeout, priority, route, key, id)
 
     @classmethod
@@ -146,6 +146,13 @@ class Request:
     def losses_max(self) -> int:
         """Return the number of lost connections after which the call ends."""
         return losses_max(len(self.payload))
+
+
+class PlainRequest(Request):
+    """A request whose result is read as a plain client reads it."""
+
+    __slots__ = ()
+    wants_types = False
 
 
 @dataclass(slots=True, eq=False)
@@ -221,7 +228,7 @@ class Call(Generic[Owner]):
             return self.answer
         assert self.answer is not None
         try:
-            reply = decode_reply(self.answer)
+            reply = decode_reply(self.answer, unpack_typed if self.request.wants_types else None)
         except encoding.WireError as error:
             text = f"Error 502: Bad Gateway. The balancer's answer cannot be read: {error}"
             return Reply(502, error=text, reason="garbled", may_have_run=True)

@@ -3,10 +3,11 @@
 import base64
 import json
 import math
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from balancer.printable_text import printable_block
+from balancer.values.payloads import plain_form
 from balancer.wire.reply import Reply
 
 
@@ -16,8 +17,8 @@ def body_text(body: Any) -> str:
 
 
 def json_text(value: Any) -> str:
-    """Return one line of JSON. Bytes are written as base64. Other values that JSON lacks, such as
-    NaN, are written as their repr."""
+    """Return one line of JSON. Bytes are written as base64, dates and the like in their plain
+    form, and other values that JSON lacks, such as NaN, as their repr."""
     return printable_block(_json(value, (",", ":")))
 
 
@@ -39,7 +40,8 @@ def _plain(value: Any) -> Any:
         return repr(value)  # JSON has no such number
     if value is None or isinstance(value, str | int | float):
         return value
-    return repr(value)
+    plain = plain_form(value)
+    return repr(value) if type(plain) is type(value) else _plain(plain)
 
 
 def _plain_key(key: Any) -> str | int | float | None:
@@ -49,7 +51,9 @@ def _plain_key(key: Any) -> str | int | float | None:
 
 def reply_json(reply: Reply) -> str:
     """Return the whole reply as one line of JSON, without its empty fields."""
-    fields = {name: value for name, value in asdict(reply).items() if value not in ("", None, ())}
+    # The body keeps its place, but is neither copied nor compared: it may be deep, or an array.
+    shallow = reply if reply.body is None else replace(reply, body=True)
+    fields = {name: value for name, value in asdict(shallow).items() if value not in ("", None, ())}
     if reply.status == 200:
         fields["body"] = reply.body
         del fields["may_have_run"]

@@ -33,7 +33,7 @@ class StreamSteps:
         """Begin with this request."""
         id = os.urandom(ID_BYTES)
         self.first = replace(request, extra={"hello": True, "stream": id})
-        following = Request(_NIL, request.timeout_s, try_timeout_s=request.try_timeout_s)
+        following = type(request)(_NIL, request.timeout_s, try_timeout_s=request.try_timeout_s)
         self.next = replace(following, extra={"hello": True, "next": id})
         self.close = replace(following, extra={"hello": True, "close": id})
         self.is_over = False

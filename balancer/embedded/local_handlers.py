@@ -16,6 +16,7 @@ from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater,
 from balancer.core.later_retries import FIRST_DELAY_S
 from balancer.core.pool import Pools
 from balancer.core.routes import Routes
+from balancer.values.payloads import unpack_typed
 from balancer.wire import reply_encoding, worker_messages
 from balancer.wire.reply import Reply, decode_reply
 from balancer.wire.streamed_payload import StreamedPayload
@@ -137,7 +138,7 @@ class LocalHandlers:
         return decode_worker_reply(frames, self._max_body_bytes, is_trusted=True)
 
     def _to_reply(self, found: WorkerReply, name: str) -> Reply:
-        reply = decode_reply(reply_encoding.encode_answer(found, name, 1, (), None))
+        reply = decode_reply(reply_encoding.encode_answer(found, name, 1, (), None), unpack_typed)
         traceback, self._traceback = self._traceback, None
         if traceback is None:
             return reply

@@ -6,7 +6,7 @@ from starlette.requests import ClientDisconnect
 from starlette.requests import Request as HttpRequest
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from balancer.client.calls import Request
+from balancer.client.calls import PlainRequest, Request
 from balancer.http_gateway.cluster_clients import ClusterClients
 from balancer.http_gateway.cluster_paths import ClusterPaths
 from balancer.http_gateway.disconnects import while_connected
@@ -79,7 +79,7 @@ class Application:
 
 def _pack(payload: Any, **options: Any) -> Request:
     try:
-        return Request.pack(payload, **options)
+        return PlainRequest.pack(payload, **options)
     except (TypeError, ValueError, OverflowError) as error:
         raise Refusal(400, str(error)) from None
 

@@ -2,11 +2,13 @@
 headers."""
 
 import math
+import reprlib
 from dataclasses import replace
 
 from starlette.responses import Response
 
 from balancer.http_gateway.json_responses import NOT_JSON, json_response
+from balancer.wire.places import find_problem
 from balancer.wire.reply import Reply
 
 
@@ -25,8 +27,21 @@ def to_response(reply: Reply) -> Response:
 
 def not_json_reply(reply: Reply, error: Exception) -> Reply:
     """Return the reply that says why the result of this one cannot be written as JSON."""
-    text = f"the handler's answer cannot be written as JSON: {error}"
+    problem = find_problem(reply.body, _json_problem) or str(error)
+    if isinstance(error, RecursionError):
+        problem = "it is nested too deeply; return a flat list"
+    text = f"the handler's answer cannot be written as JSON: {problem}"
     return replace(reply, status=500, body=None, error=text, reason="not_json", may_have_run=True)
+
+
+def _json_problem(part: object, is_key: bool) -> str:
+    if isinstance(part, float) and not math.isfinite(part):
+        return f"JSON has no {part}; return None or a str"
+    if part is None or isinstance(part, str | int | float):
+        return ""
+    if is_key:
+        return f"JSON has no key like {reprlib.repr(part)}; use a str"
+    return "" if isinstance(part, bytes) else f"JSON has no {type(part).__name__}; return a str"
 
 
 def reply_headers(reply: Reply) -> dict[str, str]:

@@ -7,6 +7,7 @@ from typing import Any, Protocol
 
 import msgpack
 
+from balancer.wire.places import find_problem
 from balancer.wire.size_limits import HEADER_BYTES_MAX
 
 LARGE_BYTES = 64 * 1024
@@ -31,6 +32,7 @@ class WireError(ValueError):
 
 
 unpack = msgpack.unpackb
+UnpackError: type[Exception] = msgpack.UnpackException
 
 
 def decode_payload(payload: Blob | memoryview) -> Any:
@@ -43,7 +45,7 @@ def decode_payload(payload: Blob | memoryview) -> Any:
             return _decode_array_keys(payload)
         if _can_read(payload):
             raise  # a signal handler raised it during unpacking
-        raise _unreadable(error) from error
+        raise _unreadable(error, payload) from error
 
 
 def _can_read(payload: Blob | memoryview) -> bool:
@@ -61,43 +63,99 @@ def _decode_array_keys(payload: Blob | memoryview) -> Any:
     except WireError:
         raise
     except Exception as error:
-        raise _unreadable(error) from error
+        raise _unreadable(error, payload) from error
 
 
 def _to_map(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
-    return {_to_key(key): value for key, value in pairs}
+    return {to_key(key): value for key, value in pairs}
 
 
-def _to_key(key: Any) -> Any:
+def to_key(key: Any) -> Any:
+    """Return a decoded value with tuples in place of lists. Raise WireError if it has a map."""
     if type(key) is list:
-        return tuple([_to_key(part) for part in key])
+        return tuple([to_key(part) for part in key])
     if type(key) is dict:
         raise WireError(f"a map cannot be a key: {reprlib.repr(key)}")
     return key
 
 
-def _unreadable(error: Exception) -> WireError:
+def _unreadable(error: Exception, payload: Blob | memoryview) -> WireError:
     # Invalid input raises ValueError, StackError, UnicodeDecodeError, TypeError, OverflowError …
     if isinstance(error, UnicodeDecodeError):
-        return WireError(f"a string is not UTF-8; send such data as bytes: {error}")
-    return WireError(f"not msgpack: {str(error) or type(error).__name__}")
+        try:
+            return WireError(find_problem(_decode_any_text(payload), _text_problem) or _NOT_UTF_8)
+        except (ValueError, TypeError, RecursionError):
+            pass  # it has other faults, too
+    if isinstance(error, msgpack.StackError):
+        return WireError("nested too deeply: msgpack reads 1,024 levels; send a flat list")
+    return WireError(NOT_MSGPACK)
 
 
-def decode_map_without(name: str, frame: Blob) -> dict[Any, Any]:
-    """Return the map in a frame without one field, which is skipped unread. Raise WireError if the
+NOT_MSGPACK = (
+    "not msgpack: a payload is one msgpack value, not bare text, JSON or pickle; "
+    "in Python, write socket.send(msgpack.packb(value))"
+)
+_NOT_UTF_8 = "a string is not UTF-8; send such data as bytes"
+
+
+def _decode_any_text(payload: Blob | memoryview) -> Any:
+    return unpack(
+        payload, strict_map_key=False, object_pairs_hook=_to_map, unicode_errors="surrogateescape"
+    )
+
+
+def _text_problem(part: Any, is_key: bool) -> str:
+    return _NOT_UTF_8 if type(part) is str and type(_bad_text_as_bytes(part)) is bytes else ""
+
+
+def _bad_text_as_bytes(value: Any) -> Any:
+    if type(value) is dict:
+        return {_bad_text_as_bytes(key): _bad_text_as_bytes(item) for key, item in value.items()}
+    if type(value) in (list, tuple):
+        return type(value)([_bad_text_as_bytes(item) for item in value])
+    if type(value) is str:
+        try:
+            value.encode()
+        except UnicodeEncodeError:
+            return value.encode(errors="surrogateescape")
+    return value
+
+
+def decode_result(payload: memoryview) -> Any:
+    """Do what ``decode_payload`` does, but return strings that are not UTF-8 as bytes. Older
+    msgpack libraries pack bytes as strings, and the work for a result is already done."""
+    try:
+        return decode_payload(payload)
+    except WireError as error:
+        try:
+            return _bad_text_as_bytes(_decode_any_text(payload))
+        except (ValueError, TypeError, RecursionError):
+            raise error from None
+
+
+def unpacker_of(packed: bytes | memoryview) -> Any:
+    """Return an unpacker that reads these bytes part by part."""
+    unpacker = msgpack.Unpacker(max_buffer_size=max(1, len(packed)))
+    unpacker.feed(packed)
+    return unpacker
+
+
+def decode_map_except(name: str, frame: bytes) -> dict[Any, Any]:
+    """Return the map in a frame. One field stays packed, as a memoryview. Raise WireError if the
     rest is invalid."""
-    unpacker = msgpack.Unpacker(max_buffer_size=max(1, len(frame)))
-    unpacker.feed(frame)
-    fields = {}
+    unpacker = unpacker_of(frame)
+    fields: dict[Any, Any] = {}
     try:
         for _ in range(unpacker.read_map_header()):
             key = unpacker.unpack()
             if key == name:
+                start = unpacker.tell()
                 unpacker.skip()
+                fields[key] = memoryview(frame)[start : unpacker.tell()]
             else:
                 fields[key] = unpacker.unpack()
-    except Exception as error:
-        raise _unreadable(error) from error
+    except (ValueError, TypeError, OverflowError, UnpackError) as error:
+        raise _unreadable(error, frame) from error
     if unpacker.tell() != len(frame):
         raise WireError("not msgpack: more than one value")
     return fields

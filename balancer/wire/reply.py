@@ -1,10 +1,12 @@
 """The balancer's reply, as clients receive, copy and pickle it."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from balancer.wire.client_request import ClientRequestId
-from balancer.wire.encoding import WireError, decode_map_without, decode_payload
+from balancer.wire.encoding import WireError, decode_map_except, decode_payload, decode_result
+from balancer.wire.typed_payload import TYPES_KEY
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,17 +39,21 @@ class Reply:
 _FIELDS = Reply.__dataclass_fields__.keys()
 
 
-def decode_reply(frame: bytes) -> Reply:
+ReadTyped = Callable[[bytes, memoryview], Any]
+"""Returns the value for packed types and a packed body, or raises WireError."""
+
+
+def decode_reply(frame: bytes, read_typed: ReadTyped | None = None) -> Reply:
     """Decode a reply of the balancer. Raise WireError if it is invalid, which only a broken peer
-    causes. If only the worker's value is invalid, return an error that names the worker."""
-    try:
-        fields = decode_payload(frame)
-    except WireError as error:
-        fields = decode_map_without("body", frame)
-        if fields.get("status") != 200:
-            raise
-        text = f"{_GARBLED} The answer of {fields.get('worker')} cannot be read: {error}"
-        fields |= {"status": 502, "error": text, "reason": "garbled", "may_have_run": True}
+    causes. If only the worker's value is invalid, return an error that names the worker. Without
+    ``read_typed`` the body is a plain value."""
+    if frame[1:_FIRST_KEY_END] == TYPES_KEY:
+        fields = _decode_body_apart(frame, read_typed)
+    else:
+        try:
+            fields = decode_payload(frame)
+        except WireError:
+            fields = _decode_body_apart(frame, None)
     try:
         tried = tuple(Try(t["worker"], t["why"], t["ms"]) for t in fields.pop("tried", ()))
         known = fields
@@ -60,6 +66,22 @@ def decode_reply(frame: bytes) -> Reply:
         raise WireError("not a reply of a balancer") from error
 
 
+def _decode_body_apart(frame: bytes, read_typed: ReadTyped | None) -> dict[str, Any]:
+    fields = decode_map_except("body", frame)
+    types, body = fields.pop("types", None), fields.pop("body", None)
+    if body is None:
+        raise WireError("not a reply of a balancer")
+    try:
+        fields["body"] = read_typed(types, body) if read_typed and types else decode_result(body)
+    except WireError as error:
+        if fields.get("status") not in (200, 206):
+            raise
+        text = f"{_GARBLED} The answer of {fields.get('worker')} cannot be read: {error}"
+        fields |= {"status": 502, "error": text, "reason": "garbled", "may_have_run": True}
+    return fields
+
+
+_FIRST_KEY_END = 1 + len(TYPES_KEY)
 _GARBLED = "Error 502: Bad Gateway."
 
 

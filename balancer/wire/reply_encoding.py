@@ -10,6 +10,7 @@ import msgpack
 from balancer.core.events import STATUS, FailedTry, Reason, Refuse, Sticky, WorkerReply
 from balancer.wire.balancer_errors import ERRORS, UNREAD_ERROR, UNREAD_STATUS
 from balancer.wire.client_request import ClientRequestId
+from balancer.wire.typed_payload import MARK
 
 
 def encode_answer(
@@ -22,9 +23,10 @@ def encode_answer(
 ) -> bytes:
     """Encode a worker's reply. Its value is copied as it is, without decoding and packing it
     again."""
-    if reply.status == 200 and not tried and id is None:
+    value = reply.value
+    if reply.status == 200 and not tried and id is None and value[0] != MARK:
         head, tail = _around_body(worker, attempts, sticky)
-        return b"".join((head, reply.value, tail))
+        return b"".join((head, value, tail))
     if reply.status < 300:  # 200, or a piece or the end of a stream
         fields: dict[str, Any] = {"status": reply.status}
     else:
@@ -37,7 +39,9 @@ def encode_answer(
     if reply.status >= 300:
         return bytes(msgpack.packb(fields))
     head, tail = _split(fields)
-    return b"".join((head, reply.value, tail))
+    if value[0] == MARK:  # two pairs follow it: the types and the body
+        return b"".join((bytes((head[0] + 1,)), memoryview(value)[1:], tail))
+    return b"".join((head, value, tail))
 
 
 @lru_cache(maxsize=8192)

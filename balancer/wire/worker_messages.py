@@ -11,9 +11,15 @@ from typing import Any
 import msgpack
 
 from balancer.wire.binary_task import FIXED, Task, pack_task, pack_tasks, unpack_task, unpack_tasks
-from balancer.wire.encoding import LARGE_BYTES, Blob, WireError, decode_map, to_duration_s
-from balancer.wire.size_limits import BATCH_ENTRY_BYTES_MAX, BATCH_MAX, batch_header_bytes_max
+from balancer.wire.encoding import LARGE_BYTES, Blob, WireError, to_duration_s
+from balancer.wire.size_limits import (
+    BATCH_ENTRY_BYTES_MAX,
+    BATCH_MAX,
+    HEADER_BYTES_MAX,
+    batch_header_bytes_max,
+)
 from balancer.wire.streamed_payload import StreamedPayload
+from balancer.wire.typed_payload import decode_task_header, join, split
 
 LONE_FRAMES_MAX = 2
 """A message with more frames than a header and a payload is a batch."""
@@ -34,7 +40,7 @@ RETURNED_NONE_REPLY = [msgpack.packb({"status": 404}), b"\xc0"]
 
 BEGIN, NEXT, CLOSE = "begin", "next", "close"
 """What a worker is to do with a stream: take the first piece or the next one, or end it."""
-_PIECE_HEADER = msgpack.packb({"stream": "piece"})
+PIECE_HEADER = msgpack.packb({"stream": "piece"})
 END_REPLY = [msgpack.packb({"stream": "end"}), b"\xc0"]
 """The stream has ended, because the handler yields no more or because the client needs no more."""
 
@@ -76,6 +82,10 @@ def encode_task(
         header["stream"] = BEGIN
     elif wants_time:
         header["tell"] = True
+    if expires_at is None:  # the worker may know only plain msgpack
+        types, plain = split(payload)
+        if types is not None:
+            return [Packer().pack({"types": types, **header}), plain]
     return [_pack_header(header), payload]
 
 
@@ -112,6 +122,11 @@ def encode_batch(
         fields["routes"] = routes
     if declined:
         fields["declined"] = declined
+    if headers[0][3] is None:
+        parts = [split(payload) for payload in payloads]
+        if any(part[0] is not None for part in parts):
+            fields = {"types": [part[0] for part in parts], **fields}
+            return [Packer().pack(fields), *[part[1] for part in parts]]
     return [_pack_header(fields), *payloads]
 
 
@@ -126,11 +141,11 @@ def decode_task(frames: Sequence[Blob]) -> Task:
     if task is not None:
         return task
     header, payload = frames
-    fields = decode_map(header)
+    fields = decode_task_header(header, HEADER_BYTES_MAX)
     get = fields.get
     id, attempt = get("id"), get("attempt")
     return _task(
-        payload,
+        join(fields["types"], payload) if "types" in fields else payload,
         "" if id is None else id,
         1 if attempt is None else attempt,
         get("remaining_ms"),
@@ -151,10 +166,12 @@ def decode_batch(frames: Sequence[Blob]) -> list[Task]:
         raise WireError(f"a batch of {count} payloads")
     if type(header) is bytes and header[:1] == FIXED:
         return unpack_tasks(header, payloads)
-    fields = decode_map(header, batch_header_bytes_max(count))
+    fields = decode_task_header(header, batch_header_bytes_max(count))
     entries = _for_each(fields.get("batch"), count)
     routes = _for_each(fields.get("routes", [None] * count), count)
     declined = _for_each(fields.get("declined", [0] * count), count)
+    if "types" in fields:
+        payloads = list(map(join, _for_each(fields["types"], count), payloads))
     return [_read_entry(*parts) for parts in zip(entries, payloads, routes, declined, strict=True)]
 
 
@@ -215,19 +232,14 @@ def _task(
 # --- replies --------------------------------------------------------------------------------------
 
 
-def encode_value(value: Any) -> list[bytes]:
+def encode_value(value: Any, new_packer: Any = Packer) -> list[bytes]:
     """Encode a handler's result. Raise TypeError, ValueError or OverflowError if msgpack cannot
     represent it."""
     if type(value) is bytes and len(value) >= LARGE_BYTES:
         # The packer's result is the same, but it copies the value twice.
         return [b"".join((_BIN_32, len(value).to_bytes(4, "big"), value))]
     # Do not reuse a packer here: it would keep as much memory as the largest result took.
-    return [Packer().pack(value)]
-
-
-def encode_piece(value: Any) -> list[bytes]:
-    """Encode a piece of a stream. Raise what ``encode_value`` raises."""
-    return [_PIECE_HEADER, *encode_value(value)]
+    return [new_packer().pack(value)]
 
 
 def encode_timed(reply: list[bytes], took_s: float) -> list[bytes]:

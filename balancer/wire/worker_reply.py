@@ -15,6 +15,7 @@ from balancer.core.events import (
 )
 from balancer.wire.encoding import Blob, WireError, decode_map, read_field
 from balancer.wire.size_limits import batch_header_bytes_max
+from balancer.wire.typed_payload import split, view_of
 from balancer.wire.worker_messages import RETRY_STATUS
 
 _ANSWER = Outcome.ANSWER
@@ -120,6 +121,9 @@ def _read_value(blob: Blob, is_trusted: bool) -> WorkerReply:
         return _EMPTY
     value = blob if isinstance(blob, bytes) else blob.buffer
     if is_trusted or _is_msgpack(value):
+        return WorkerReply(_ANSWER, 200, value)
+    types, plain = split(blob)
+    if types is not None and _is_msgpack(view_of(plain)):
         return WorkerReply(_ANSWER, 200, value)
     raise WireError("not msgpack")
 

@@ -10,6 +10,8 @@ import os
 import time
 from functools import partial
 
+from balancer.values.payloads import NOT_PLAIN
+from balancer.values.registry import new_packer
 from balancer.wire.binary_task import (
     FIXED,
     FIXED_BYTES,
@@ -20,7 +22,6 @@ from balancer.wire.binary_task import (
 )
 from balancer.wire.encoding import LARGE_BYTES, unpack
 from balancer.wire.stream_frames import pack_one
-from balancer.wire.worker_messages import Packer
 from balancer.worker import fork_guard
 from balancer.worker.handler import Current, Handler, current_request
 from balancer.worker.inbox import Inbox
@@ -92,9 +93,13 @@ def answer_single(
     if result is None or (isinstance(result, TEXTS) and not 0 < len(result) < LARGE_BYTES):
         return encode_reply(task_of(message), result, handler, max_body_bytes)
     try:
-        packed = Packer().pack(result)
+        packed = new_packer[0]().pack(result)
+    except NOT_PLAIN:
+        packed = None
     except BaseException as error:
         return reply_to_unpackable(task_of(message), result, error)
+    if packed is None:
+        return encode_reply(task_of(message), result, handler, max_body_bytes)
     size_bytes = len(packed)
     if size_bytes > max_body_bytes:
         return reply_to_too_large(task_of(message), size_bytes, max_body_bytes)

@@ -7,13 +7,13 @@ import sys
 import time
 from collections.abc import Sequence
 from functools import partial
-from types import CoroutineType, GeneratorType
 from typing import Any
 
+from balancer.values.payloads import unpack_value
+from balancer.values.unsendable import Unsendable
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
-from balancer.wire.encoding import Blob, decode_payload
-from balancer.wire.worker_messages import encode_value
+from balancer.wire.encoding import Blob
 from balancer.worker import fork_guard
 from balancer.worker.exception_text import (
     comes_from_user_code,
@@ -22,6 +22,7 @@ from balancer.worker.exception_text import (
     message_of,
 )
 from balancer.worker.handler import BadRequest, Current, Decline, Handler, Retry
+from balancer.worker.result_packing import pack_result, packing_problem
 from balancer.worker.stopwatch import Stopwatch
 
 
@@ -74,7 +75,7 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
 
 def _respond(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
     try:
-        request = decode_payload(task.payload)
+        request = unpack_value(task.payload)
     except encoding.WireError as unreadable:  # compiled code wants each name to be of one type
         return worker_messages.encode_error(400, str(unreadable))
     now, expires_at = time.monotonic(), task.expires_at
@@ -102,7 +103,7 @@ def _respond_to_batch(
     """By their number in the batch, without those that were refused."""
     for number, task in enumerate(batch):
         try:
-            request = decode_payload(task.payload)
+            request = unpack_value(task.payload)
         except encoding.WireError as error:
             replies[number] = worker_messages.encode_error(400, str(error))
             continue
@@ -204,7 +205,7 @@ def encode_reply(task: Task, result: Any, handler: Handler, max_body_bytes: int)
             else worker_messages.RETURNED_NONE_REPLY
         )
     try:
-        reply = encode_value(result)
+        reply = pack_result(task, result)
     # Catch everything: msgpack documents three exceptions, but packing also runs user code, for
     # example items() of a subclass of dict.
     except BaseException as error:
@@ -217,19 +218,9 @@ def encode_reply(task: Task, result: Any, handler: Handler, max_body_bytes: int)
 def reply_to_unpackable(task: Task, result: Any, error: BaseException) -> list[bytes]:
     """Log that packing ``result`` raised ``error``, and return the error reply."""
     _let_child_exit(error)
-    problem = f"the result cannot be packed as msgpack: {describe(error)}"
-    if isinstance(result, CoroutineType):
-        result.close()  # It has not begun. Python would warn about that.
-        problem = (
-            "the handler returned a coroutine, but does not look async: use functools.wraps in its "
-            "decorator, or define it with async def"
-        )
-    if isinstance(result, GeneratorType):
-        problem = (
-            "the handler returned a generator, but does not look like one: use functools.wraps in "
-            "its decorator, or yield in the handler itself"
-        )
-    place = f"\n{format_traceback(error)}" if comes_from_user_code(error) else ""
+    problem = packing_problem(result, error)
+    cause = error.__cause__ if isinstance(error, Unsendable) else error
+    place = f"\n{format_traceback(cause)}" if cause and comes_from_user_code(cause) else ""
     log_problem(task, problem + place)
     return worker_messages.encode_error(500, problem)
 

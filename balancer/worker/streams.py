@@ -6,9 +6,9 @@ from functools import partial
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
+from balancer.values.payloads import unpack_value
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
-from balancer.wire.encoding import decode_payload
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.handler import Decline, Handler, Retry, current_request
 from balancer.worker.responses import (
@@ -19,6 +19,7 @@ from balancer.worker.responses import (
     reply_to_too_large,
     reply_to_unpackable,
 )
+from balancer.worker.result_packing import pack_result
 
 
 class OpenStream:
@@ -48,7 +49,7 @@ class OpenStream:
             current_request.make_current = None
         self._has_begun = True
         try:
-            reply = worker_messages.encode_piece(piece)
+            reply = [worker_messages.PIECE_HEADER, *pack_result(task, piece)]
         except BaseException as error:
             self.close()
             return reply_to_unpackable(about, piece, error), False
@@ -89,7 +90,7 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
     if chosen.begin_stream is None:
         return None
     try:
-        request = decode_payload(task.payload)
+        request = unpack_value(task.payload)
     except encoding.WireError as unreadable:
         return worker_messages.encode_error(400, str(unreadable))
     now = time.monotonic()

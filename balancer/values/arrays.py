@@ -1,0 +1,116 @@
+"""NumPy arrays as nested msgpack arrays.
+
+All numbers of an array are written in one msgpack format, so their places are known. NumPy then
+copies them in one step, and no Python object is created for any of them.
+"""
+
+import math
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import numpy
+
+from balancer.values.unsendable import Unsendable
+from balancer.wire.encoding import decode_payload
+from balancer.wire.worker_messages import Packer
+
+DIMENSIONS_MAX = 31
+_FALSE = 0xC2
+_FORMATS = {
+    "b1": (b"", "u1"),
+    **{f"u{1 << n}": (bytes((0xCC + n,)), f">u{1 << n}") for n in range(4)},
+    **{f"i{1 << n}": (bytes((0xD0 + n,)), f">i{1 << n}") for n in range(4)},
+    **dict.fromkeys(("f2", "f4", "c8"), (b"\xca", ">f4")),
+    **dict.fromkeys(("f8", "c16"), (b"\xcb", ">f8")),
+}
+"""For each dtype, the msgpack byte that precedes a number, and the dtype of what follows."""
+_DTYPE = re.compile(
+    rf"T|[<>|]({'|'.join(_FORMATS)}|[US][1-9]\d{{0,7}}|[Mm]8(\[([1-9]\d{{0,5}})?[A-Za-z]{{1,2}}\])?)"
+)
+"""Only these texts of a peer are given to NumPy. None describes objects or records."""
+
+
+def write_array(array: Any) -> tuple[bytes | bytearray, list[Any]]:
+    """Return the packed plain form, and the dtype and shape. Raise Unsendable."""
+    dtype = "T" if array.dtype.kind == "T" else array.dtype.str
+    if hasattr(array, "mask"):
+        raise Unsendable("a masked array; send filled() or tolist()")
+    if not _DTYPE.fullmatch(dtype) or array.ndim > DIMENSIONS_MAX:
+        way = {"f": "astype(float)", "c": "astype(complex)"}.get(array.dtype.kind, "tolist()")
+        way = "ravel()" if array.ndim > DIMENSIONS_MAX else way
+        raise Unsendable(f"a NumPy value of dtype {array.dtype}; send {way}")
+    array, details = numpy.asarray(array), [dtype, list(array.shape)]
+    if dtype[1:] in _FORMATS and array.size:
+        return _write_numbers(array), details
+    if array.dtype.kind == "M":
+        array = array.astype(array.dtype.newbyteorder("="))
+        array = numpy.asarray(numpy.datetime_as_string(array))
+    elif array.dtype.kind == "m":
+        array = array.astype("i8")
+    try:
+        return Packer().pack(array.tolist()), details
+    except (TypeError, ValueError):
+        raise Unsendable("an array of text that is not UTF-8; send bytes", ValueError) from None
+
+
+def _write_numbers(array: Any) -> bytearray:
+    prefix, number = _FORMATS[array.dtype.str[1:]]
+    if array.dtype.kind == "c":
+        array = numpy.stack((array.real, array.imag), axis=-1)
+    elif array.dtype.kind == "b":
+        array = array.astype("u1") + _FALSE
+    packed = bytearray(prefix + bytes(numpy.dtype(number).itemsize))
+    for length in reversed(array.shape):
+        packed = bytearray(Packer().pack_array_header(length)) + packed * length
+    _numbers_in(packed, array.shape, prefix, number)[...] = array
+    return packed
+
+
+def _numbers_in(packed: Any, shape: Sequence[int], prefix: bytes, number: str) -> Any:
+    """Return a view of the numbers in a plain form. Raise ValueError if it has another size."""
+    offset, strides = len(prefix), list[int]()
+    size_bytes = offset + numpy.dtype(number).itemsize
+    for length in reversed(shape):
+        head_bytes = len(Packer().pack_array_header(length))
+        strides.insert(0, size_bytes)
+        offset, size_bytes = offset + head_bytes, head_bytes + length * size_bytes
+    if size_bytes != len(packed):
+        raise ValueError(f"its shape needs {size_bytes} bytes, but it has {len(packed)}")
+    return numpy.ndarray(shape, number, packed, offset, strides)
+
+
+def checked_size_bytes(dtype: Any, shape: Any) -> int:
+    """Return the memory that such an array needs. Raise ValueError if it is not supported."""
+    if not isinstance(dtype, str) or not _DTYPE.fullmatch(dtype):
+        raise ValueError("the dtype is not supported")
+    if len(shape) > DIMENSIONS_MAX or not all(type(n) is int and n >= 0 for n in shape):
+        raise ValueError("the shape is invalid")
+    return int(math.prod(shape) * numpy.dtype(dtype).itemsize)
+
+
+def read_array(packed: memoryview, dtype: str, shape: list[int]) -> Any:
+    """Return a writable array for a dtype and shape that were checked. Raise ValueError or
+    TypeError if the plain form does not match them."""
+    if dtype[1:] not in _FORMATS or 0 in shape:
+        return numpy.array(_flatten(decode_payload(packed), shape), dtype).reshape(shape)
+    prefix, number = _FORMATS[dtype[1:]]
+    if dtype[1] == "c":
+        parts = _numbers_in(packed, [*shape, 2], prefix, number)
+        array: Any = numpy.empty(shape, dtype)
+        array.real, array.imag = parts[..., 0], parts[..., 1]
+        return array
+    numbers = _numbers_in(packed, shape, prefix, number)
+    return numpy.array(numbers != _FALSE if dtype[1] == "b" else numbers, dtype, order="C")
+
+
+def _flatten(plain: Any, shape: list[int]) -> list[Any]:
+    """Return the elements. The shape is checked first, because it has bounded the memory."""
+    items = [plain]
+    for length in shape:
+        if not all(type(row) is list and len(row) == length for row in items):
+            raise ValueError("it does not have its shape")
+        items = [item for row in items for item in row]
+    if any(isinstance(item, list | tuple | dict) for item in items):
+        raise ValueError("it does not have its shape")
+    return items

@@ -1,0 +1,60 @@
+"""Pack and unpack requests and results. Plain values need only msgpack."""
+
+from typing import Any
+
+from balancer.values.registry import new_packer
+from balancer.wire import typed_payload
+from balancer.wire.encoding import Blob, WireError, decode_payload
+
+NOT_PLAIN = (TypeError, ValueError, OverflowError)
+"""What msgpack raises for a value that it cannot represent."""
+
+
+def pack_value(value: Any) -> bytes:
+    """Return a plain or a typed payload. Raise Unsendable if neither can represent the value."""
+    try:
+        packed: bytes = new_packer[0]().pack(value)
+    except NOT_PLAIN:
+        if _is_plain(value):
+            raise  # a signal handler raised it during packing
+    else:
+        return packed
+    return pack_typed(value)
+
+
+def _is_plain(value: Any) -> bool:
+    try:
+        new_packer[0]().pack(value)
+    except NOT_PLAIN:
+        return False
+    return True
+
+
+def pack_typed(value: Any) -> bytes:
+    """Do what ``pack_value`` does, for a value that msgpack has refused."""
+    from balancer.values.writer import write_payload
+
+    return write_payload(value)
+
+
+def unpack_value(payload: Blob) -> Any:
+    """Return the value of a plain or a typed payload, or raise WireError."""
+    try:
+        return decode_payload(payload)
+    except WireError:
+        types, plain = typed_payload.split(payload)
+        if types is None:
+            raise
+    return unpack_typed(types, plain)
+
+
+def unpack_typed(types: bytes, plain: Blob | memoryview) -> Any:
+    """Return the value for the two parts of a typed payload, or raise WireError."""
+    from balancer.values.reader import read_value
+
+    return read_value(types, typed_payload.view_of(plain))
+
+
+def plain_form(value: Any) -> Any:
+    """Return the value as a plain client gets it. Raise Unsendable or WireError."""
+    return decode_payload(typed_payload.split(pack_value(value))[1])

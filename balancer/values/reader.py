@@ -1,0 +1,143 @@
+"""Read a plain msgpack value as the types that its description names.
+
+Both come from a peer. Each step reads a part of the value, so time and memory are bounded by its
+size. A name selects a type from a fixed table or from the registry, and is never imported.
+"""
+
+import dataclasses
+from collections.abc import Iterator
+from enum import Enum
+from itertools import chain, repeat
+from typing import Any
+
+from balancer.values import registry, standard_types
+from balancer.values.writer import DEPTH_MAX
+from balancer.wire.encoding import UnpackError, WireError, decode_payload, to_key, unpacker_of
+from balancer.wire.places import at_place
+
+ARRAY_BYTES_LEAST = 256 * 1024 * 1024
+ARRAY_GROWTH_MAX = 16
+"""NumPy pads each text to the width of its array, so a short payload can describe a huge array.
+The arrays of a payload may take ARRAY_BYTES_LEAST, or this multiple of its size."""
+PROBLEM_CHARS_MAX = 300
+_INVALID = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RecursionError)
+
+
+def read_value(types: bytes, plain: memoryview) -> Any:
+    """Return the value. Raise WireError, with the place, if it does not match its types."""
+    reader = _Reader(plain)
+    try:
+        value = reader.read(decode_payload(types), 0)
+        if reader.unpacker.tell() != len(plain):
+            raise WireError("not msgpack: more than one value")
+    except (*_INVALID, UnpackError) as error:
+        problem = str(error)[:PROBLEM_CHARS_MAX].encode(errors="replace").decode()
+        if not isinstance(error, WireError):
+            problem = f"the value does not match its types: {problem}"
+        raise WireError(at_place(reader.steps, problem)) from error
+    return value
+
+
+class _Reader:
+    def __init__(self, plain: memoryview) -> None:
+        self.unpacker = unpacker_of(plain)
+        self.steps: list[Any] = []
+        """The keys and indexes that lead to the current part."""
+        self._plain = plain
+        self._array_bytes_left = max(ARRAY_BYTES_LEAST, ARRAY_GROWTH_MAX * len(plain))
+        self._keeps_tuples = False
+        """True within an object that is built again. Elsewhere tuples arrive as lists."""
+
+    def read(self, description: Any, depth: int) -> Any:
+        """Return the next part."""
+        if description is None:
+            return decode_payload(self._next_packed())
+        if depth > DEPTH_MAX:
+            raise WireError("it is nested too deeply")
+        name, details = description[0], description[1:4]
+        if name in standard_types.READERS:
+            return standard_types.READERS[name](self.read(None, depth), *details)
+        if name == "map":
+            return self._read_map(details[0], details[1], depth + 1)
+        if name in ("list", "tuple", "set", "frozenset"):
+            return self._collect(name, self._read_items(description[1:], depth + 1))
+        if name == "object":
+            return self._read_object(details[0], details[1], depth + 1)
+        if name in ("ndarray", "numpy_scalar"):
+            return self._read_array(details[0], details[1], name == "numpy_scalar")
+        return self.read(None, depth)  # a later version may know more types
+
+    def _next_packed(self) -> memoryview:
+        start = self.unpacker.tell()
+        self.unpacker.skip()
+        return self._plain[start : self.unpacker.tell()]
+
+    def _read_items(self, runs: list[Any], depth: int) -> list[Any]:
+        items = []
+        for index, description in enumerate(_expand(runs, self.unpacker.read_array_header())):
+            self.steps.append(index)
+            items.append(self.read(description, depth))
+            self.steps.pop()
+        return items
+
+    def _collect(self, name: str, items: list[Any]) -> Any:
+        if name in ("list", "tuple"):
+            return tuple(items) if name == "tuple" and self._keeps_tuples else items
+        try:
+            return (set if name == "set" else frozenset)(map(to_key, items))
+        except (WireError, TypeError):
+            return items  # its dataclasses have arrived as dicts
+
+    def _read_map(self, keys: list[Any], items: list[Any], depth: int) -> dict[Any, Any]:
+        count, found = self.unpacker.read_map_header(), {}
+        for of_key, of_item in zip(_expand(keys, count), _expand(items, count), strict=True):
+            key = self.read(of_key, depth)
+            if type(key) is dict:
+                raise WireError("a key is an object; call balancer.register_type() at this end")
+            self.steps.append(key)
+            found[to_key(key)] = self.read(of_item, depth)
+            self.steps.pop()
+        return found
+
+    def _read_object(self, name: str, description: Any, depth: int) -> Any:
+        entry = registry.by_name.get(name)
+        outer, self._keeps_tuples = self._keeps_tuples, entry is not None
+        form = self.read(description, depth)
+        self._keeps_tuples = outer
+        if entry is None:
+            return form
+        try:
+            return entry.decode(form) if entry.decode else _from_default_form(entry.cls, form)
+        except (Exception, SystemExit) as error:
+            raise WireError(f"decoding a {name} raised {type(error).__name__}: {error}") from error
+
+    def _read_array(self, dtype: Any, shape: Any, is_scalar: bool) -> Any:
+        try:
+            from balancer.values.arrays import checked_size_bytes, read_array
+        except ImportError:
+            return self.read(None, 0)  # NumPy is not installed
+        self._array_bytes_left -= checked_size_bytes(dtype, shape)
+        if self._array_bytes_left < 0:
+            raise WireError("the array needs far more memory than its payload; send tolist()")
+        array = read_array(self._next_packed(), dtype, shape)
+        return array[()] if is_scalar else array
+
+
+def _expand(runs: list[Any], count: int) -> Iterator[Any]:
+    """Return the description of each of ``count`` items."""
+    counts = runs[::2]
+    if len(runs) % 2 or sum(counts) != count or min(counts, default=1) < 1:
+        raise ValueError(f"it has {count} items")
+    return chain.from_iterable(map(repeat, runs[1::2], counts))
+
+
+def _from_default_form(cls: Any, form: Any) -> Any:
+    if issubclass(cls, Enum):
+        return cls(form)
+    if issubclass(cls, tuple):
+        return cls(*form)
+    later = {field.name for field in dataclasses.fields(cls) if not field.init}
+    value = cls(**{name: item for name, item in form.items() if name not in later})
+    for name in later & form.keys():
+        object.__setattr__(value, name, form[name])  # the class may be frozen
+    return value

@@ -1,0 +1,74 @@
+"""The classes that this process has registered. A peer can have no other class of a user built."""
+
+from collections.abc import Callable
+from enum import Enum
+from functools import partial
+from typing import Any, NamedTuple, TypeVar
+
+from balancer.wire.worker_messages import Packer
+
+Value = TypeVar("Value")
+
+PACKED_BY_MSGPACK = (int, float, str, bytes, bytearray, list, tuple, dict)
+
+
+class Registered(NamedTuple):
+    cls: type
+    name: str
+    encode: Callable[[Any], Any] | None
+    decode: Callable[[Any], Any] | None
+
+
+by_class: dict[type, Registered] = {}
+by_name: dict[str, Registered] = {}
+new_packer: list[Callable[[], Any]] = [Packer]
+"""Its only item creates a packer that raises TypeError for the objects of registered classes."""
+
+
+def register_type(
+    cls: type[Value],
+    encode: Callable[[Value], Any] | None = None,
+    decode: Callable[[Any], Value] | None = None,
+    *,
+    name: str | None = None,
+) -> type[Value]:
+    """Let this process send and receive objects of a class. Return the class, as a decorator does.
+
+    - ``encode`` returns a value that can be sent in place of an object.
+    - ``decode`` returns the object for that value. The value comes from a peer.
+    - ``name`` must be the same at both ends. The default is the name of the class.
+
+    Dataclasses, enums and named tuples need neither function. Raises TypeError if an argument is
+    missing or invalid, and ValueError if another class has the name.
+    """
+    if not isinstance(cls, type) or cls in (*PACKED_BY_MSGPACK, bool, type(None), object):
+        raise TypeError(f"register_type takes a class that msgpack lacks, not {cls!r}")
+    if not all(function is None or callable(function) for function in (encode, decode)):
+        raise TypeError("encode and decode must be functions; pass a name as name=…")
+    if (encode is None) != (decode is None) or (encode is None and not has_default_form(cls)):
+        raise TypeError(f"pass both functions: register_type({cls.__name__}, encode, decode)")
+    if name is not None and (not isinstance(name, str) or not name):
+        raise TypeError(f"name must be a str that is not empty, not {name!r}")
+    entry = Registered(cls, name or cls.__name__, encode, decode)
+    other = by_name.get(entry.name, entry).cls
+    if not is_same_definition(cls, other):
+        raise ValueError(
+            f"{other.__module__}.{other.__qualname__} is registered as {entry.name!r}: "
+            "pass another name=…"
+        )
+    by_class[cls] = by_name[entry.name] = entry
+    if issubclass(cls, PACKED_BY_MSGPACK):
+        new_packer[0] = partial(Packer, strict_types=True)
+    return cls
+
+
+def has_default_form(cls: type) -> bool:
+    """Return True for a dataclass, an enum and a named tuple."""
+    is_named_tuple = issubclass(cls, tuple) and hasattr(cls, "_fields")
+    return is_named_tuple or issubclass(cls, Enum) or hasattr(cls, "__dataclass_fields__")
+
+
+def is_same_definition(one: type, other: type) -> bool:
+    """Return True for one class, even if its module was loaded twice, or also as a script."""
+    modules = {one.__module__, other.__module__} - {"__main__", "__mp_main__"}
+    return one.__qualname__ == other.__qualname__ and len(modules) <= 1

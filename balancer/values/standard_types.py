@@ -1,0 +1,96 @@
+"""The plain forms of the standard library's types that are no containers."""
+
+import re
+from collections.abc import Callable
+from datetime import date, datetime, time, timedelta, tzinfo
+from decimal import Decimal
+from functools import partial
+from pathlib import Path, PurePosixPath, PureWindowsPath
+from typing import Any
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+_AS_TEXT = {
+    "decimal": Decimal,
+    "uuid": UUID,
+    "path": Path,
+    "posix_path": PurePosixPath,
+    "windows_path": PureWindowsPath,
+}
+_DURATION = re.compile(r"(-?)P(?:(\d{1,10})D)?T(\d{1,15})(?:\.(\d{1,6}))?S")
+_ZONE = re.compile(r"[A-Za-z][\w+-]{0,30}(/[A-Za-z][\w+-]{0,30}){0,3}", re.ASCII)
+
+
+def to_plain(value: Any) -> tuple[Any, list[Any] | None] | None:
+    """Return the plain form and the description of a value, or None if it has another type."""
+    if isinstance(value, datetime | time):
+        if value != value:  # pandas.NaT is a datetime
+            return None, None
+        zone = value.tzinfo.key if isinstance(value.tzinfo, ZoneInfo) else None
+        name = "datetime" if isinstance(value, datetime) else "time"
+        return value.isoformat(), [name, zone, value.fold] if zone or value.fold else [name]
+    if isinstance(value, date):
+        return value.isoformat(), ["date"]
+    if isinstance(value, timedelta):
+        return _write_duration(value), ["timedelta"]
+    if isinstance(value, complex):
+        return [value.real, value.imag], ["complex"]
+    for name, cls in _AS_TEXT.items():
+        if isinstance(value, cls):
+            return str(value), [name]
+    return None
+
+
+def _read_text(cls: type, text: Any) -> Any:
+    if not isinstance(text, str):
+        raise TypeError("it is not a string")
+    return cls(text)
+
+
+def _write_duration(value: timedelta) -> str:
+    length = abs(value)
+    sign = "-" if value.days < 0 else ""
+    days = f"{length.days}D" if length.days else ""
+    fraction = f".{length.microseconds:06}".rstrip(".0")
+    return f"{sign}P{days}T{length.seconds}{fraction}S"
+
+
+def _read_duration(text: str) -> timedelta:
+    found = _DURATION.fullmatch(text)
+    if found is None:
+        raise ValueError("not a duration like P1DT90.5S")
+    sign, days, seconds, fraction = found.groups("0")
+    length = timedelta(int(days), int(seconds), int(fraction.ljust(6, "0")))
+    return -length if sign else length
+
+
+def _read_datetime(text: str, zone: str | None = None, fold: int = 0) -> datetime:
+    value = datetime.fromisoformat(text)
+    if zone is None and not fold:
+        return value
+    in_zone = value.replace(tzinfo=_find_zone(zone) or value.tzinfo, fold=fold)
+    # The two machines may have different rules for the zone. The instant must stay the same.
+    return in_zone if in_zone.utcoffset() == value.utcoffset() else value
+
+
+def _read_time(text: str, zone: str | None = None, fold: int = 0) -> time:
+    value = time.fromisoformat(text)
+    return value.replace(tzinfo=_find_zone(zone) or value.tzinfo, fold=fold)
+
+
+def _find_zone(key: str | None) -> tzinfo | None:
+    try:
+        return ZoneInfo(key) if key and _ZONE.fullmatch(key) else None
+    except (KeyError, ValueError, OSError):
+        return None
+
+
+READERS: dict[str, Callable[..., Any]] = {
+    **{name: partial(_read_text, cls) for name, cls in _AS_TEXT.items()},
+    "datetime": _read_datetime,
+    "time": _read_time,
+    "date": date.fromisoformat,
+    "timedelta": _read_duration,
+    "complex": lambda parts: complex(*parts),
+}
+"""Each takes the plain form and the rest of the description."""

@@ -1,0 +1,50 @@
+"""The error for a value that cannot be sent. It names the place and what to send instead."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from balancer.wire.places import at_place
+
+_METHODS = {
+    "model_dump": "model_dump()",
+    "to_dict": "to_dict()",
+    "toarray": "toarray()",
+    "tolist": "tolist()",
+    "isoformat": "isoformat()",
+    "getvalue": "getvalue()",
+    "read": "what read() returns",
+    "getpixel": "the bytes that save() writes",
+    "__await__": "the result of await",
+}
+"""What to send in place of an object that has this method. The first match counts."""
+
+
+class Unsendable(Exception):
+    """A part of a value cannot be sent. A client raises an error of type ``kind`` for it."""
+
+    def __init__(self, problem: str, kind: type[Exception] = TypeError) -> None:
+        super().__init__(problem)
+        self.problem = problem
+        self.kind = kind
+        self.steps: list[Any] = []
+        """The keys and indexes that lead to the part."""
+
+    def __str__(self) -> str:
+        return at_place(self.steps, self.problem)
+
+
+def refusal_of(value: Any) -> Unsendable:
+    """Return the error for a value that is no container and has no plain form."""
+    if isinstance(value, int):
+        return Unsendable("an int of more than 64 bits; send str() or a Decimal", OverflowError)
+    if isinstance(value, str):
+        problem = "a str with a surrogate, which UTF-8 lacks; send bytes, as from os.fsencode()"
+        return Unsendable(problem, ValueError)
+    cls = type(value)
+    ways = [way for method, way in _METHODS.items() if hasattr(cls, method)]
+    if isinstance(value, Iterable):
+        ways.append("list() of it")
+    way = ways[0] if ways else "a dict or a str"
+    return Unsendable(
+        f"an object of type {cls.__name__}; send {way}, or use balancer.register_type()"
+    )

@@ -1,0 +1,193 @@
+"""Write a value as plain msgpack, and describe the types that this form lacks."""
+
+import contextlib
+import dataclasses
+import reprlib
+import sys
+from collections import deque
+from collections.abc import Collection, Mapping, MappingView
+from enum import Enum
+from typing import Any
+
+from balancer.values import registry, standard_types
+from balancer.values.payloads import NOT_PLAIN
+from balancer.values.unsendable import Unsendable, refusal_of
+from balancer.wire.typed_payload import head_for
+from balancer.wire.worker_messages import Packer
+
+DEPTH_MAX = 200
+"""How deep a part with a description may lie."""
+_ALL_PLAIN = {type(None), bool, int, float, str, bytes, list, dict, tuple}
+
+Description = list[Any] | None
+"""The name of a type and its details. None stands for a plain value."""
+
+
+def write_payload(value: Any) -> bytes:
+    """Return a typed payload, or a plain one if no part needs a description. Raise Unsendable."""
+    writer = _Writer()
+    try:
+        types = writer.write(value, 0)
+    except RecursionError:
+        problem = "it is nested too deeply, or contains itself; send a flat list"
+        raise Unsendable(problem, ValueError) from None
+    head = b"" if types is None else head_for(Packer().pack(types))
+    return b"".join((head, writer.packed))
+
+
+class _Writer:
+    def __init__(self) -> None:
+        self.packed = bytearray()
+        self._packer = Packer()
+        self._pack_exact = Packer(strict_types=True).pack
+        self._pack_whole = registry.new_packer[0]().pack
+        """Packs a part that needs no description, and raises for any other."""
+        self._open: set[int] = set()
+        """The ids of the parts that enclose the current one."""
+        self._is_in_key = False
+
+    def write(self, value: Any, depth: int) -> Description:
+        """Append the plain form of a value, and return its description."""
+        if type(value) in _ALL_PLAIN:
+            try:
+                self.packed += self._pack_whole(value)
+                return None
+            except NOT_PLAIN:
+                pass
+        if depth > DEPTH_MAX or id(value) in self._open:
+            raise RecursionError
+        self._open.add(id(value))
+        description = self._write_by_type(value, depth + 1)
+        self._open.remove(id(value))
+        return description
+
+    def _write_by_type(self, value: Any, depth: int) -> Description:
+        entry = _entry_for(type(value))
+        if entry is not None:
+            return self._write_object(value, entry, depth)
+        if isinstance(value, Mapping):
+            return self._write_map(value, depth)
+        if isinstance(value, set | frozenset):
+            name = "set" if isinstance(value, set) else "frozenset"
+            return [name, *self._write_items(_in_order(value), depth)]
+        if isinstance(value, tuple) and not _is_extension(type(value)):
+            return ["tuple", *self._write_items(value, depth)]
+        if isinstance(value, list | deque | MappingView):
+            runs = self._write_items(list(value), depth)  # type: ignore[arg-type]  # views iterate
+            return ["list", *runs] if any(runs[1::2]) else None
+        numpy = sys.modules.get("numpy")  # without it, the value cannot be one of NumPy
+        if numpy is not None and isinstance(value, numpy.ndarray | numpy.generic):
+            return self._write_numpy(value, isinstance(value, numpy.generic), depth)
+        plain, description = standard_types.to_plain(value) or (value, None)
+        try:
+            self.packed += self._packer.pack(plain)
+        except NOT_PLAIN:
+            raise refusal_of(plain) from None
+        return description
+
+    def _write_items(self, items: Collection[Any], depth: int) -> list[Any]:
+        self.packed += self._packer.pack_array_header(len(items))
+        runs: list[Any] = []
+        for index, item in enumerate(items):
+            try:
+                _add_to_runs(runs, self.write(item, depth))
+            except Unsendable as error:
+                error.steps.insert(0, index)
+                raise
+        return runs
+
+    def _write_map(self, value: Mapping[Any, Any], depth: int) -> Description:
+        pairs = list(value.items())
+        self.packed += self._packer.pack_map_header(len(pairs))
+        keys: list[Any] = []
+        items: list[Any] = []
+        for key, item in pairs:
+            _add_to_runs(keys, self._write_key(key, depth))
+            try:
+                _add_to_runs(items, self.write(item, depth))
+            except Unsendable as error:
+                error.steps.insert(0, key)
+                raise
+        return ["map", keys, items] if any(keys[1::2]) or any(items[1::2]) else None
+
+    def _write_key(self, key: Any, depth: int) -> Description:
+        was_in_key, self._is_in_key = self._is_in_key, True
+        try:
+            return self.write(key, depth)
+        except Unsendable as error:
+            problem = f"the key {reprlib.repr(key)}: {error}"
+            raise Unsendable(problem, error.kind) from error.__cause__
+        finally:
+            self._is_in_key = was_in_key
+
+    def _write_object(self, value: Any, entry: registry.Registered, depth: int) -> Description:
+        try:
+            form = (entry.encode or _default_form)(value)
+        except RecursionError:
+            raise
+        except Exception as error:
+            problem = f"encoding a {type(value).__name__} raised {type(error).__name__}: {error}"
+            raise Unsendable(problem, ValueError) from error
+        if self._is_in_key and isinstance(form, dict) and entry.cls not in registry.by_class:
+            raise Unsendable("a dataclass; send astuple() of it, or use balancer.register_type()")
+        # The reader may build the object again. It then needs its tuples and enums as they were.
+        outer, self._pack_whole = self._pack_whole, self._pack_exact
+        description = self.write(form, depth)
+        self._pack_whole = outer
+        return ["object", entry.name, description]
+
+    def _write_numpy(self, value: Any, is_scalar: bool, depth: int) -> Description:
+        if is_scalar and value.dtype.kind in "biufcUS":
+            item = value.item()
+            if type(item) is not type(value):  # Python has no longdouble
+                return self.write(item, depth)
+        from balancer.values.arrays import write_array
+
+        packed, details = write_array(value)
+        self.packed += packed
+        return ["numpy_scalar" if is_scalar else "ndarray", *details]
+
+
+def _entry_for(cls: type) -> registry.Registered | None:
+    """Return how objects of a class are written under a name, or None if they are not."""
+    if cls in _ALL_PLAIN:
+        return None
+    for base in cls.__mro__:
+        entry = registry.by_class.get(base)
+        if entry is not None and (base is cls or entry.encode is not None):
+            return entry
+    if not registry.has_default_form(cls) or _is_extension(cls):
+        return None
+    namesake = registry.by_name.get(cls.__name__)
+    is_taken = namesake is not None and not registry.is_same_definition(cls, namesake.cls)
+    return registry.Registered(cls, "" if is_taken else cls.__name__, None, None)
+
+
+def _is_extension(cls: type) -> bool:
+    """Return True for msgpack's own classes. Its ExtType is a named tuple."""
+    return cls.__module__ == "msgpack.ext"
+
+
+def _default_form(value: Any) -> Any:
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, tuple):
+        return list(value)
+    if isinstance(value, dict):
+        return dict(value)  # as msgpack packs a dataclass that is a dict, too
+    return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+
+
+def _in_order(items: Collection[Any]) -> Collection[Any]:
+    """Sort a set if that is possible, so that every worker gives a plain client the same list."""
+    with contextlib.suppress(TypeError, ValueError, ArithmeticError):
+        return sorted(items)
+    return items
+
+
+def _add_to_runs(runs: list[Any], description: Description) -> None:
+    """Add an item to a list of the form ``count, description, count, description, …``."""
+    if runs and runs[-1] == description:
+        runs[-2] += 1
+    else:
+        runs += (1, description)

@@ -1,0 +1,58 @@
+"""A typed payload: a plain msgpack value, and a description of the Python types of its parts.
+
+It is the msgpack map ``{"types": bytes, "body": value}`` with MARK in place of the first byte. The
+balancer cuts it at known offsets and decodes neither part, so every peer can get the plain value.
+"""
+
+from typing import Any
+
+from balancer.wire.encoding import Blob, WireError, decode_map
+
+MARK = 0xC1
+"""No msgpack value begins with this byte."""
+TYPES_KEY = b"\xa5types"
+_HEAD = bytes((MARK,)) + TYPES_KEY + b"\xc6"
+_TYPES_AT = len(_HEAD) + 4
+_BODY_KEY = b"\xa4body"
+
+
+def view_of(payload: Blob | memoryview) -> memoryview:
+    """Return the content of a frame without copying it."""
+    return memoryview(payload) if isinstance(payload, bytes | memoryview) else payload.buffer
+
+
+def head_for(types: bytes) -> bytes:
+    """Return what precedes the plain value in a payload with these packed types."""
+    return b"".join((_HEAD, len(types).to_bytes(4, "big"), types, _BODY_KEY))
+
+
+def split(payload: Blob) -> tuple[bytes | None, Blob]:
+    """Return the packed types and the plain value. Return None and the payload itself if it is not
+    a typed payload."""
+    if isinstance(payload, bytes) and not payload.startswith(_HEAD):
+        return None, payload
+    view = view_of(payload)
+    if view[: len(_HEAD)] != _HEAD:
+        return None, payload
+    types_end = _TYPES_AT + int.from_bytes(view[len(_HEAD) : _TYPES_AT], "big")
+    value_at = types_end + len(_BODY_KEY)
+    if view[types_end:value_at] != _BODY_KEY or value_at == len(view):
+        return None, payload
+    return bytes(view[_TYPES_AT:types_end]), bytes(view[value_at:])
+
+
+def decode_task_header(header: Blob, bytes_max: int) -> dict[str, Any]:
+    """Return the map in a header, or raise WireError. One that begins with types may be above the
+    limit, because they were part of a payload."""
+    if len(header) > bytes_max and view_of(header)[1 : 1 + len(TYPES_KEY)] == TYPES_KEY:
+        bytes_max = len(header)
+    return decode_map(header, bytes_max)
+
+
+def join(types: object, plain: Blob) -> Blob:
+    """Return the payload that ``split`` has cut. Raise WireError if the types are not bytes."""
+    if types is None:
+        return plain
+    if not isinstance(types, bytes):
+        raise WireError("types must be of type bytes")
+    return b"".join((head_for(types), view_of(plain)))
