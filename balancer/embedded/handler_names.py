@@ -36,6 +36,15 @@ def _module_of(handler: Callable[..., Any]) -> str:
     return file.stem
 
 
+def share_script(spec: str) -> None:
+    """Let this process import its own script as the running module, if the handler is in it. A
+    second copy would have other classes, whose objects never equal those of the caller."""
+    main, module = sys.modules["__main__"], spec.partition(":")[0]
+    file = Path(getattr(main, "__file__", None) or "")
+    if module == (main.__spec__.name if main.__spec__ else file.stem):
+        sys.modules.setdefault(module, main)
+
+
 def refuse_during_import() -> None:
     """Raise UnguardedScript in a worker process that imports the script that started it. The script
     would start clusters without end."""

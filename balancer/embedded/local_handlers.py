@@ -16,6 +16,7 @@ from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater,
 from balancer.core.later_retries import FIRST_DELAY_S
 from balancer.core.pool import Pools
 from balancer.core.routes import Routes
+from balancer.embedded.handler_names import share_script
 from balancer.values.payloads import unpack_typed
 from balancer.wire import reply_encoding, worker_messages
 from balancer.wire.reply import Reply, decode_reply
@@ -44,6 +45,8 @@ class LocalHandlers:
 
     def __init__(self, config: Config) -> None:
         pools = [pool for pool in config.pools if pool.handler is not None]
+        for pool in pools:
+            share_script(str(pool.handler))
         self._handlers = {pool.name: load(str(pool.handler), keeps_limits=False) for pool in pools}
         self._traceback: TracebackType | None = None
         """Where the latest call of a handler has failed."""

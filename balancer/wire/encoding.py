@@ -86,8 +86,8 @@ def _unreadable(error: Exception, payload: Blob | memoryview) -> WireError:
             return WireError(find_problem(_decode_any_text(payload), _text_problem) or _NOT_UTF_8)
         except (ValueError, TypeError, RecursionError):
             pass  # it has other faults, too
-    if isinstance(error, msgpack.StackError):
-        return WireError("nested too deeply: msgpack reads 1,024 levels; send a flat list")
+    if isinstance(error, msgpack.StackError | RecursionError):
+        return WireError("it is nested too deeply; send a flat list")
     return WireError(NOT_MSGPACK)
 
 

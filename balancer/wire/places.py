@@ -19,7 +19,7 @@ def at_place(steps: Sequence[Any], problem: str) -> str:
 def _name(step: Any) -> str:
     if isinstance(step, str) and step.isidentifier() and len(step) <= NAME_CHARS_MAX:
         return f".{step}"
-    return f"[{reprlib.repr(step)}]"
+    return f"[{reprlib.repr(step)[:NAME_CHARS_MAX]}]"
 
 
 def find_problem(value: Any, problem_of: Callable[[Any, bool], str]) -> str:

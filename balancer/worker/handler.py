@@ -146,7 +146,7 @@ class Handler:
         results = self.handle(requests, make_current)
         if results is None and self.never_returns:
             return [None] * count
-        if not isinstance(results, list | tuple):
+        if not isinstance(results, list | tuple) and not _is_array(results):
             kind = type(results).__name__
             raise TypeError(f"batch() must return a list of results, not {kind}")
         if len(results) != count:
@@ -277,3 +277,7 @@ def _within_retries(call: Callable[[Any], Any], retries: int) -> Callable[[Any],
         raise Decline
 
     return call_within_retries
+
+
+def _is_array(value: Any) -> bool:
+    return hasattr(type(value), "__array_interface__") and getattr(value, "ndim", 0) > 0

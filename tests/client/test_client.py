@@ -126,7 +126,7 @@ def test_the_header_says_what_the_caller_wants() -> None:
     assert (patient.header.try_timeout_s, patient.header.priority) == (2.0, 2)
 
 
-@pytest.mark.parametrize("payload", [object(), {1, 2}, 2**64, "\ud800"])
+@pytest.mark.parametrize("payload", [object(), range(2), 2**64, "\ud800"])
 def test_what_msgpack_cannot_carry_is_refused_and_not_sent(payload: Any) -> None:
     with balancing() as up, Client(up.address) as client:
         with pytest.raises((TypeError, ValueError, OverflowError)):
@@ -152,19 +152,19 @@ CYCLE.append(CYCLE)
 @pytest.mark.parametrize(
     ("payload", "kind", "text"),
     [
-        ({"rows": [1, Array()]}, TypeError, r"payload\['rows'\]\[1\] cannot .*its tolist\(\) can"),
-        ([{"a": {1, 2}}], TypeError, r"payload\[0\]\['a'\] cannot be packed .*; a list can"),
-        ({"a": (0, 2**64)}, OverflowError, r"payload\['a'\]\[1\] cannot .*out of range"),
-        ({"a": "\ud800"}, ValueError, r"payload\['a'\] cannot .*surrogates not allowed"),
-        ({(1, frozenset()): 1}, TypeError, r"payload key \(1, frozenset\(\)\)\[1\] cannot"),
-        (object(), TypeError, "payload cannot be packed as msgpack"),
-        (CYCLE, ValueError, "payload is nested too deeply, or contains itself"),
+        ({"rows": [1, Array()]}, TypeError, r"at rows\[1\]: .* Array; send tolist\(\)"),
+        ([{"a b": range(2)}], TypeError, r"at \[0\]\['a b'\]: .* range; send list\(\)"),
+        ({"a": (0, 2**64)}, OverflowError, r"at a\[1\]: an int of more than 64 bits; send str"),
+        ({"a": "\ud800"}, ValueError, "at a: a str with a surrogate.*; send bytes"),
+        ({"a": {(1, ...): 1}}, TypeError, r"at a: the key \(1, Ellipsis\): at \[1\]: an object"),
+        (object(), TypeError, "an object of type object; .*register_type"),
+        (CYCLE, ValueError, "it is nested too deeply, or contains itself"),
     ],
 )
 def test_the_error_names_the_place_of_what_msgpack_cannot_carry(
     payload: Any, kind: type[Exception], text: str
 ) -> None:
-    with Client() as client, pytest.raises(kind, match=f"^{text}"):
+    with Client() as client, pytest.raises(kind, match=f"^payload cannot .* msgpack: {text}"):
         client.call(payload)
 
 

@@ -640,7 +640,7 @@ def test_an_array_that_is_a_key_is_read_as_a_tuple_and_others_as_lists() -> None
     assert decode_reply(reply).body == grid
 
 
-@pytest.mark.parametrize("value", [b"\xa1\xff", b"\x81\x81\x01\x01\x02", b"\xc7\x03\xff___"])
+@pytest.mark.parametrize("value", [b"\x81\x81\x01\x01\x02", b"\xc7\x03\xff___"])
 def test_a_value_that_cannot_be_read_is_the_error_of_its_worker(value: bytes) -> None:
     answer = WorkerReply(Outcome.ANSWER, value=value)
     reply = decode_reply(reply_encoding.encode_answer(answer, "mine-2", 3, TRIED, "x"))
@@ -652,18 +652,14 @@ def test_a_value_that_cannot_be_read_is_the_error_of_its_worker(value: bytes) ->
 @pytest.mark.parametrize(
     ("payload", "error"),
     [
-        (b"\xc1", "not msgpack: FormatError"),
-        (nested(2000), "not msgpack: StackError"),
-        (b"\x01\x02", "not msgpack: unpack(b) received extra data."),
+        (b"\xc1", encoding.NOT_MSGPACK),
+        (nested(2000), "it is nested too deeply; send a flat list"),
+        (b"\x01\x02", encoding.NOT_MSGPACK),
         (b"\x81\x81\x01\x02\x01", "a map cannot be a key: {1: 2}"),
         (b"\x81\x92\x03\x81\x01\x02\x01", "a map cannot be a key: {1: 2}"),
-        (b"\x81\x91\x01\xc1", "not msgpack: FormatError"),
-        (
-            b"\xa1\xff",
-            "a string is not UTF-8; send such data as bytes: "
-            "'utf-8' codec can't decode byte 0xff in position 0: invalid start byte",
-        ),
-        (b"", "not msgpack: Unpack failed: incomplete input"),
+        (b"\x81\x91\x01\xc1", encoding.NOT_MSGPACK),
+        (b"\x81\xa1a\x91\xa1\xff", "at a[0]: a string is not UTF-8; send such data as bytes"),
+        (b"", encoding.NOT_MSGPACK),
     ],
     ids=[
         "reserved byte",
@@ -688,7 +684,7 @@ def test_a_key_that_is_nested_deeply_is_read_or_refused() -> None:
         outcome = str(len(encoding.decode_payload(b"\x81" + nested(1000) + b"\x01")))
     except WireError as error:
         outcome = str(error)
-    assert outcome == "1" or "recursion" in outcome
+    assert outcome == "1" or "too deeply" in outcome
 
 
 # --- a worker's reply --------------------------------------------------------------------------

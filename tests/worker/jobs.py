@@ -38,7 +38,7 @@ def reply_with(request: Any) -> Any:
         "False": False,
         "[]": [],
         "{}": {},
-        "a set": {1},
+        "a range": range(1),
         "a big int": 2**64,
         "a lone surrogate": "\ud800",
         "1 MB": b"x" * 1_000_000,

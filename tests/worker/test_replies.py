@@ -95,7 +95,7 @@ def test_a_message_is_cut_so_that_it_fits_the_header(capsys: pytest.CaptureFixtu
 
 
 @pytest.mark.parametrize(
-    "request_", ["a set", "a big int", "a lone surrogate", "nested", "a long failure"]
+    "request_", ["a range", "a big int", "a lone surrogate", "nested", "a long failure"]
 )
 def test_a_result_that_msgpack_cannot_carry_is_an_error_that_says_so(
     request_: str, capsys: pytest.CaptureFixture[str]

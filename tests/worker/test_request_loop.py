@@ -20,7 +20,7 @@ MAX_BODY_BYTES = 200_000
 HOUR_S = 3600.0
 OUTCOMES = [
     *[("reply_with", name) for name in ("None", "''", "b''", "0", "False", "[]", "{}")],
-    *[("reply_with", name) for name in ("a set", "a big int", "a lone surrogate", "nested")],
+    *[("reply_with", name) for name in ("a range", "a big int", "a lone surrogate", "nested")],
     ("reply_with", "1 MB"),
     ("reply_with", "a long failure"),
     ("reply_with", "a failure"),

@@ -8,6 +8,7 @@ import pytest
 
 from balancer.core.events import Outcome, WorkerReply
 from balancer.wire import worker_messages
+from balancer.wire.encoding import NOT_MSGPACK
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
 from balancer.worker.handler import Handler, load
 from balancer.worker.responses import answer
@@ -81,7 +82,7 @@ def test_each_request_has_its_own_current() -> None:
 
 def test_each_that_cannot_be_read_or_has_expired_is_refused_alone() -> None:
     replies = replies_of("reply_with", "0", UNREADABLE, "0", "0", expires_in_s={2: 0.0})
-    assert replies == [answered(0), failed("not msgpack: FormatError", 400), EXPIRED, answered(0)]
+    assert replies == [answered(0), failed(NOT_MSGPACK, 400), EXPIRED, answered(0)]
 
 
 def test_what_expires_while_the_others_are_handled_is_not_begun() -> None:
@@ -90,7 +91,7 @@ def test_what_expires_while_the_others_are_handled_is_not_begun() -> None:
 
 
 def test_each_result_that_cannot_be_sent_is_an_error_alone() -> None:
-    replies = replies_of("reply_with", "a set", "0")
+    replies = replies_of("reply_with", "a range", "0")
     assert replies[0].error.startswith("the result cannot be packed as msgpack: ")
     assert replies[1] == answered(0)
 
@@ -122,7 +123,7 @@ def test_a_number_called_batch_makes_no_batches() -> None:
 
 def test_who_cannot_be_read_or_has_expired_is_not_in_the_list() -> None:
     replies = replies_of("Together", UNREADABLE, 7, 8, 9, expires_in_s={2: 0.0})
-    unreadable = failed("not msgpack: FormatError", 400)
+    unreadable = failed(NOT_MSGPACK, 400)
     assert replies == [unreadable, answered([7, 2]), EXPIRED, answered([9, 2])]
 
 
@@ -218,7 +219,7 @@ def test_the_list_is_user_codes_own() -> None:
 
 
 def test_a_result_that_cannot_be_sent_fails_alone() -> None:
-    reply = reply_to("Together", "reply_with", "a set", "0", "1 MB")
+    reply = reply_to("Together", "reply_with", "a range", "0", "1 MB")
     assert statuses_of(reply) == [404, 500, None, None]
     assert (reply[3], len(reply[4])) == (msgpack.packb(0), 1_000_005)
 

@@ -1,0 +1,167 @@
+"""Values are read as they were written, and invalid typed payloads are refused."""
+
+import random
+import subprocess
+import sys
+from collections import deque
+from dataclasses import dataclass, make_dataclass
+from datetime import datetime
+from enum import Enum
+from zoneinfo import ZoneInfo, available_timezones
+
+import msgpack
+import numpy
+import pytest
+
+from balancer import register_type
+from balancer.core.events import Outcome, WorkerReply
+from balancer.values.payloads import pack_value, plain_form, unpack_value
+from balancer.values.unsendable import Unsendable
+from balancer.wire.encoding import WireError
+from balancer.wire.reply import decode_reply
+from balancer.wire.reply_encoding import encode_answer
+from balancer.wire.typed_payload import head_for
+from balancer.wire.worker_messages import decode_batch, encode_batch
+from tests.cluster.running import PROJECT
+from tests.values.samples import DAY, PAIRS, PLAIN, TYPED, Box
+
+
+@dataclass(frozen=True)
+class Unregistered:
+    part: object
+
+
+def sent(value):
+    return unpack_value(pack_value(value))
+
+
+@pytest.mark.parametrize(("value", "plain"), PAIRS)
+def test_a_value_keeps_its_type_and_has_a_plain_form(value, plain):
+    assert repr(sent(value)) == repr(value)
+    assert plain_form(value) == plain
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        (Unregistered((1, DAY)), {"part": [1, DAY]}),
+        ({Unregistered(1)}, [{"part": 1}]),
+        (make_dataclass("Box", ["other"])(1), {"other": 1}),
+        (Enum("Color", "RED").RED, 1),
+        ({numpy.int8(1): (numpy.float32(0.5), numpy.True_)}, {1: [0.5, True]}),
+        (deque([{DAY: 1}.keys()]), [[DAY]]),
+        ({(1, DAY): 1, Box((1,)): 2}, {(1, DAY): 1, Box((1,)): 2}),
+        ((DAY, msgpack.ExtType(1, b"a")), [DAY, msgpack.ExtType(1, b"a")]),
+    ],
+)
+def test_other_values_arrive_as_the_manual_says(value, expected):
+    assert repr(sent(value)) == repr(expected)
+
+
+def test_a_repeated_hour_keeps_its_zone_and_instant():
+    if "Europe/Berlin" not in available_timezones():
+        pytest.skip("needs tzdata")
+    value = datetime(2024, 10, 27, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin"))
+    assert repr(sent(value)) == repr(value)
+
+
+@pytest.mark.parametrize("dtype", [*"?bBhHiIqQefdFDUS", ">i4", ">c8", "M8[ns]", ">M8[D]", "m8[5s]"])
+def test_an_array_keeps_its_dtype_and_shape(dtype):
+    for shape in [(), (0,), (2, 0, 3), (15,), (3, 16, 2), (1, 65536)]:
+        array = numpy.asarray(numpy.random.default_rng(1).integers(-9, 99, shape)).astype(dtype).T
+        back = sent(array)
+        numpy.testing.assert_array_equal(back, array, strict=True)
+        assert back.flags.writeable
+        if array.dtype.kind not in "cMm":
+            assert plain_form(array) == array.tolist()
+
+
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        (numpy.array([None]), "dtype object; send tolist"),
+        (numpy.zeros(1, "i4,f4"), "send tolist"),
+        (numpy.ma.array([1], mask=[True]), "send filled"),
+        ({Unregistered(1): 2}, "the key .* send astuple"),
+    ],
+)
+def test_a_value_without_a_plain_form_is_refused(value, text):
+    with pytest.raises(Unsendable, match=rf"^at \[0\].part: .*{text}"):
+        pack_value([Unregistered(value)])
+
+
+@pytest.mark.parametrize(
+    ("types", "plain", "text"),
+    [
+        (["ndarray", "|O", [1]], [1], "dtype is not supported"),
+        (["ndarray", "<f8", [1000]], [1.0], "needs 9003 bytes"),
+        (["ndarray", "<U9999999", [8]], [""] * 8, "far more memory"),
+        (["ndarray", "<U99", [1]], [[""] * 9], "not have its shape"),
+        (["list", 2**60, None], [1], "it has 1 items"),
+        (["list", 1, ["object", "Fraction", None]], [[1, 0]], r"at \[0\]: .*ZeroDivisionError"),
+    ],
+)
+def test_a_wrong_description_is_refused(types, plain, text):
+    with pytest.raises(WireError, match=text):
+        unpack_value(head_for(msgpack.packb(types)) + msgpack.packb(plain))
+
+
+@pytest.mark.parametrize("types", [["object", "decimal.Decimal", None], ["of a later version"]])
+def test_an_unknown_name_gives_the_plain_form(types):
+    assert unpack_value(head_for(msgpack.packb(types)) + msgpack.packb("1")) == "1"
+
+
+@pytest.mark.filterwarnings("ignore")
+def test_a_damaged_payload_raises_only_wire_errors():
+    dice, refused = random.Random(1), 0
+    for value in TYPED * 300:
+        packed = bytearray(pack_value(value))
+        packed[dice.randrange(len(packed))] = dice.randrange(256)
+        try:
+            unpack_value(bytes(packed))
+        except WireError:
+            refused += 1
+    assert refused > 1000
+
+
+def test_a_registration_that_cannot_work_is_refused():
+    with pytest.raises(TypeError, match="pass both functions"):
+        register_type(range)
+    with pytest.raises(ValueError, match="pass another name"):
+        register_type(Unregistered, name="Box")
+
+
+def test_a_batch_for_an_endpoint_has_plain_payloads():
+    payloads = [pack_value(TYPED * 50), pack_value(1)]
+    frames = encode_batch([("a", 1, 1.0, None)] * 2, payloads)
+    assert [msgpack.unpackb(frame) for frame in frames[1:]] == [PLAIN * 50, 1]
+    assert [task.payload for task in decode_batch(frames)] == payloads
+
+
+def body_of(packed):
+    return decode_reply(
+        encode_answer(WorkerReply(Outcome.ANSWER, 200, packed), "a", 1, (), None)
+    ).body
+
+
+def test_a_result_may_be_as_deep_as_msgpack_reads():
+    body = body_of(b"\x91" * 1024 + b"\x07")
+    for _ in range(1024):
+        (body,) = body
+    assert body == 7
+
+
+def test_text_of_a_result_that_is_not_utf_8_arrives_as_bytes():
+    packed = msgpack.packb({b"\xff": ["é", b"caf\xe9"]}, use_bin_type=False)
+    assert body_of(packed) == {b"\xff": ["é", b"caf\xe9"]}
+
+
+def test_numpy_is_needed_only_for_arrays():
+    program = f"""
+import sys, balancer.worker.request_loop, balancer.client
+from balancer.values.payloads import *
+assert unpack_value(pack_value({{1}})) == {{1}} and "numpy" not in sys.modules
+sys.modules["numpy"] = None
+assert unpack_value({pack_value(numpy.arange(2))!r}) == [0, 1]
+"""
+    subprocess.run([sys.executable, "-c", program], cwd=PROJECT, check=True, timeout=60)
