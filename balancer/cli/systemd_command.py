@@ -78,6 +78,8 @@ def _start(argv: Sequence[str], environ: Mapping[str, str]) -> list[str]:
     if PROGRAM.startswith("failover-cluster"):
         words[:2] = program
     variables = [f"{name}={environ[name]}" for name in _VARIABLES if environ.get(name)]
+    if directory != os.getcwd():  # a reload follows the link only if the launcher knows it
+        variables.append(f"PWD={directory}")
     return [
         f"WorkingDirectory={_escaped(directory)}",
         *(f"Environment={_quoted(variable)}" for variable in variables),
@@ -95,7 +97,7 @@ def _supervision(config: Config) -> list[str]:
         f"TimeoutStartSec={math.ceil(config.startup_timeout_s + START_MARGIN_S)}",
         "# Only the launcher gets SIGTERM. It lets the workers finish their requests.",
         "KillMode=mixed",
-        f"TimeoutStopSec={math.ceil(config.drain_timeout_s + STOP_MARGIN_S)}",
+        f"TimeoutStopSec={math.ceil(config.stop_timeout_s + STOP_MARGIN_S)}",
         "# The launcher replaces a worker that is killed for lack of memory.",
         "OOMPolicy=continue",
         "Restart=on-failure",

@@ -172,3 +172,13 @@ def test_the_text_of_an_exception_is_marked_as_output(tmp_path):
         assert "| ready after 1 ms" in cluster.log()
     finally:
         cluster.close()
+
+
+def test_a_systemd_unit_names_the_link_and_waits_for_the_stop_grace(tmp_path, monkeypatch):
+    link = tmp_path / "current"
+    link.symlink_to(tmp_path)
+    monkeypatch.chdir(link)
+    monkeypatch.setenv("PWD", str(link))
+    unit = command_here("systemd", "workers.demo:echo", "--stop-grace", "10m").stdout
+    assert f"PWD={link}" in unit
+    assert int(unit.partition("TimeoutStopSec=")[2].split()[0]) > 625
