@@ -1,0 +1,106 @@
+"""The printed unit is valid, and its commands do what systemd expects of them."""
+
+import os
+import shlex
+import shutil
+import socket
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+
+from balancer import Client
+from balancer.control.queries import ask
+from tests.cluster.running import command_here, free_address, run_cluster_command, wait_until
+
+JOBS = """import os, time
+def resize(request):
+    while request == "hold" and not os.path.exists("release"):
+        time.sleep(0.01)
+    return [{!r}, "NOTIFY_SOCKET" in os.environ]
+"""
+
+
+def unit_in(folder, *arguments, **variables):
+    env = {**os.environ, "PWD": str(folder), **variables}
+    command = run_cluster_command("systemd", *arguments)
+    return subprocess.check_output(command, cwd=folder, env=env, text=True)
+
+
+def settings_of(unit):
+    return dict(line.split("=", 1) for line in unit.splitlines() if "=" in line and line[0] != "#")
+
+
+@contextmanager
+def started(settings):
+    """Run ExecStart in an empty environment, and wait for the report that it is ready."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind("")
+        manager.settimeout(30)
+        env = {"NOTIFY_SOCKET": "@" + manager.getsockname()[1:].decode()}
+        command = shlex.split(settings["ExecStart"])
+        with subprocess.Popen(command, cwd=settings["WorkingDirectory"], env=env) as service:
+            try:
+                assert manager.recv(100) == b"READY=1"
+                yield service
+            finally:
+                service.terminate()
+
+
+def test_the_service_reloads_and_restarts_without_a_failed_call(tmp_path):
+    name, address = f"unit-{os.getpid()}", free_address()
+    (tmp_path / "jobs.py").write_text(JOBS.format("old"))
+    unit = settings_of(unit_in(tmp_path, "jobs:resize", "-w1", "--name", name, "--bind", address))
+    with Client(address, timeout=60) as client:
+        with started(unit) as service:
+            assert client.send("").body == ["old", False]
+            (tmp_path / "jobs.py").write_text(JOBS.format("newer"))
+            env = {"MAINPID": str(service.pid)}
+            subprocess.run(unit["ExecReload"], shell=True, env=env, check=True)
+            wait_until(lambda: client.send("").body[0] == "newer", 30)
+            held = client.submit("hold")
+            wait_until(lambda: ask(name, "status")["totals"]["open"])
+            service.terminate()
+            wait_until(lambda: ask(name, "status")["cluster"]["draining"])
+            refused = client.submit("")
+            wait_until(lambda: ask(name, "status")["totals"]["by_reason"].get("draining"))
+            (tmp_path / "release").touch()
+            assert held.result(30)[1] is False
+            assert service.wait(30) == 0
+        with started(unit):
+            assert refused.result(30) == ["newer", False]
+
+
+def test_the_unit_follows_the_options_and_the_shell(tmp_path):
+    (tmp_path / "release-7").mkdir()
+    (tmp_path / "current").symlink_to("release-7")
+    options = ("--retry-budget", "30%", "--bind", "ipc:///run/no-such-jobs/a $b")
+    unit = unit_in(tmp_path / "current", *options, CLUSTER_DRAIN_TIMEOUT="2m", SECRET="hidden")
+    settings = settings_of(unit)
+    assert settings["ExecStart"].endswith('30%% --bind "ipc:///run/no-such-jobs/a $$b"')
+    assert settings["WorkingDirectory"] == str(tmp_path / "current")
+    assert (settings["TimeoutStopSec"], settings["RuntimeDirectory"]) == ("135", "no-such-jobs")
+    assert (settings["KillMode"], settings["OOMPolicy"]) == ("mixed", "continue")
+    assert "Environment=CLUSTER_DRAIN_TIMEOUT=2m\n" in unit
+    assert "hidden" not in unit
+
+
+def test_a_unit_for_one_user_names_no_user(tmp_path):
+    settings = settings_of(unit_in(tmp_path, "--user", "jobs:resize"))
+    assert (settings.get("User"), settings["WantedBy"]) == (None, "default.target")
+    assert settings["ExecStart"].endswith("run_cluster.py jobs:resize")
+
+
+def test_wrong_options_give_no_unit():
+    ended = command_here("systemd", "jobs:resize", "-w", "0")
+    assert (ended.returncode, ended.stdout) == (2, "")
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
+def test_systemd_accepts_the_unit(tmp_path):
+    folder, file = tmp_path / "100%z of it", tmp_path / "jobs.service"
+    folder.mkdir()
+    file.write_text(unit_in(folder, "jobs:resize", PYTHONPATH='/a "b"/%z\\'))
+    ended = subprocess.run(["systemd-analyze", "verify", file], capture_output=True, text=True)
+    complaints = [line for line in ended.stderr.splitlines() if "Special user" not in line]
+    assert (ended.returncode, [line for line in complaints if file.name in line]) == (0, [])
