@@ -5,6 +5,9 @@ import resource
 DESCRIPTORS_MAX = 1 << 20
 """Some containers allow a billion. A program that closes every possible descriptor at its start
 would then take minutes."""
+DESCRIPTORS_PER_WORKER = 9
+"""In the balancer, which needs the most."""
+OTHER_DESCRIPTORS = 64
 _MACOS_OPEN_MAX = 10_240
 
 
@@ -23,3 +26,14 @@ def raise_descriptor_limit() -> int:
             # macOS reports no hard limit, but refuses values above a limit of its kernel.
             wanted = max(wanted // 2, _MACOS_OPEN_MAX if wanted > _MACOS_OPEN_MAX else 0)
     return soft
+
+
+def shortage_warning(limit: int, workers: int) -> str:
+    """Return what to do if the limit is too low for so many workers, or else an empty text."""
+    needed = DESCRIPTORS_PER_WORKER * workers + OTHER_DESCRIPTORS
+    if limit >= needed:
+        return ""
+    return (
+        f"the cluster may need {needed} open files, but the hard limit is {limit}: lower "
+        "--workers, or raise it (ulimit -Hn, LimitNOFILE= in systemd, docker run --ulimit nofile=)"
+    )

@@ -66,6 +66,8 @@ def _decode(chunks: Iterator[bytes], encoding: str) -> Iterator[str]:
             break
     if (detected := json.detect_encoding(start)) != "utf-8":
         encoding = detected
+    elif encoding == "ascii":  # the C locale, as under cron
+        encoding = "utf-8"
     is_wide = encoding.startswith(("utf-16", "utf-32"))
     decoder = codecs.getincrementaldecoder(encoding)("strict" if is_wide else "surrogateescape")
     try:

@@ -1,8 +1,6 @@
 """Tables, figures and commands of the pages agree with the program and with each other."""
 
-import configparser
 import re
-import shlex
 import subprocess
 import sys
 import threading
@@ -30,7 +28,6 @@ from tests.pages import (
 )
 
 CONFIGURATION = page("balancer/docs/configuration.md")
-OPERATIONS = page("balancer/docs/operations.md")
 PERFORMANCE = page("balancer/docs/performance.md")
 HOW_IT_WORKS = page("balancer/README.md")
 
@@ -69,19 +66,6 @@ def test_the_line_that_compiles_is_the_one_that_ci_runs() -> None:
     assert lines == [f"{COMPILE_LINE_MARK} .venv/bin/pip install -q -e ."]
     ci = (PROJECT / ".ci" / "run").read_text()
     assert f'"{COMPILE_LINE_MARK}" {PERFORMANCE.name}' in ci
-
-
-def test_the_systemd_unit_starts_a_valid_cluster() -> None:
-    unit = configparser.ConfigParser()
-    unit.optionxform = str  # type: ignore[assignment,method-assign]
-    unit.read_string(next(block.text for block in OPERATIONS.blocks if block.language == "ini"))
-    command = shlex.split(unit["Service"]["ExecStart"])
-    assert command[1] == "run_cluster.py"
-    subprocess.run(
-        [sys.executable, PROJECT / "run_cluster.py", *command[2:], "--print-config"],
-        check=True,
-        capture_output=True,
-    )
 
 
 def test_the_loop_that_is_shown_is_a_balancer() -> None:

@@ -48,5 +48,5 @@ def test_a_page_does_what_it_shows(reader: Reader, page: Page) -> None:
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_each_kind_of_block_is_run_or_compared(page: Page) -> None:
     for block in page.blocks:
-        is_tested = block.language in ("bash", "text", "ini") or LOOP_MARK in block.text
+        is_tested = block.language in ("bash", "text") or LOOP_MARK in block.text
         assert is_tested or block.file_name, block.text

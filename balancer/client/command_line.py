@@ -46,7 +46,7 @@ class Style:
             return json.loads(text)
         except (ValueError, RecursionError) as error:
             at = getattr(error, "pos", len(text))
-            hint = lookalike_hint(text[at : at + 1])
+            hint = lookalike_hint(text[at : at + 1]) or "; write each value on one line"
             raise ValueError(f"{printable_block(text)} is not JSON: {error}{hint}") from error
 
     def answer(self, reply: Reply) -> str:

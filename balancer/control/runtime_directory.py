@@ -63,8 +63,11 @@ class RuntimeDirectory:
         _make_private(self.path.parent)
         self._lock = self._take_lock(name)
         self._sweep()
-        with contextlib.suppress(OSError):  # a full disk; the pid is only for a message
+        try:
             (self.path / _OWNER).write_text(f"{os.getpid()}\n")
+        except OSError as error:  # a full disk
+            self.close()
+            raise _cannot_write(self.path, error) from error
         if runtime_dir is not None and os.path.realpath(path_of(name)) != str(self.path.resolve()):
             self._link_from_usual_place(name)
 
@@ -169,11 +172,20 @@ def _make_private(path: Path) -> None:
     except FileExistsError:
         pass
     except OSError as error:
-        raise PermissionError(
-            f"cannot create {path} for the sockets of the cluster ({error.strerror}): make "
-            f"{path.parent} writable, or give --runtime-dir a directory that is"
-        ) from error
+        raise _cannot_write(path, error) from error
     status = path.lstat()
     if status.st_uid != os.getuid() or not stat.S_ISDIR(status.st_mode):
         raise PermissionError(f"{path} is not our own directory: remove it or ask its owner to")
-    path.chmod(0o700)
+    try:
+        path.chmod(0o700)
+    except FileNotFoundError:
+        raise  # its last owner has just removed it
+    except OSError as error:
+        raise _cannot_write(path, error) from error
+
+
+def _cannot_write(path: Path, error: OSError) -> PermissionError:
+    return PermissionError(
+        f"cannot create {path} for the sockets of the cluster ({error.strerror}): make "
+        f"{path.parent} writable, or give --runtime-dir a directory that is, such as /dev/shm"
+    )

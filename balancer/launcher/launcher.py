@@ -15,7 +15,7 @@ from balancer.command_name import PROGRAM
 from balancer.config.cluster import Config
 from balancer.control.channel import Message
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
-from balancer.descriptor_limit import raise_descriptor_limit
+from balancer.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.launcher.balancer_process import BalancerProcess
 from balancer.launcher.config_reload import Reload
 from balancer.launcher.context import (
@@ -60,7 +60,6 @@ def run(
         directory = RuntimeDirectory(config.name, config.runtime_dir)
     except (NameTaken, PermissionError) as error:
         return _print_error(config, str(error), BAD_CONFIGURATION)
-    raise_descriptor_limit()
     launcher = Launcher(config, read_again, directory, import_path)
     if owner is not None:
         launcher.end_with(owner)
@@ -133,6 +132,7 @@ class Launcher:
         self._loop.on_signal(signal.SIGTTIN, lambda: self._scale_by(1))
         self._loop.on_signal(signal.SIGTTOU, lambda: self._scale_by(-1))
         self._announce_start()
+        self._provide_descriptors()
         self._loop.after(QUIET_START_S, self._console.release)
         self._balancer.start()
         self._supervisor.start()
@@ -205,6 +205,12 @@ class Launcher:
         self._log(
             f"'{self._config.name}' {' and '.join(tasks)} (pid {os.getpid()}); Ctrl-C stops it"
         )
+
+    def _provide_descriptors(self) -> None:
+        """Raise the limit of open files for all processes. Warn if the hard limit is too low."""
+        workers = sum(pool.workers + len(pool.endpoints) for pool in self._config.pools)
+        if warning := shortage_warning(raise_descriptor_limit(), workers):
+            self._log(warning, "warning")
 
     def _announce_ready(self, op: str) -> None:
         if op == "ready" and not self._is_announced:

@@ -26,13 +26,11 @@ from errno import (
 from pathlib import Path
 from time import monotonic
 
-from balancer.descriptor_limit import raise_descriptor_limit as raise_descriptor_limit
+from balancer.descriptor_limit import DESCRIPTORS_PER_WORKER, OTHER_DESCRIPTORS
 
 ACCEPTED_PER_TURN = 16
 NO_DESCRIPTORS_PAUSE_S = 0.1
 FULL_LOG_INTERVAL_S = 60.0
-DESCRIPTORS_PER_WORKER = 9
-_OTHER_DESCRIPTORS = 64
 WORKERS_MIN = 256
 """Reserve descriptors for at least this many workers, because a reload may add some."""
 _BACKLOG = 1024
@@ -228,4 +226,4 @@ def descriptors_for_clients(descriptors: int, workers: int) -> int:
     a reload links old and new workers at the same time. Without this reserve, a restarted worker
     could not be linked until a client disconnects. Clients get at least half of all descriptors."""
     for_workers = 2 * DESCRIPTORS_PER_WORKER * max(workers, WORKERS_MIN)
-    return max(descriptors - for_workers - _OTHER_DESCRIPTORS, descriptors // 2)
+    return max(descriptors - for_workers - OTHER_DESCRIPTORS, descriptors // 2)

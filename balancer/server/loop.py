@@ -27,11 +27,8 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from balancer.server.listener import (
-    CannotBind,
-    descriptors_for_clients,
-    raise_descriptor_limit,
-)
+from balancer.descriptor_limit import raise_descriptor_limit
+from balancer.server.listener import CannotBind, descriptors_for_clients
 from balancer.server.log_messages import LogMessage
 from balancer.server.monitoring import Monitoring
 from balancer.server.transport import Transport

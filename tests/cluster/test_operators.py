@@ -1,5 +1,6 @@
 """A cluster in an operator's environment: its sockets, limits, probes and addresses."""
 
+import errno
 import http.client
 import os
 import resource
@@ -124,3 +125,18 @@ def test_both_web_servers_take_their_address_and_the_allowed_hosts(host):
                     headers = {"Host": name, "Content-Type": "application/json"}
                     connection.request(method, "/", body, headers)
                     assert connection.getresponse().status == status
+
+
+def test_a_low_hard_limit_is_named_with_its_fix():
+    with Cluster(*ECHO, prefix=("sh", "-c", 'ulimit -n 70 && exec "$@"', "sh")) as cluster:
+        assert "LimitNOFILE" in cluster.wait_for_log("the hard limit is 70")
+
+
+@pytest.mark.parametrize(("step", "code"), [("chmod", errno.EROFS), ("write_text", errno.ENOSPC)])
+def test_a_read_only_or_full_disk_is_named_with_its_fix(folder, monkeypatch, step, code):
+    def refuse(*_):
+        raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr(Path, step, refuse)
+    with pytest.raises(PermissionError, match=f"{os.strerror(code)}.*--runtime-dir"):
+        RuntimeDirectory(NAME, folder)

@@ -12,8 +12,8 @@ LIMITS = """
 import resource
 hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, hard))
-from balancer.server.listener import raise_descriptor_limit
-assert raise_descriptor_limit() == hard
+from balancer.descriptor_limit import raise_descriptor_limit
+assert raise_descriptor_limit() == min(hard, 1 << 20)
 assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == hard, "not raised"
 """
 
@@ -21,7 +21,7 @@ MANY_LINKS = """
 import time
 from balancer.core.events import WorkerConnected, WorkerId
 from balancer.core.limits import Limits
-from balancer.server.listener import raise_descriptor_limit
+from balancer.descriptor_limit import raise_descriptor_limit
 from balancer.server.loop import SOCKETS_MAX
 from balancer.server.transport import Transport
 

@@ -37,8 +37,8 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.limits import Limits
+from balancer.descriptor_limit import raise_descriptor_limit
 from balancer.server import transport
-from balancer.server.listener import raise_descriptor_limit
 from balancer.server.transport import SETTLE_MAX_S, STALL_S, Transport
 from balancer.server.worker_links import EXIT_GRACE_S
 from balancer.wire import worker_messages

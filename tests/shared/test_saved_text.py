@@ -65,3 +65,8 @@ def test_piped_requests(data, error):
         ended = subprocess.run(command, input=data, cwd=ROOT, capture_output=True, timeout=60)
     assert (ended.returncode, ended.stdout.decode()) == (bool(error), "é\nb\n")
     assert error in ended.stderr.decode()
+
+
+@pytest.mark.parametrize(("saved_in", "of_locale"), [("utf-8", "ascii"), ("cp1252", "cp1252")])
+def test_the_encoding_of_the_locale_applies_unless_it_is_ascii(saved_in, of_locale):
+    assert list(read_lines(["café".encode(saved_in)], of_locale)) == ["café"]
