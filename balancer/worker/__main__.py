@@ -72,6 +72,9 @@ def main() -> int:
     if options.launcher_fd is not None:
         # Ctrl-C at a terminal reaches all processes; the launcher decides when each stops.
         set_signal_handler(signal.SIGINT, lambda: None)
+    if signal.getsignal(signal.SIGQUIT) is signal.SIG_IGN:
+        # A shell ignores it for a background job. What a handler starts would inherit that.
+        set_signal_handler(signal.SIGQUIT, lambda: None)
     if options.stop_signal != signal.SIGTERM:
         # What waits for this worker is served all the same.
         set_signal_handler(signal.SIGTERM, lambda: None)

@@ -65,7 +65,10 @@ def cluster(tmp_path_factory):
     here = tmp_path_factory.mktemp("ordinary")
     (here / "jobs.py").write_text(JOBS)
     env = {"CLUSTER_WORKERS": "1", "CLUSTER_REGION": "north", "PYTHONUNBUFFERED": ""}
-    with Cluster("jobs:run", "jobs:limited", cwd=here, env=env) as cluster:
+    as_background_job = ["sh", "-c", 'ulimit -c 0; trap "" INT QUIT HUP; exec "$@"', "sh"]
+    with Cluster(
+        "jobs:run", "jobs:limited", cwd=here, env=env, prefix=as_background_job
+    ) as cluster:
         cluster.wait_for_workers(2, PATIENCE_S)
         yield cluster
 
@@ -73,14 +76,14 @@ def cluster(tmp_path_factory):
 def test_the_environment_has_nothing_of_ours(cluster):
     found = evaluate(cluster, "dict(os.environ)")
     added = {name for name in found.keys() - os.environ.keys() if not name.endswith("_THREADS")}
-    assert added - {"PYTHONUNBUFFERED"} == {"WORKER_NUMBER", "CLUSTER_REGION"}
+    assert added - {"PYTHONUNBUFFERED", "PWD", "SHLVL"} == {"WORKER_NUMBER", "CLUSTER_REGION"}
     assert found["PYTHONUNBUFFERED"] == ""
     evaluate(cluster, "print('without a flush')")
     cluster.wait_for_log("| without a flush", PATIENCE_S)
 
 
 def test_a_program_that_a_handler_starts_has_the_usual_signals(cluster):
-    for name in ("INT", "TERM", "HUP", "PIPE", "ALRM", "USR1", "USR2"):
+    for name in ("INT", "QUIT", "TERM", "HUP", "PIPE", "ALRM", "USR1", "USR2"):
         code = evaluate(cluster, f"subprocess.call('kill -{name} $$', shell=True)")
         assert code == -signal.Signals[f"SIG{name}"]
 

@@ -107,7 +107,7 @@ def test_a_setup_that_fails_is_shown_once(cluster: Cluster, project: Path) -> No
     (project / "jobs.py").write_text(ANSWER.format("new"))
     wait_for_answer(cluster, "new")
     log = cluster.log()
-    assert (log.count("        1 / 0"), log.count("reload stopped")) == (1, 1)
+    assert (log.count("|     1 / 0"), log.count("reload stopped")) == (1, 1)
     assert "next attempt" not in log
 
 
