@@ -104,7 +104,10 @@ def shorten(answer: bytes) -> bytes:
     for _ in range(unpacker.read_map_header()):
         name = unpacker.unpack()
         if name == "body":
-            unpacker.skip()
+            try:
+                unpacker.skip()
+            except msgpack.StackError:  # msgpack packs one level more than it reads
+                return encode_unread("", 1, None)
         else:
             fields[name] = unpacker.unpack()
     may_have_run = fields["status"] < 300 or fields["may_have_run"]

@@ -19,7 +19,7 @@ from balancer.values.payloads import pack_value, plain_form, unpack_value
 from balancer.values.unsendable import Unsendable
 from balancer.wire.encoding import WireError
 from balancer.wire.reply import decode_reply
-from balancer.wire.reply_encoding import encode_answer
+from balancer.wire.reply_encoding import encode_answer, shorten
 from balancer.wire.typed_payload import head_for
 from balancer.wire.worker_messages import decode_batch, encode_batch
 from tests.cluster.running import PROJECT
@@ -165,3 +165,9 @@ sys.modules["numpy"] = None
 assert unpack_value({pack_value(numpy.arange(2))!r}) == [0, 1]
 """
     subprocess.run([sys.executable, "-c", program], cwd=PROJECT, check=True, timeout=60)
+
+
+@pytest.mark.parametrize("packed", [pack_value(TYPED), b"\x91" * 1025 + b"\x07"], ids=len)
+def test_any_result_can_be_replaced_if_its_client_does_not_read(packed):
+    answer = encode_answer(WorkerReply(Outcome.ANSWER, 200, packed), "a", 1, (), None)
+    assert decode_reply(shorten(answer)).reason == "unread"
