@@ -148,7 +148,11 @@ def why_not_endpoint(figures: Mapping[str, Any]) -> str:
     state = figures.get("state", "down")
     if state in _UP:
         return _UP[state](figures)
-    return "not reached; still trying to connect" if state == "down" else str(state)
+    if state == "down":
+        return str(figures.get("problem", "not reached; still trying to connect"))
+    if state == "connecting":
+        return "connected, but it has not answered the probe yet"
+    return str(state)
 
 
 def _overdue(figures: Mapping[str, Any]) -> str:

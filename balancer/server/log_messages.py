@@ -137,6 +137,29 @@ def readmitted(action: Readmitted) -> LogMessage:
     return LogMessage("info", text, {"event": "readmitted", "worker": slot})
 
 
+def in_rotation(slot: str) -> LogMessage:
+    return LogMessage("info", f"worker {slot} is in rotation", {"event": "ready", "worker": slot})
+
+
+def lost(slot: str, cause: str) -> LogMessage:
+    fields = {"event": "lost", "worker": slot}
+    return LogMessage("warning", f"worker {slot} is lost: {cause}", fields)
+
+
+def unusable(slot: str, address: str, cause: str) -> LogMessage:
+    """Describe why there is no link to the worker at a configured address."""
+    text = f"worker {slot} at {address} cannot be used: {cause}; still trying to connect"
+    return LogMessage("warning", text, {"event": "unusable", "worker": slot, "why": cause})
+
+
+def full(connections: int) -> LogMessage:
+    text = (
+        f"connection limit reached: {connections} clients. New clients wait until one "
+        "disconnects; raise `ulimit -n` to accept more"
+    )
+    return LogMessage("warning", text, {"event": "full"})
+
+
 def suppressed(number: int, *, is_logged: bool) -> LogMessage:
     """Report the number of suppressed messages. The log and the event subscribers are counted
     separately."""

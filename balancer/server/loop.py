@@ -28,6 +28,7 @@ from balancer.core.events import (
     WorkerReady,
 )
 from balancer.descriptor_limit import raise_descriptor_limit
+from balancer.server import log_messages
 from balancer.server.listener import CannotBind, descriptors_for_clients
 from balancer.server.log_messages import LogMessage
 from balancer.server.monitoring import Monitoring
@@ -152,7 +153,7 @@ class Server:
         self._transport.links.endpoints.on_ready(event.worker)
         self._send_worker_event("ready", event.worker)
         if event.worker.slot in self._static:
-            self._log([_worker_message("info", "ready", event.worker, "is in rotation")])
+            self._log([log_messages.in_rotation(event.worker.slot)])
 
     def _report_loss(self, event: WorkerLost) -> None:
         """Report a lost worker. This must happen before the core handles the event, because the
@@ -161,8 +162,12 @@ class Server:
         held = member.held if member is not None else None
         names = self._monitoring.names(held.requests) if held is not None else None
         self._send_worker_event("lost", event.worker, cause=event.cause, request=names)
-        if member is not None and event.worker.slot in self._static:
-            self._log([_worker_message("warning", "lost", event.worker, f"is lost: {event.cause}")])
+        slot, is_new = event.worker.slot, self._transport.links.endpoints.record_problem(event)
+        if member is not None and slot in self._static:
+            self._log([log_messages.lost(slot, event.cause)])
+        elif is_new:
+            _, address, _ = self._static[slot]
+            self._log([log_messages.unusable(slot, address, event.cause)])
 
     def _report_hung(self, action: Kill) -> None:
         self._send_worker_event(
@@ -180,11 +185,7 @@ class Server:
         self._send_worker_event("released", action.worker)
 
     def _log_full(self, connections: int) -> None:
-        text = (
-            f"connection limit reached: {connections} clients. New clients wait until one "
-            "disconnects; raise `ulimit -n` to accept more"
-        )
-        self._log([LogMessage("warning", text, {"event": "full"})])
+        self._log([log_messages.full(connections)])
 
     def _release_if_late(self, event: WorkerConnected) -> None:
         """Close a link if its slot already has a newer one. This happens when descriptors are short
@@ -256,6 +257,8 @@ class Server:
     def _snapshot(self) -> Message:
         snapshot = self._monitoring.snapshot(self._dispatcher, time.monotonic())
         snapshot["totals"]["replies_undelivered"] = self._transport.frontend.replies_undelivered
+        for slot, problem in self._transport.links.endpoints.problems().items():
+            snapshot["workers"].setdefault(slot, {})["problem"] = problem
         return snapshot
 
     def _reconfigure(self, config: Config) -> None:
@@ -288,8 +291,3 @@ class Server:
     def _on_launcher_gone(self) -> None:
         if not self._dispatcher.drained:
             raise LauncherGone
-
-
-def _worker_message(level: str, event: str, worker: WorkerId, text: str) -> LogMessage:
-    fields = {"event": event, "worker": worker.slot}
-    return LogMessage(level, f"worker {worker.slot} {text}", fields)

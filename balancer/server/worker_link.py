@@ -1,12 +1,6 @@
 """Connect to one worker process: a strict REQ socket, with a monitor that reports its death.
 
 ``stream_link`` adds a Unix stream for our own workers, which carries all tasks except large ones.
-
-Each socket option has a measured reason. IMMEDIATE=0: with 1, libzmq drops replies that have
-arrived but were not read when the worker dies. RECONNECT_IVL is an hour, because a queued task must
-not reach the worker's successor. REQ_RELAXED is off, because a late reply would be taken for the
-reply to the next request. Heartbeats detect frozen processes and vanished hosts. Only a timeout
-detects a busy loop.
 """
 
 from collections.abc import Iterator, Sequence
@@ -28,42 +22,21 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from balancer.wire import size_limits, worker_messages
+from balancer.server import worker_socket
+from balancer.wire import worker_messages
 from balancer.wire.binary_task import pack_tasks
 from balancer.wire.encoding import Blob
+from balancer.wire.worker_handshake import CURRENT, Capabilities
 from balancer.wire.worker_reply import (
     decode_batch_reply,
     decode_pong,
     decode_took_s,
     decode_worker_reply,
 )
-from balancer.zmq_socket import Monitor, Part, ZmqSocket, has_message
+from balancer.zmq_socket import Part, ZmqSocket, has_message
 
-HEARTBEAT_IVL_MS = 500
-HEARTBEAT_TIMEOUT_MS = 1500
-HANDSHAKE_IVL_MS = 1000
-_NEVER_RECONNECT_MS = 3_600_000
 _NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
 _DECLINED = attrgetter("declined")
-
-_HANDSHAKE_FAILED = (
-    zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
-    | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
-    | zmq.EVENT_HANDSHAKE_FAILED_AUTH
-)
-_LOSS_CAUSES: dict[int, str] = {
-    zmq.EVENT_DISCONNECTED: "its connection closed",
-    zmq.EVENT_CONNECT_RETRIED: "no process listens at its address",
-    zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "the handshake failed",
-    zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "it does not speak ZMTP",
-    zmq.EVENT_HANDSHAKE_FAILED_AUTH: "it refused the connection",
-}
-_EVENTS = (
-    zmq.EVENT_HANDSHAKE_SUCCEEDED
-    | zmq.EVENT_DISCONNECTED
-    | zmq.EVENT_CONNECT_RETRIED
-    | _HANDSHAKE_FAILED
-)
 
 _EXTRA_FRAMES = 2
 """A header, and one frame more to detect a message with too many."""
@@ -83,6 +56,7 @@ class Link:
         must_ping: bool,
         beside_older: bool = False,
         max_body_bytes: int,
+        capabilities: Capabilities = CURRENT,
     ) -> None:
         """Start to connect. Raise ZMQError if no descriptors are left for the sockets. A worker
         that ``is_ours`` runs our runtime on this machine: it shares our clock, and its replies are
@@ -105,26 +79,10 @@ class Link:
         """The last task was certainly not delivered."""
         self._exit_cause: str | None = None
         """How the worker's process ended, once the launcher has reported it."""
-        self._socket = context.socket(zmq.REQ)
+        self._socket, self._monitor = worker_socket.connect(
+            context, endpoint, capabilities, max_body_bytes
+        )
         self._messages = ZmqSocket(self._socket)
-        self._configure()
-        try:
-            self._monitor = Monitor(context, self._socket, _EVENTS)
-        except zmq.ZMQError:
-            self._socket.close(0)
-            raise
-        self._socket.ipv6 = "[" in endpoint  # by default, libzmq finds only IPv4 addresses
-        self._socket.connect(endpoint)
-
-    def _configure(self) -> None:
-        request = self._socket
-        request.linger = 0
-        request.immediate = 0
-        request.reconnect_ivl = _NEVER_RECONNECT_MS
-        request.handshake_ivl = HANDSHAKE_IVL_MS
-        request.heartbeat_ivl = HEARTBEAT_IVL_MS
-        request.heartbeat_timeout = HEARTBEAT_TIMEOUT_MS
-        request.maxmsgsize = size_limits.worker_frame_bytes_max(self._max_body_bytes)
 
     def filenos(self) -> list[int]:
         """Return the monitor's descriptor first, then those that replies arrive on."""
@@ -264,10 +222,10 @@ class Link:
         """Read the monitor, so that ``send`` knows if the worker has died. ``read`` returns the
         events."""
         for event, _ in self._monitor.read():
-            if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
-                self._is_new = True
+            if event in worker_socket.LOSS_CAUSES:
+                self._lose(worker_socket.LOSS_CAUSES[event])
             else:
-                self._lose(_LOSS_CAUSES.get(event, "its connection failed"))
+                self._is_new = True
 
     def record_exit(self, cause: str) -> None:
         """Record that the worker's process has ended. No further reply will come, and the next

@@ -20,6 +20,7 @@ from balancer.server.static_workers import Endpoint, Endpoints
 from balancer.server.stream_link import StreamLink
 from balancer.server.worker_link import Link
 from balancer.wire.encoding import Blob
+from balancer.wire.worker_handshake import CURRENT, Capabilities
 
 NO_DESCRIPTORS_PAUSE_S = 0.5
 """Shorter than ``revive_grace``, because descriptors may run out while all workers are being
@@ -42,7 +43,7 @@ class Links:
         after: Callable[[float, Callable[[], None]], None],
     ) -> None:
         self.open: dict[WorkerId, Link] = {}
-        self.endpoints = Endpoints(self._dial_endpoint, self._is_linked, after)
+        self.endpoints = Endpoints(self._dial_endpoint, self._is_linked, selector, emit, after)
         self._context = context
         self._max_body_bytes = max_body_bytes
         self._selector = selector
@@ -151,11 +152,14 @@ class Links:
         is_ours: bool,
         must_ping: bool,
         beside_older: bool = False,
+        capabilities: Capabilities = CURRENT,
     ) -> None:
         """Open a link. WorkerConnected and WorkerReady follow, or WorkerLost. ``stream_path`` is
         the path of the worker's Unix stream, or empty if it has none."""
         try:
-            link = self._link_to(worker, address, stream_path, is_ours, must_ping, beside_older)
+            link = self._link_to(
+                worker, address, stream_path, is_ours, must_ping, beside_older, capabilities
+            )
         except zmq.ZMQError:
             # No descriptors are left. Try again later, because clients may disconnect.
             self._after(
@@ -167,6 +171,7 @@ class Links:
                     is_ours=is_ours,
                     must_ping=must_ping,
                     beside_older=beside_older,
+                    capabilities=capabilities,
                 ),
             )
             return
@@ -186,6 +191,7 @@ class Links:
         is_ours: bool,
         must_ping: bool,
         beside_older: bool,
+        capabilities: Capabilities,
     ) -> Link:
         if stream_path:
             # If the Unix stream fails, ZeroMQ's connection carries everything and shows the death.
@@ -207,6 +213,7 @@ class Links:
             must_ping=must_ping,
             beside_older=beside_older,
             max_body_bytes=self._max_body_bytes,
+            capabilities=capabilities,
         )
 
     def _on_monitor_event(self, link: Link) -> None:
@@ -214,13 +221,16 @@ class Links:
         link.watch()
         self.needs_check[link] = None
 
-    def _dial_endpoint(self, worker: WorkerId, endpoint: Endpoint) -> None:
+    def _dial_endpoint(
+        self, worker: WorkerId, endpoint: Endpoint, capabilities: Capabilities
+    ) -> None:
         self.dial(
             worker,
             endpoint.address,
             is_ours=False,
             must_ping=endpoint.probe,
             beside_older=endpoint.follows_another,
+            capabilities=capabilities,
         )
 
     def _is_linked(self, address: str) -> bool:

@@ -1,0 +1,62 @@
+"""Open the REQ socket for one worker, and say what the events of its monitor mean.
+
+Each socket option has a measured reason. IMMEDIATE=0: with 1, libzmq drops replies that have
+arrived but were not read when the worker dies. RECONNECT_IVL is an hour, because a queued task must
+not reach the worker's successor. REQ_RELAXED is off, because a late reply would be taken for the
+reply to the next request. Heartbeats detect frozen processes and vanished hosts. Only a timeout
+detects a busy loop.
+"""
+
+import zmq
+
+from balancer.server.worker_diagnosis import NO_LISTENER
+from balancer.wire import size_limits
+from balancer.wire.worker_handshake import Capabilities
+from balancer.zmq_socket import Monitor
+
+HEARTBEAT_IVL_MS = 500
+HEARTBEAT_TIMEOUT_MS = 1500
+HANDSHAKE_IVL_MS = 1000
+_NEVER_RECONNECT_MS = 3_600_000
+
+LOSS_CAUSES: dict[int, str] = {
+    zmq.EVENT_DISCONNECTED: "its connection closed",
+    zmq.EVENT_CONNECT_RETRIED: NO_LISTENER,
+    zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "the handshake failed",
+    zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "it does not speak ZMTP",
+    zmq.EVENT_HANDSHAKE_FAILED_AUTH: "it refused the connection",
+}
+"""The monitor has one other event, which means that the worker can get tasks."""
+
+
+def connect(
+    context: zmq.Context[zmq.Socket[bytes]],
+    address: str,
+    capabilities: Capabilities,
+    max_body_bytes: int,
+) -> tuple[zmq.Socket[bytes], Monitor]:
+    """Return a socket that has started to connect, and its monitor. Raise ZMQError if no
+    descriptors are left."""
+    request = context.socket(zmq.REQ)
+    _configure(request, capabilities, max_body_bytes)
+    usable = zmq.EVENT_HANDSHAKE_SUCCEEDED if capabilities.sends_ready else zmq.EVENT_CONNECTED
+    try:
+        monitor = Monitor(context, request, usable | sum(LOSS_CAUSES))
+    except zmq.ZMQError:
+        request.close(0)
+        raise
+    request.ipv6 = "[" in address  # by default, libzmq finds only IPv4 addresses
+    request.connect(address)
+    return request, monitor
+
+
+def _configure(request: zmq.Socket[bytes], capabilities: Capabilities, max_body_bytes: int) -> None:
+    request.linger = 0
+    request.immediate = 0
+    request.reconnect_ivl = _NEVER_RECONNECT_MS
+    request.maxmsgsize = size_limits.worker_frame_bytes_max(max_body_bytes)
+    # Without READY, tasks are sent during the handshake, and their own timeout applies.
+    request.handshake_ivl = HANDSHAKE_IVL_MS if capabilities.sends_ready else 0
+    if capabilities.answers_heartbeats:
+        request.heartbeat_ivl = HEARTBEAT_IVL_MS
+        request.heartbeat_timeout = HEARTBEAT_TIMEOUT_MS

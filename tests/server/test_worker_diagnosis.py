@@ -1,0 +1,101 @@
+"""What the diagnosis finds at an address."""
+
+import os
+import sched
+import selectors
+import socketserver
+from http.server import BaseHTTPRequestHandler
+
+import pytest
+import zmq
+
+from balancer.server.static_workers import Endpoints
+from balancer.server.worker_diagnosis import NO_LISTENER, Diagnosis
+from balancer.wire.worker_handshake import CURRENT, Capabilities
+from tests.cluster.running import free_address
+from tests.server.old_workers import GREETING_3_0, READY, SIGNATURE, old_worker, sending, serving
+from tests.server.peers import peer
+
+
+def diagnose(address):
+    results, timers = [], sched.scheduler()
+    with selectors.DefaultSelector() as selector:
+        Diagnosis(selector, lambda s, call: timers.enter(s, 0, call), results.append).start(address)
+        while (wait_s := timers.run(blocking=False)) is not None and not results:
+            for key, _ in selector.select(wait_s):
+                key.data()
+        assert not selector.get_map()
+    (result,) = results
+    return result
+
+
+@pytest.mark.parametrize("address", ["tcp://127.0.0.1:*", "ipc://*", "ipc://@diagnosis-{pid}"])
+def test_a_current_worker_is_found_and_gets_no_message(address):
+    with peer(address.format(pid=os.getpid())) as worker:
+        assert diagnose(worker.address.replace("127.0.0.1", "localhost")) == CURRENT
+        assert not worker.has_message()
+
+
+@pytest.mark.parametrize(
+    ("handler", "sends_ready", "answers_heartbeats"),
+    [
+        (old_worker(1), False, False),
+        (sending(b"\x05\x00name"), False, False),
+        (old_worker(2), False, False),
+        (old_worker(3), True, False),
+        (sending(GREETING_3_0 + READY + b"\x04\x05\x04PONG"), True, True),
+    ],
+)
+def test_old_versions_are_told_apart(handler, sends_ready, answers_heartbeats):
+    with serving(handler) as address:
+        assert diagnose(address) == Capabilities(sends_ready, answers_heartbeats)
+
+
+@pytest.mark.parametrize("name", ["PUB", "SUB", "PUSH", "PULL", "REQ", "DEALER", "PAIR", "ROUTER"])
+def test_a_wrong_socket_type_is_named(name):
+    with zmq.Context() as context, context.socket(getattr(zmq, name)) as socket:
+        socket.bind("tcp://127.0.0.1:*")
+        wrong = f"its socket type is {name}: a worker needs a REP socket"
+        assert diagnose(socket.last_endpoint.decode()) == (CURRENT if name == "ROUTER" else wrong)
+
+
+@pytest.mark.parametrize("mechanism", ["CURVE", "PLAIN"])
+def test_a_security_mechanism_is_named(mechanism):
+    with zmq.Context() as context, context.socket(zmq.REP) as socket:
+        socket.set(getattr(zmq, f"{mechanism}_SERVER"), 1)
+        socket.bind("tcp://127.0.0.1:*")
+        assert f"requires {mechanism}" in diagnose(socket.last_endpoint.decode())
+
+
+@pytest.mark.parametrize(
+    ("handler", "reason"),
+    [
+        (BaseHTTPRequestHandler, "speaks HTTP"),
+        (sending(b"HTTP/1.1 400 Bad Request\r\n\r\n"), "speaks HTTP"),
+        (sending(b"SSH-2.0-Server\r\n"), "does not speak"),
+        (sending(b"\x05\0\0\0\x0a8.0\0"), "does not speak"),
+        (sending(b""), "does not answer"),
+        (socketserver.BaseRequestHandler, "closes"),
+        (sending(SIGNATURE + b"\x01\x07"), "type is PULL"),
+        (sending(SIGNATURE + b"\x01\xf0"), "does not speak"),
+        (sending(GREETING_3_0 + b"\x06" + b"\xff" * 8), "does not speak"),
+        (sending(GREETING_3_0 + b"\x04\x0a\x05ERROR\x03400"), "refuses"),
+    ],
+)
+def test_other_servers_are_described(handler, reason):
+    with serving(handler) as address:
+        assert reason in diagnose(address)
+
+
+def test_a_wrong_port_or_path_is_described(tmp_path):
+    assert diagnose(free_address()) == diagnose(f"ipc://{tmp_path}/none") == NO_LISTENER
+
+
+def test_a_diagnosis_ends_when_its_address_is_replaced_or_removed():
+    with selectors.DefaultSelector() as selector, peer() as first, peer() as second:
+        endpoints = Endpoints(None, lambda _: False, selector, None, lambda *_: None)
+        for worker in (first, second):
+            endpoints.add("slot", worker.address, probe=False)
+            assert len(selector.get_map()) == 1
+        endpoints.remove("slot")
+        assert not selector.get_map()
