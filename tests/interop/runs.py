@@ -1,0 +1,106 @@
+"""Use one library as a client or as workers of a real cluster, and judge every reply."""
+
+import random
+import time
+from dataclasses import dataclass
+
+import msgpack
+import zmq
+
+from balancer.server.worker_socket import HEARTBEAT_IVL_MS, HEARTBEAT_TIMEOUT_MS
+from tests.cluster.running import Cluster, free_address, plain_client
+from tests.interop.jobs import result_of
+from tests.interop.peers import TIMEOUT_S, Peer
+
+KILL_EVERY = 100
+LONG_JOB_S = 1.5 * (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000
+OPTIONS = ("--try-timeout", "20s")
+
+
+@dataclass
+class Tally:
+    library: str
+    right: int = 0
+    wrong: int = 0
+    kills: int = 0
+
+    def judge(self, request, reply):
+        """Count the reply. It is right if it has the result, and only a kill failed an attempt."""
+        failures = [attempt["why"] for attempt in reply.get("tried", ())]
+        expected = ["died"] if is_killing(request) else []
+        if (reply["status"], reply.get("body"), failures) == (200, result_of(request), expected):
+            self.right += 1
+            self.kills += len(failures)
+        else:
+            self.wrong += 1
+            print(f"request {request['number']}: failed attempts {failures}, {str(reply)[:300]}")
+
+
+def is_killing(request):
+    return request["number"] % KILL_EVERY == KILL_EVERY // 2
+
+
+def requests(count):
+    """Yield requests whose sizes cross the limits of short frames and of socket buffers."""
+    for number in range(count):
+        size_bytes = 300_000 if number % 75 == 0 else number % 400
+        yield {"number": number, "data": random.Random(number).randbytes(size_bytes)}
+
+
+def as_client(command, count, directory, tally):
+    """Send the requests through the library to workers that the launcher starts."""
+    kill_file = directory / "kill"
+    with (
+        Cluster("tests.interop.jobs:handle", "--workers", "3", *OPTIONS) as cluster,
+        Peer(command, "client", cluster.address) as client,
+    ):
+        tally.library = client.library
+        for request in requests(count):
+            if is_killing(request):
+                cluster.wait_for_workers(2, TIMEOUT_S)
+                kill_file.touch()
+                request["kill_file"] = str(kill_file)
+            client.send(msgpack.packb(request))
+            tally.judge(request, msgpack.unpackb(client.receive()))
+
+
+def as_worker(command, count, directory, tally):
+    """Answer the requests through two workers on the library. The first request is a long job."""
+    config, addresses = directory / "cluster.toml", [free_address(), free_address()]
+    config.write_text(f"[[pool]]\nendpoints = {addresses}\n")
+    with (
+        Peer(command, "worker", addresses[0]) as first,
+        Peer(command, "worker", addresses[1]) as second,
+        Cluster("--config", str(config), *OPTIONS) as cluster,
+        plain_client(cluster.address) as client,
+    ):
+        tally.library = first.library
+        cluster.wait_for_workers(2, TIMEOUT_S)
+        for request in requests(count):
+            client.send(request)
+            killed = _serve([first, second], client, must_kill=is_killing(request))
+            tally.judge(request, client.receive())
+            if killed is not None:
+                killed.start()
+                cluster.wait_for_workers(2, TIMEOUT_S)
+
+
+def _serve(workers, client, must_kill):
+    """Work until the client has a reply. Return the worker that was killed, or None."""
+    killed = None
+    while True:
+        alive = {worker.fileno(): worker for worker in workers if worker is not killed}
+        readable, _, _ = zmq.select([*alive, client.socket], [], [], TIMEOUT_S)
+        if not readable:
+            raise TimeoutError(f"no task and no reply for {TIMEOUT_S} s")
+        if client.socket in readable:
+            return killed
+        worker = alive[readable[0]]
+        request = msgpack.unpackb(worker.receive())
+        if must_kill and killed is None:
+            killed = worker
+            worker.kill()
+            continue
+        if request["number"] == 0:
+            time.sleep(LONG_JOB_S)
+        worker.send(msgpack.packb(result_of(request)))
