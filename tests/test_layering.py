@@ -71,7 +71,7 @@ USED_BY = {
         balancer.wire.worker_reply balancer.wire.encoding""",
     "zmq": """
         balancer.server.transport balancer.server.worker_links balancer.server.worker_link
-        balancer.server.stream_link balancer.zmq_socket
+        balancer.server.stream_link balancer.server.worker_socket balancer.zmq_socket
         balancer.client.dealer balancer.client.connection balancer.client.sockets
         balancer.worker.__main__ balancer.worker.rep_socket""",
     "_socket": "balancer.unix_stream balancer.worker.inbox",
