@@ -61,9 +61,9 @@ class Jobs:
         yield from range(request)
         raise ValueError("no more rows")
 
-    def yield_set(self, request: int) -> Iterator[Any]:
+    def yield_range(self, request: int) -> Iterator[Any]:
         yield request
-        yield {request}
+        yield range(2)
 
     def die_after(self, request: int) -> Iterator[int]:
         yield from range(request)

@@ -129,7 +129,7 @@ def test_an_exception_ends_the_stream_after_the_pieces_so_far(cluster: Cluster) 
 
 
 def test_a_piece_that_cannot_be_packed_ends_the_stream(cluster: Cluster) -> None:
-    got, error = pieces_and_error(cluster.stream.yield_set(1))
+    got, error = pieces_and_error(cluster.stream.yield_range(1))
     assert got == [1]
     assert "cannot be packed as msgpack" in str(error)
     assert is_idle(cluster)
