@@ -85,7 +85,7 @@ def test_without_cloudpickle_a_function_without_a_name_is_told_what_is_missing(
             error = executor.submit(*call).exception()
             assert "failover-cluster[notebook]" in "".join(traceback.format_exception(error))
         error = executor.submit(calls.double, threading.Lock()).exception()
-        assert not hasattr(error, "__notes__")
+        assert "cloudpickle" not in str(getattr(error, "__notes__", ""))
 
 
 def test_a_notebook_needs_no_module() -> None:

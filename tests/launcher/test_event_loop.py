@@ -75,13 +75,13 @@ def test_a_cancelled_alarm_is_not_due(loop: Loop) -> None:
 
 def test_a_timer_may_cancel_one_that_is_due_as_well(loop: Loop) -> None:
     heard: list[str] = []
-    second = loop.after(0.01, lambda: heard.append("second"))
 
     def first() -> None:
         heard.append("first")
         second.cancel()
 
     loop.after(0.0, first)
+    second = loop.after(0.01, lambda: heard.append("second"))
     while time.monotonic() < second.when:
         pass  # until both are due
     loop.turn()

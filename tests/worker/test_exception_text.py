@@ -47,4 +47,5 @@ def test_an_error_whose_attributes_raise_still_has_a_traceback() -> None:
         load("tests.worker.jobs:fail").handle("passing", about)
     text = format_traceback(info.value)
     assert text.startswith("Traceback (most recent call last):\n  File ")
-    assert text.endswith('raise Passing("no such user")\nPassing: no such user')
+    assert 'raise Passing("no such user")\n' in text
+    assert "Passing: no such user" in text  # newer Pythons add its module, and a note
