@@ -9,6 +9,7 @@ and its reply cost on the socket of a worker that has no Unix stream.
 
 import struct
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from types import MethodType
@@ -69,6 +70,19 @@ class ZmqSocket:
             if len(parts) < frames_max:
                 parts.append(frame.bytes if len(frame) < LARGE_BYTES else frame)
         return parts
+
+    def receive_all(self, frames_max: int) -> list[list[bytes]]:
+        """Return all messages that have arrived. Keep only their first ``frames_max`` frames."""
+        receive, messages, parts = self._receive_frame, [], list[bytes]()
+        with suppress(zmq.Again):  # a message arrives whole, so this comes only between two
+            while True:
+                frame = receive(_NOBLOCK)
+                if len(parts) < frames_max:
+                    parts.append(frame.bytes)
+                if not frame.more:
+                    messages.append(parts)
+                    parts = []
+        return messages
 
     def send(self, parts: Sequence[Any], last: Any) -> None:
         """Send a message of bytes or received frames. Raise ZMQError if nothing could be sent."""

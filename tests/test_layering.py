@@ -19,8 +19,11 @@ MAY_USE = {
     "run_cluster": "cli",
     "import_names": "cli, balancer",
     "workers": "worker",
-    "cli": """bench, launcher, top, config, control, command_name, printable_text, descriptor_limit,
+    "cli": """keys,
+        bench, launcher, top, config, control, command_name, printable_text, descriptor_limit,
         supported_systems""",
+    "curve_gateway": """server, launcher, control, keys, zmq_socket, wire, descriptor_limit,
+        parent_death""",
     "http_gateway": "client, errors, control, core, wire, units, web",
     "bench": "client, config, control, wire, printable_text, histogram, units",
     "balancer": "values, client, embedded, worker",
@@ -37,7 +40,8 @@ MAY_USE = {
         descriptor_limit""",
     "web": "control, parent_death",
     "top": "control, chart_points, command_name, printable_text",
-    "config": "core, units, saved_text",
+    "config": "keys, core, units, saved_text",
+    "keys": "zmq_socket, command_name",
     "control": "command_name, printable_text",
     "values": "wire",
     "errors": "wire, handler_exceptions",
@@ -70,6 +74,8 @@ USED_BY = {
         balancer.wire.client_request balancer.wire.reply_encoding balancer.wire.worker_messages
         balancer.wire.worker_reply balancer.wire.encoding""",
     "zmq": """
+        balancer.keys.curve balancer.keys.self_test balancer.curve_gateway.__main__
+        balancer.curve_gateway.curve_router balancer.curve_gateway.handshake
         balancer.server.transport balancer.server.worker_links balancer.server.worker_link
         balancer.server.stream_link balancer.server.worker_socket balancer.zmq_socket
         balancer.client.dealer balancer.client.connection balancer.client.sockets

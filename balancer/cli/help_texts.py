@@ -15,6 +15,7 @@ COMMANDS = {
     "trace": "Show the attempts of one request, or of the latest, with results and durations.",
     "stop": "Stop a running cluster after it has finished its requests; return when it has ended.",
     "bench": "Measure a running cluster under load, optionally while its workers are killed.",
+    "key": "Print a new secret for a key file, which lets a cluster span several machines.",
     "systemd": "Print a systemd unit that runs the cluster with these options in this directory.",
 }
 OPERANDS = {
@@ -33,6 +34,7 @@ USAGE = f"""{PROGRAM} [HANDLER ...] [options]        run a cluster
        {PROGRAM} scale POOL N
        {PROGRAM} stop [--name NAME]             finish its requests, then stop it
        {PROGRAM} bench [options]                measure it under load
+       {PROGRAM} key > cluster.key              create the secret for other machines
        {PROGRAM} systemd [HANDLER ...]          print a unit file for a service"""
 DESCRIPTION = """\
 Run Python functions in a supervised pool of worker processes behind one ZeroMQ address.

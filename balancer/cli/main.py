@@ -70,6 +70,11 @@ def _command(word: str, argv: list[str]) -> int:
         _refuse_outdated_modules()
         raise_descriptor_limit()
         return check_handlers(config)
+    if word == "key":
+        _refuse_without_packages()
+        from balancer.cli.key_command import print_key
+
+        return print_key(argv)
     if word == "systemd":
         from balancer.cli.systemd_command import print_unit
 

@@ -1,14 +1,15 @@
-"""Read addresses, and refuse those that other machines can reach."""
+"""Read addresses, and refuse those that other machines could reach without a key."""
 
 import os
 import re
+
+from balancer.keys.key_file import KEY_COMMAND
 
 IPC_PATH_BYTES_MAX = 107
 
 
 def read_address(text: str) -> str:
-    """Accept only an address that other machines cannot reach, because the traffic is not
-    encrypted."""
+    """Accept a tcp or ipc address."""
     scheme, separator, rest = text.partition("://")
     if not separator or scheme not in ("tcp", "ipc") or not text.isprintable():
         raise ValueError(
@@ -18,8 +19,9 @@ def read_address(text: str) -> str:
         _check_ipc_path(text, rest)
     else:
         host, _, port = rest.rpartition(":")
-        _check_is_loopback(text, host or rest)
         _check_port(text, port)
+        if not re.fullmatch(r"\*|[\w.-]{1,253}|\[[\w:.%]+\]", host, re.ASCII):
+            raise ValueError(f"{text!r} names no host; write it like tcp://127.0.0.1:{port}")
     return text
 
 
@@ -34,11 +36,13 @@ def _check_ipc_path(text: str, path: str) -> None:
         )
 
 
-def _check_is_loopback(text: str, host: str) -> None:
-    if not _is_loopback(host):
+def check_is_local(text: str) -> None:
+    """Raise ValueError if this address needs a key, because it is beyond this machine."""
+    scheme, _, rest = text.partition("://")
+    if scheme != "ipc" and not _is_loopback(rest.rpartition(":")[0]):
         raise ValueError(
             f"refused: {text!r} would open the cluster to the network without encryption; "
-            "bind to 127.0.0.1 or ipc"
+            f"run '{KEY_COMMAND}' and add --key cluster.key"
         )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any
 
+from balancer.config.addresses import check_is_local
 from balancer.config.checked_values import ConfigError, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
 from balancer.config.misspelt_names import check_keys
@@ -15,6 +16,7 @@ from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX
 from balancer.config.worker_variables import Variables
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy
+from balancer.keys.key_file import read_secrets
 from balancer.units import format_duration_s
 
 
@@ -24,6 +26,8 @@ class Config:
 
     name: str = "default"
     bind: str = "tcp://127.0.0.1:5555"
+    key: str | None = None
+    """The absolute path of the key file."""
     ipc_mode: int = 0o600
     """The permissions of the socket if ``bind`` is an ipc address."""
     runtime_dir: str | None = None
@@ -45,6 +49,10 @@ class Config:
     allowed_hosts: str | None = None
     """Further host names of both web servers, separated by commas."""
     reload: bool = False
+
+    @property
+    def clients_need_key(self) -> bool:
+        return self.key is not None and self.bind.startswith("tcp://")
 
     @property
     def stop_timeout_s(self) -> float:
@@ -126,6 +134,7 @@ def _build(
     )
     _check_times(config.limits)
     _check_pools(config)
+    _check_key(config)
     if config.http is not None and config.http == config.dashboard:
         raise ConfigError(f"http and dashboard cannot share {config.http}: give two ports")
     return config
@@ -200,6 +209,17 @@ def _check_times(limits: Limits) -> None:
             f"batch_wait ({batch_wait}) must be shorter than deadline ({deadline}): "
             "lower --batch-wait"
         )
+
+
+def _check_key(config: Config) -> None:
+    try:
+        if config.key is not None:
+            read_secrets(config.key)
+            return
+        for address in (config.bind, *(one for pool in config.pools for one in pool.endpoints)):
+            check_is_local(address)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
 
 
 def _check_pools(config: Config) -> None:

@@ -1,5 +1,6 @@
 """The types of option values: how each one is parsed, checked and written."""
 
+import os
 import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -145,3 +146,4 @@ WORKERS = _count(WORKERS_MAX)
 WEIGHT = _count(WEIGHT_MAX, minimum=0)
 SWITCH = _switch()
 FILE = ValueType("FILE", str, str)
+KEY_FILE = ValueType("FILE", lambda text: os.path.abspath(os.path.expanduser(text)), str)

@@ -128,6 +128,7 @@ def refuse_what_cannot_change(old: Config, new: Config) -> None:
     fixed = {
         "name": (old.name, new.name),
         "bind": (old.bind, new.bind),
+        "key": (old.key, new.key),
         "max_body": (old.limits.max_body_bytes, new.limits.max_body_bytes),
         "log_format": (old.log_format, new.log_format),
         "dashboard": (old.dashboard, new.dashboard),

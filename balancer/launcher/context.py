@@ -28,6 +28,12 @@ class LauncherContext:
     """Where workers look for modules first. Empty: in the current directory."""
     release_link: ReleaseLink = field(default_factory=ReleaseLink)
 
+    @property
+    def balancer_address(self) -> str:
+        """Where the balancer itself listens. It needs no key there."""
+        private = f"ipc://{self.directory.path}/clients"
+        return private if self.config.clients_need_key else self.config.bind
+
     def release(self) -> Release | None:
         """Return the release for a new worker, or None for the launcher's own. A Python program
         names an ``import_path``, and its workers must run the same code as that program."""

@@ -37,7 +37,7 @@ class HttpProcess(WebProcess):
         self._told = self._cluster()
         return {
             "name": self._context.config.name,
-            "bind": self._context.config.bind,
+            "bind": self._context.balancer_address,
             "import_path": [*self._context.import_path],
             "cluster": self._told,
             "is_draining": self._is_draining,

@@ -10,6 +10,7 @@ import signal
 import socket
 import sys
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from balancer.command_name import PROGRAM
 from balancer.config.cluster import Config
@@ -25,6 +26,7 @@ from balancer.launcher.context import (
     LauncherContext,
 )
 from balancer.launcher.control_server import ControlServer
+from balancer.launcher.curve_process import CurveProcess
 from balancer.launcher.dashboard_process import DashboardProcess
 from balancer.launcher.event_loop import Loop
 from balancer.launcher.http_process import HttpProcess
@@ -94,12 +96,12 @@ class Launcher:
         self._terminal = Terminal()
         # nohup(1) starts a program with SIGHUP ignored.
         self._must_outlive_terminal = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-        self._is_announced = False
+        self._is_announced = self._has_worker = False
         self._notify_address = take_notify_address()
         self._balancer = BalancerProcess(
             self._loop,
             self._console,
-            lambda: self._supervisor.config_for_balancer(),
+            self._config_for_balancer,
             self._on_balancer_message,
             self._on_balancer_started,
         )
@@ -113,8 +115,9 @@ class Launcher:
         self._control_server = ControlServer(
             self._context, self._supervisor, self._balancer, self._operations, self.shutdown
         )
-        self._dashboard = DashboardProcess(self._context, self._fail)
+        self._curve = CurveProcess(self._context, self._announce_ready, self._fail)
         self._http = HttpProcess(self._context, self._supervisor, self._fail)
+        self._helpers = (self._curve, DashboardProcess(self._context, self._fail), self._http)
         self._console.feed.on_watched = self._send_watch_state
 
     @property
@@ -136,16 +139,16 @@ class Launcher:
         self._loop.after(QUIET_START_S, self._console.release)
         self._balancer.start()
         self._supervisor.start()
-        self._dashboard.start()
-        self._http.start()
+        for helper in self._helpers:
+            helper.start()
         self._reload.start_watching()
         while not (self.shutdown.has_reached_workers and self._is_empty()):
             self._loop.turn()
             if self.shutdown.has_begun:
                 self._http.drain()
-        self._dashboard.stop()
-        self._http.stop()
-        while self._dashboard.pid is not None or self._http.pid is not None:
+        for helper in self._helpers:
+            helper.stop()
+        while any(helper.pid is not None for helper in self._helpers):
             self._loop.turn()
         if not self.shutdown.failure:
             self._log("stopped")
@@ -173,6 +176,9 @@ class Launcher:
 
     # --- the balancer -----------------------------------------------------------------------------
 
+    def _config_for_balancer(self) -> Config:
+        return replace(self._supervisor.config_for_balancer(), bind=self._context.balancer_address)
+
     def _on_balancer_message(self, message: Message) -> None:
         match message:
             case {"op": "cannot_bind", "error": error}:
@@ -180,7 +186,8 @@ class Launcher:
             case {"id": number}:
                 self._control_server.on_answer(number, message)
             case {"op": op, "slot": _, "incarnation": _}:
-                self._announce_ready(op)
+                self._has_worker |= op == "ready"
+                self._announce_ready()
                 self._supervisor.on_balancer_message(message)
                 if op == "ready":
                     self._http.update()
@@ -212,8 +219,8 @@ class Launcher:
         if warning := shortage_warning(raise_descriptor_limit(), workers):
             self._log(warning, "warning")
 
-    def _announce_ready(self, op: str) -> None:
-        if op == "ready" and not self._is_announced:
+    def _announce_ready(self) -> None:
+        if self._has_worker and not self._curve.is_starting and not self._is_announced:
             self._is_announced = True
             self._console.release()
             self._log(f"ready on {self._config.bind}")
@@ -225,8 +232,8 @@ class Launcher:
         """Handle SIGCHLD. One signal may stand for several processes, so ask all of them."""
         self._supervisor.reap()
         self._reload.reap()
-        self._dashboard.reap()
-        self._http.reap()
+        for helper in self._helpers:
+            helper.reap()
         process = self._balancer.process
         if process is not None and process.reap():
             trouble = self._balancer.on_exit()
@@ -241,7 +248,7 @@ class Launcher:
         """Reap orphaned processes, which PID 1 of a container inherits. Stop at a process of our
         own: it has ended just now, and its owner reaps it after the next SIGCHLD."""
         ours = {*self._supervisor.pids, *self._reload.pids}
-        ours |= {self._balancer.pid or 0, self._dashboard.pid or 0, self._http.pid or 0}
+        ours |= {self._balancer.pid or 0, *(helper.pid or 0 for helper in self._helpers)}
         with contextlib.suppress(ChildProcessError):  # no child is left, at the end
             while (
                 dead := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)

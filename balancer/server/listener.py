@@ -66,7 +66,7 @@ class Acceptor:
         self,
         listener: "Listener",
         selector: selectors.BaseSelector,
-        after: Callable[[float, Callable[[], None]], None],
+        after: Callable[[float, Callable[[], None]], object],
         *,
         room: Callable[[], int],
         on_full: Callable[[], None],
@@ -197,7 +197,7 @@ def _bind_tcp(place: str) -> socket.socket:
     listener = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind((host.strip("[]"), 0 if port == "*" else int(port)))
+        listener.bind((host.strip("[]*"), 0 if port == "*" else int(port)))
         listener.listen(_BACKLOG)
     except BaseException:
         listener.close()

@@ -9,11 +9,17 @@ from balancer.wire.zmtp_frames import Decoder
 from balancer.wire.zmtp_handshake import GREETING, encode_ready
 from balancer.wire.zmtp_heads import FRAMING, MORE
 
-OPENING = GREETING + encode_ready(b"DEALER")
-"""Send this first. Requests may follow at once."""
 _REPLY_BYTES_MAX = 1024 * 1024 * 1024
 _REPLY_FRAMES = 3
 _MESSAGES_MAX = 1 << 30
+
+
+def encode_opening(identity: bytes) -> bytes:
+    """Return what a client sends first. Requests may follow at once."""
+    return GREETING + encode_ready(b"DEALER", identity)
+
+
+OPENING = encode_opening(b"")
 
 
 def encode_message(frames: Sequence[bytes]) -> bytes:
@@ -25,12 +31,12 @@ def encode_message(frames: Sequence[bytes]) -> bytes:
 class ReplyDecoder:
     """Decodes what the balancer sends."""
 
-    def __init__(self) -> None:
+    def __init__(self, frames_max: int = _REPLY_FRAMES) -> None:
         self.is_ready = False
         """The balancer has read our part of the handshake."""
         self._greeting_bytes = len(GREETING)
         """How many bytes of the balancer's greeting are still to come."""
-        self._decoder = Decoder(FRAMING, _REPLY_BYTES_MAX, _REPLY_FRAMES)
+        self._decoder = Decoder(FRAMING, _REPLY_BYTES_MAX, frames_max)
 
     def feed(self, data: bytes) -> None:
         """Add received bytes. Take the messages before the next call."""

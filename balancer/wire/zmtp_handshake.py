@@ -31,10 +31,10 @@ def _encode_property(name: bytes, value: bytes) -> bytes:
     return bytes((len(name),)) + name + len(value).to_bytes(4, "big") + value
 
 
-def encode_ready(socket_type: bytes) -> bytes:
-    """Encode the command that ends the handshake of a socket without an identity."""
-    properties = _encode_property(b"Socket-Type", socket_type) + _encode_property(b"Identity", b"")
-    return encode_command(b"READY", properties)
+def encode_ready(socket_type: bytes, identity: bytes = b"") -> bytes:
+    """Encode the command that ends the handshake."""
+    kind = _encode_property(b"Socket-Type", socket_type)
+    return encode_command(b"READY", kind + _encode_property(b"Identity", identity))
 
 
 _READY = encode_ready(b"ROUTER")

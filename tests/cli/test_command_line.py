@@ -155,7 +155,7 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
         (["--deadline", "soon"], "--deadline: 'soon' is not a duration"),
         (
             ["--bind", "tcp://0.0.0.0:1"],
-            "--bind: refused: 'tcp://0.0.0.0:1' would open the cluster",
+            "refused: 'tcp://0.0.0.0:1' would open the cluster",
         ),
         (["-w0"], "--workers: '0' is out of range"),
         (["--config", "no\n.toml"], "cannot read no\\n.toml: No such file or directory"),

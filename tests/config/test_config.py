@@ -13,6 +13,8 @@ from balancer.config.pools import Pool
 from balancer.config.print_config import to_toml
 from balancer.config.worker_count import usable_cpus
 from balancer.core.limits import Limits
+from balancer.keys.curve import new_secret
+from tests.keys.files import write_keys
 
 JOB = "jobs:resize"
 
@@ -135,7 +137,8 @@ def value_of(config: Config, option: Option) -> object:
 
 @pytest.mark.parametrize("option", SETTINGS, ids=lambda option: option.name)
 def test_an_option_has_one_name_in_every_source(option: Option, tmp_path: Path) -> None:
-    text, value = EXAMPLES[option.name]
+    key = write_keys(tmp_path / "cluster.key", new_secret())
+    text, value = {**EXAMPLES, "key": (key, key)}[option.name]
     assert value_of(configure(**{option.name: text}), option) == value
     assert value_of(load({}, (), {option.variable: text}), option) == value
     assert value_of(from_file(tmp_path, f'{option.name} = "{text}"'), option) == value
@@ -364,25 +367,27 @@ def test_a_senseless_share_is_refused(text: str) -> None:
     "address",
     [
         "tcp://*:5555",
-        "tcp://*",
         "tcp://0.0.0.0:5555",
         "tcp://10.0.0.1:5555",
         "tcp://example.org:5555",
         "tcp://127.0.0.1.example.org:5555",
-        "tcp://eth0;127.0.0.1:5555",
         "tcp://[::]:5555",
         "tcp://127.0.0.256:5555",
-        "tcp://:5555",
     ],
 )
 def test_an_address_that_others_can_reach_is_refused(address: str, tmp_path: Path) -> None:
     reason = (
         f"refused: {address!r} would open the cluster to the network without encryption; "
-        "bind to 127.0.0.1 or ipc"
+        "run 'python run_cluster.py key > cluster.key' and add --key cluster.key"
     )
-    assert refusal(bind=address) == f"--bind: {reason}"
+    assert refusal(bind=address) == reason
     text = f'[[pool]]\nendpoints = ["{address}"]'
-    assert file_refusal(tmp_path, text) == f"cluster.toml: [[pool]] 1: endpoints: {reason}"
+    assert file_refusal(tmp_path, text) == reason
+
+
+@pytest.mark.parametrize("address", ["tcp://*", "tcp://eth0;127.0.0.1:5555", "tcp://:5555"])
+def test_an_address_needs_one_host_and_a_port(address):
+    assert "like tcp://127.0.0.1:5555" in refusal(bind=address)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,22 @@
+"""The command ``key``: print a new secret for a key file."""
+
+import os
+import stat
+import sys
+from contextlib import suppress
+
+from balancer.cli.arguments import OK, parse_command
+from balancer.keys.curve import new_secret
+from balancer.keys.key_file import KEY_COMMAND, format_line
+
+
+def print_key(argv: list[str]) -> int:
+    """Print one line of a key file. If the output is a file, first close it to other users."""
+    parse_command(argv, "key")
+    with suppress(OSError):  # some file systems have no modes; reading the file reports that
+        if stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
+            os.fchmod(sys.stdout.fileno(), 0o600)
+    print(format_line(new_secret()), end="", flush=True)
+    if sys.stdout.isatty():
+        print(f"To create a key file: {KEY_COMMAND}", file=sys.stderr)
+    return OK

@@ -1,0 +1,94 @@
+"""Run the gateway, as the launcher starts it: ``python -m balancer.curve_gateway``."""
+
+import argparse
+import os
+import signal
+import socket
+from selectors import EVENT_READ
+
+import zmq
+
+from balancer.control.channel import Channel, Message
+from balancer.curve_gateway.curve_router import GatewayContext
+from balancer.curve_gateway.gateway import Gateway
+from balancer.descriptor_limit import raise_descriptor_limit
+from balancer.keys.curve import Authenticator
+from balancer.keys.key_file import KeyFile, KeyFileError
+from balancer.keys.self_test import Unprotected, prove_protection
+from balancer.launcher.event_loop import Loop
+from balancer.parent_death import die_with_parent
+from balancer.server.listener import CannotBind, Listener
+
+CONNECTIONS_MAX = 10_000
+DESCRIPTORS_PER_CONNECTION = 8
+"""A tunnel has 6, or 7 on macOS. libzmq closes those of an ended one a little later."""
+MESSAGE_BYTES_MAX_LEAST = 64 * 1024 * 1024
+PULSE_S = 1.0
+
+
+class GatewayProgram:
+    """Follows the commands of the launcher."""
+
+    def __init__(self, launcher: socket.socket) -> None:
+        self._loop = Loop()
+        self._launcher = Channel(launcher, self._loop.selector, self._on_message, self._stop)
+        self._gateway: Gateway | None = None
+        self._is_stopping = False
+
+    def run(self) -> None:
+        """Serve until the launcher says stop, and all clients have their last replies."""
+        while not self._is_stopping or (self._gateway is not None and self._gateway.tunnels):
+            self._loop.turn()
+
+    def _on_message(self, message: Message) -> None:
+        if message["op"] != "configure":
+            self._stop()
+            return
+        try:
+            self._gateway = self._open(message)
+        except (CannotBind, KeyFileError, Unprotected) as error:
+            self._launcher.send({"op": "cannot_serve", "error": str(error)})
+            self._stop()
+        else:
+            self._send_pulse()
+
+    def _open(self, settings: Message) -> Gateway:
+        descriptors = raise_descriptor_limit()
+        connections_max = min(CONNECTIONS_MAX, descriptors // DESCRIPTORS_PER_CONNECTION)
+        keys, zmq_context = KeyFile(settings["key"]), zmq.Context()
+        zmq_context.max_sockets = 2 * connections_max
+        authenticator = Authenticator(zmq_context, keys.secrets)
+        prove_protection(zmq_context, authenticator, keys.secrets()[0])
+        self._loop.selector.register(authenticator, EVENT_READ, authenticator.answer)
+        # Up to this size, a request above max_body gets the balancer's 413.
+        bytes_max = max(MESSAGE_BYTES_MAX_LEAST, 4 * settings["max_body_bytes"])
+        context = GatewayContext(zmq_context, self._loop.selector, settings["balancer"], bytes_max)
+        listener = Listener(settings["bind"])
+        return Gateway(context, listener, keys, connections_max, self._loop.after, self._log)
+
+    def _send_pulse(self) -> None:
+        self._launcher.send_log({"op": "serving"})
+        self._loop.after(PULSE_S, self._send_pulse)
+
+    def _log(self, text: str) -> None:
+        self._launcher.send_log({"op": "log", "text": text})
+
+    def _stop(self) -> None:
+        self._is_stopping = True
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m balancer.curve_gateway")
+    parser.add_argument("--launcher-fd", type=int, required=True)
+    parser.add_argument("--launcher-pid", type=int, required=True)
+    arguments = parser.parse_args()
+    die_with_parent(arguments.launcher_pid)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.SIG_IGN)  # the launcher stops this process last
+    program = GatewayProgram(socket.socket(fileno=arguments.launcher_fd))
+    program.run()
+    os._exit(0)  # libzmq would wait for the sockets of open handshakes
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""The secret that all machines of a cluster share, and its use for CURVE."""

@@ -1,0 +1,76 @@
+"""Read the key file. Each line has the version of the format and one CURVE secret key in Z85."""
+
+import os
+import stat
+from contextlib import suppress
+
+from balancer.command_name import TO_TYPE
+
+FORMAT = "curve1"
+SECRETS_MAX = 2
+FILE_BYTES_MAX = 4096
+KEY_COMMAND = f"{TO_TYPE} key > cluster.key"
+_Z85 = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
+"""The digits of https://rfc.zeromq.org/spec/32/."""
+
+
+class KeyFileError(ValueError):
+    """The key file cannot be used. The text says the fix, and shows no secret."""
+
+
+class KeyFile:
+    """A key file that may change while it is in use."""
+
+    def __init__(self, path: str | os.PathLike[str]) -> None:
+        """Read the file. Raise KeyFileError if it cannot be used."""
+        self.path = os.path.abspath(os.path.expanduser(path))
+        self._secrets = read_secrets(self.path)
+
+    def secrets(self) -> tuple[bytes, ...]:
+        """Return the secrets that the file has now, in its order. While it is missing or half
+        written, return those that it had last."""
+        with suppress(KeyFileError):
+            self._secrets = read_secrets(self.path)
+        return self._secrets
+
+
+def format_line(secret: bytes) -> str:
+    """Return the line of a key file that holds this secret."""
+    return f"{FORMAT} {secret.decode()}\n"
+
+
+def read_secrets(path: str) -> tuple[bytes, ...]:
+    """Return the one or two secrets of the file. Raise KeyFileError if it cannot be used."""
+    rows = [line.split() for line in _read_text(path).splitlines()]
+    rows = [row for row in rows if row and not row[0].startswith("#")]
+    if not rows or not all(len(row) == 2 and row[0] == FORMAT and _is_key(row[1]) for row in rows):
+        raise KeyFileError(f"{path} is not a key file: create one with '{KEY_COMMAND}'")
+    if len(rows) > SECRETS_MAX:
+        raise KeyFileError(f"{path} has {len(rows)} keys: remove all but {SECRETS_MAX}")
+    return tuple(secret.encode() for _, secret in rows)
+
+
+def _read_text(path: str) -> str:
+    try:
+        mode = os.stat(path).st_mode
+        if not stat.S_ISREG(mode):  # a pipe could be read only once, and might block
+            return ""
+        with open(path, "rb") as file:
+            data = file.read(FILE_BYTES_MAX)
+    except OSError as error:
+        raise KeyFileError(
+            f"cannot read the key file {path} ({error.strerror}): copy the file of the cluster "
+            f"there, or create one with '{KEY_COMMAND}'"
+        ) from None
+    if mode & (stat.S_IRWXO | stat.S_IWGRP):  # Kubernetes lets a group read its secrets
+        raise KeyFileError(f"other users can open the key file: run 'chmod 600 {path}'")
+    is_utf16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))
+    return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+
+
+def _is_key(text: str) -> bool:
+    """Return True for 8 groups of 5 digits, each of which stands for 4 bytes."""
+    digits = [_Z85.find(character) for character in text]
+    largest = [_Z85.find(character) for character in "%nSc0"]
+    fits = all(digits[at : at + 5] <= largest for at in range(0, len(digits), 5))
+    return len(digits) == 40 and -1 not in digits and fits

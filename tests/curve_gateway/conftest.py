@@ -1,0 +1,50 @@
+"""Clusters with a key, and clients that use only pyzmq."""
+
+from contextlib import contextmanager
+
+import pytest
+import zmq
+
+from balancer.keys.curve import new_secret
+from tests.cluster.running import Cluster
+from tests.keys.files import write_keys
+
+
+@contextmanager
+def keyed_cluster(folder, *options):
+    secret = new_secret()
+    key = write_keys(folder / "cluster.key", secret)
+    with Cluster("tests.curve_gateway.jobs:work", "-w", "2", "--key", key, *options) as cluster:
+        cluster.secret = secret
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with keyed_cluster(tmp_path_factory.mktemp("key"), "--client-limit", "100") as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def own_cluster(tmp_path):
+    with keyed_cluster(tmp_path) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def connect():
+    context, clients = zmq.Context(), []
+
+    def connect(cluster, secret=..., kind=zmq.DEALER, **options):
+        clients.append(client := context.socket(kind))
+        client.rcvtimeo, client.linger = 30_000, 0
+        if secret := cluster.secret if secret is ... else secret:
+            client.curve_serverkey = client.curve_publickey = zmq.curve_public(secret)
+            client.curve_secretkey = secret
+        for name, value in options.items():
+            setattr(client, name, value)
+        client.connect(cluster.address)
+        return client
+
+    yield connect
+    context.destroy(0)
