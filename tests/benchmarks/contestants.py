@@ -7,8 +7,10 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from importlib.util import find_spec
+from pathlib import Path
 from typing import Any
 
+from balancer.keys.curve import new_secret
 from tests.benchmarks.onlookers import onlookers
 from tests.benchmarks.plans import Outcome, Plan
 from tests.benchmarks.processes import Peer, PeerFailed, deadline, peer
@@ -20,6 +22,7 @@ from tests.cluster.running import (
     processes_of_session_tree,
     run_cluster_command,
 )
+from tests.keys.files import write_keys
 
 START_TIMEOUT_S = 60.0
 PLAN_SPARE_S = 60.0
@@ -131,6 +134,15 @@ def open_watched(setting: Setting) -> Iterator[Running]:
 
 
 @contextmanager
+def open_with_key(setting: Setting) -> Iterator[Running]:
+    """Our own with CURVE between client and cluster."""
+    with tempfile.TemporaryDirectory() as folder:
+        key = write_keys(Path(folder, "cluster.key"), new_secret())
+        with _cluster(setting, "--key", key) as cluster, _loaded(cluster, key) as running:
+            yield running
+
+
+@contextmanager
 def _cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
     cluster = Cluster(setting.job, "-w", str(setting.workers), *options)
     cluster.start()
@@ -141,16 +153,16 @@ def _cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
 
 
 @contextmanager
-def _loaded(cluster: Cluster) -> Iterator[Running]:
+def _loaded(cluster: Cluster, key: str = "") -> Iterator[Running]:
     pids = sorted(processes_of_session_tree(cluster.launcher.pid))
     [balancer_pid] = children_of(cluster.launcher.pid, "balancer.server")
     worker_pids = children_of(cluster.launcher.pid, "balancer.worker")
-    with dealer(cluster.address) as load:
+    with dealer(cluster.address, key=key) as load:
         yield Running(load, pids, cluster.address, balancer_pid, worker_pids)
 
 
-def dealer(*endpoints: str) -> AbstractContextManager[Peer]:
-    return peer("tests.benchmarks.dealer_load", json.dumps(endpoints))
+def dealer(*endpoints: str, key: str = "") -> AbstractContextManager[Peer]:
+    return peer("tests.benchmarks.dealer_load", json.dumps(endpoints), key)
 
 
 def within(kind: str) -> Open:
@@ -199,4 +211,5 @@ CONTESTANTS: dict[str, Open] = {
     "strict": ours(),
     "batch": ours(*BATCH_OPTIONS),
     "watched": open_watched,
+    "key": open_with_key,
 }

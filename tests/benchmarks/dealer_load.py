@@ -1,4 +1,4 @@
-"""The load of all that speak ZeroMQ: one raw DEALER. ``dealer_load ENDPOINTS`` (a JSON list)."""
+"""The load of all that speak ZeroMQ: one raw DEALER. ``dealer_load JSON_ENDPOINTS [KEY]``."""
 
 import json
 import os
@@ -10,6 +10,8 @@ from typing import Any
 import msgpack
 import zmq
 
+from balancer.keys.curve import protect_client
+from balancer.keys.key_file import read_secrets
 from tests.benchmarks.load import ANSWER_TIMEOUT_S, Tally, serve_plans
 from tests.benchmarks.plans import Plan
 from tests.benchmarks.processes import die_with
@@ -25,13 +27,15 @@ _READABLE = int(zmq.POLLIN)
 class DealerLoad:
     """Each request goes out as its number, an empty frame and the payload, and so it comes back."""
 
-    def __init__(self, endpoints: list[str]) -> None:
+    def __init__(self, endpoints: list[str], key: str = "") -> None:
         self._context = zmq.Context()
         self._context.max_sockets = 1024
         self._socket = self._context.socket(zmq.DEALER)
         self._socket.linger = 0
         self._socket.rcvtimeo = int(ANSWER_TIMEOUT_S * 1000)
         self._socket.sndtimeo = int(ANSWER_TIMEOUT_S * 1000)
+        if key:
+            protect_client(self._socket, read_secrets(key)[0])
         for endpoint in endpoints:
             self._socket.connect(endpoint)
         self._numbers = 0
@@ -109,4 +113,4 @@ def is_echo(reply: bytes, payload: bytes) -> bool:
 
 if __name__ == "__main__":
     die_with(os.getppid())
-    serve_plans(DealerLoad(json.loads(sys.argv[1])).play, list)
+    serve_plans(DealerLoad(json.loads(sys.argv[1]), *sys.argv[2:]).play, list)

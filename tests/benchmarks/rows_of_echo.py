@@ -76,6 +76,15 @@ ROWS = [
         EVERYBODY,
     ),
     Row(
+        "key",
+        "echo of 100 bytes, 4 workers, without and with CURVE",
+        (RATE, *LATENCIES, CPU),
+        measure_echo,
+        ("strict", "key"),
+        rounds=7,
+        is_default=False,
+    ),
+    Row(
         "watched",
         "echo of 100 bytes, 4 workers, with page, scrapes, top and events",
         (RATE, *LATENCIES, CPU),
