@@ -50,8 +50,8 @@ class ZmqSocket:
     __slots__ = ("_receive_frame", "_send")
 
     def __init__(self, socket: zmq.Socket[bytes]) -> None:
-        self._receive_frame: Callable[[int], zmq.Frame] = partial(
-            MethodType(Socket.recv, socket), copy=False
+        self._receive_frame: Callable[[], zmq.Frame] = partial(
+            MethodType(Socket.recv, socket), _NOBLOCK, False
         )
         self._send: Callable[[Any, int], None] = MethodType(Socket.send, socket)
 
@@ -59,14 +59,14 @@ class ZmqSocket:
         """Return the next message, or None. Keep only its first ``frames_max`` frames."""
         receive = self._receive_frame
         try:
-            frame = receive(_NOBLOCK)
+            frame = receive()
         except zmq.Again:
             return None
         if not frame.more and len(frame) < LARGE_BYTES:
             return [frame.bytes]
         parts: list[Part] = [frame.bytes if len(frame) < LARGE_BYTES else frame]
         while frame.more:
-            frame = receive(_NOBLOCK)
+            frame = receive()
             if len(parts) < frames_max:
                 parts.append(frame.bytes if len(frame) < LARGE_BYTES else frame)
         return parts
@@ -76,7 +76,7 @@ class ZmqSocket:
         receive, messages, parts = self._receive_frame, [], list[bytes]()
         with suppress(zmq.Again):  # a message arrives whole, so this comes only between two
             while True:
-                frame = receive(_NOBLOCK)
+                frame = receive()
                 if len(parts) < frames_max:
                     parts.append(frame.bytes)
                 if not frame.more:

@@ -4,6 +4,8 @@ import argparse
 import os
 import signal
 import socket
+import sys
+from contextlib import suppress
 from selectors import EVENT_READ
 
 import zmq
@@ -77,6 +79,14 @@ class GatewayProgram:
         self._is_stopping = True
 
 
+def _avoid_preemption() -> None:
+    """Let our threads wait for a processor when they wake up (sched(7), SCHED_BATCH). Otherwise
+    libzmq's thread interrupts the main one for each message, and encrypts each alone."""
+    if sys.platform == "linux":
+        with suppress(OSError):  # a sandbox may forbid it
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m balancer.curve_gateway")
     parser.add_argument("--launcher-fd", type=int, required=True)
@@ -85,6 +95,7 @@ def main() -> None:
     die_with_parent(arguments.launcher_pid)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # the launcher stops this process last
+    _avoid_preemption()
     program = GatewayProgram(socket.socket(fileno=arguments.launcher_fd))
     program.run()
     os._exit(0)  # libzmq would wait for the sockets of open handshakes

@@ -11,7 +11,7 @@ from balancer.curve_gateway.byte_stream import ByteStream
 from balancer.curve_gateway.curve_router import CurveRouter, GatewayContext
 from balancer.wire.envelope import RETURNED_FRAMES_MAX
 from balancer.wire.zmtp_client import ReplyDecoder, encode_message, encode_opening
-from balancer.zmq_socket import ZmqSocket
+from balancer.zmq_socket import ZmqSocket, has_message
 
 ENCRYPTING_BYTES_MAX = 1024 * 1024
 """No further replies are read while libzmq has this much to encrypt."""
@@ -77,7 +77,7 @@ class Tunnel:
             self._limit_flow()
 
     def _send_to_balancer(self) -> None:
-        if self._router.socket.closed:
+        if self._router.socket.closed or not has_message(self._router.socket):
             return
         messages = self._messages.receive_all(_FRAMES_MAX)
         if not messages or (not self._routing_id and not self._adopt(messages[0][0])):

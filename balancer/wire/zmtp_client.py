@@ -7,11 +7,12 @@ from collections.abc import Sequence
 
 from balancer.wire.zmtp_frames import Decoder
 from balancer.wire.zmtp_handshake import GREETING, encode_ready
-from balancer.wire.zmtp_heads import FRAMING, MORE
+from balancer.wire.zmtp_heads import FRAMING, MORE, SMALL_BYTES
 
 _REPLY_BYTES_MAX = 1024 * 1024 * 1024
 _REPLY_FRAMES = 3
 _MESSAGES_MAX = 1 << 30
+_HEADS = [FRAMING.write(MORE, size_bytes) for size_bytes in range(SMALL_BYTES)]
 
 
 def encode_opening(identity: bytes) -> bytes:
@@ -23,9 +24,13 @@ OPENING = encode_opening(b"")
 
 
 def encode_message(frames: Sequence[bytes]) -> bytes:
-    *first, last = frames
-    parts = [part for frame in first for part in (FRAMING.write(MORE, len(frame)), frame)]
-    return b"".join((*parts, FRAMING.write(0, len(last)), last))
+    parts: list[bytes] = []
+    for frame in frames:
+        size_bytes = len(frame)
+        is_small = size_bytes < SMALL_BYTES
+        parts += (_HEADS[size_bytes] if is_small else FRAMING.write(MORE, size_bytes), frame)
+    parts[-2] = FRAMING.write(0, len(frames[-1]))
+    return b"".join(parts)
 
 
 class ReplyDecoder:
