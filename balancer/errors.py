@@ -2,6 +2,7 @@
 
 ClusterError
 ├── BadRequest        400                      correct the request
+├── KeyRefused        401                      give the client the cluster's key file
 ├── NoRoute           404                      no pool serves the route: correct it
 ├── TooLarge          413                      send less
 ├── Duplicate         409                      a ``once`` call with this ``id`` was accepted before
@@ -67,6 +68,10 @@ class BadRequest(ClusterError, handler_exceptions.BadRequest):
     before you send it again."""
 
 
+class KeyRefused(ClusterError):
+    """The client and the cluster have different keys, or only one of them has a key (401)."""
+
+
 class NoRoute(ClusterError):
     """No pool serves the route of the call (404). The error text lists the routes."""
 
@@ -103,6 +108,7 @@ class DeadlineExceeded(ClusterError):
 
 _BY_STATUS: dict[int, type[ClusterError]] = {
     400: BadRequest,
+    401: KeyRefused,
     404: NoRoute,
     413: TooLarge,
     409: Duplicate,

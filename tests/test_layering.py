@@ -30,7 +30,7 @@ MAY_USE = {
     "joblib_backend": "embedded",
     "embedded": """values, client, launcher, worker, config, control, core, errors, wire,
         supported_systems""",
-    "client": """values, errors, wire, zmq_socket, printable_text, units, saved_text,
+    "client": """keys, values, errors, wire, zmq_socket, printable_text, units, saved_text,
         supported_systems""",
     "server": """config, control, core, wire, unix_stream, zmq_socket, histogram, memory_allocator,
         parent_death, descriptor_limit""",
@@ -78,7 +78,7 @@ USED_BY = {
         balancer.curve_gateway.curve_router balancer.curve_gateway.handshake
         balancer.server.transport balancer.server.worker_links balancer.server.worker_link
         balancer.server.stream_link balancer.server.worker_socket balancer.zmq_socket
-        balancer.client.dealer balancer.client.connection balancer.client.sockets
+        balancer.client.dealer balancer.client.dialer balancer.client.sockets
         balancer.worker.__main__ balancer.worker.rep_socket""",
     "_socket": "balancer.unix_stream balancer.worker.inbox",
     "asyncio": """
@@ -120,7 +120,7 @@ USED_BY = {
         balancer.embedded.call_groups balancer.worker.event_loop
         balancer.client.submitted_calls balancer.client.guarded_callbacks
         balancer.joblib_backend""",
-    "logging": "balancer.embedded.launcher_process",
+    "logging": "balancer.client.dialer balancer.embedded.launcher_process",
     "pickle": "balancer.embedded.pickled_calls",
     "cloudpickle": "balancer.embedded.functions_by_value",
     "joblib": "balancer.joblib_backend",

@@ -17,6 +17,7 @@ from balancer.client.async_map import AsyncMap
 from balancer.client.asyncio_connection import AsyncCall, CallTask, LoopConnection
 from balancer.client.calls import CallOptions, Request, checked_seconds
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S
+from balancer.client.dialer import KeyPath
 from balancer.client.map_window import WINDOW, Plan, storing
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import StreamSteps, async_pieces_of
@@ -39,17 +40,19 @@ class AsyncClient:
         address: str | Sequence[str] = DEFAULT_ADDRESS,
         *,
         timeout: float = DEFAULT_TIMEOUT_S,
+        key: KeyPath = None,
     ) -> None:
         """Start to connect. No error is raised if no balancer is running: calls wait for one.
 
         - ``address``: the address of the cluster, or a list of addresses. If the connection is
           lost, the client uses the next address.
         - ``timeout``: seconds for each call that sets no timeout of its own.
+        - ``key``: the path of the cluster's key file. All tcp connections are then encrypted.
 
-        Raises TypeError or ValueError if an address or the timeout is invalid.
+        Raises TypeError or ValueError if an address, the timeout or the key file is invalid.
         """
         self._timeout_s = checked_seconds("timeout", timeout)
-        self._connection = LoopConnection(address)
+        self._connection = LoopConnection(address, key)
         weakref.finalize(self, self._connection.close_when_possible)  # as in ``Client``
         self._is_closed = False
 

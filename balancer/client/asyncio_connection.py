@@ -12,6 +12,7 @@ from typing import Any
 
 from balancer.client.calls import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, Request
 from balancer.client.connection import Connection
+from balancer.client.dialer import KeyPath
 from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE
 from balancer.wire.reply import Reply
 
@@ -67,9 +68,9 @@ class _Places:
 class LoopConnection:
     """The connection behind ``AsyncClient``. It belongs to the event loop of the first call."""
 
-    def __init__(self, address: str | Sequence[str]) -> None:
+    def __init__(self, address: str | Sequence[str], key: KeyPath = None) -> None:
         """Start to connect. Raise TypeError or ValueError if an address is invalid."""
-        self._connection: Connection[asyncio.Future[None]] = Connection(address, monotonic())
+        self._connection: Connection[asyncio.Future[None]] = Connection(address, monotonic(), key)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._watched: tuple[int, ...] = ()
         self._watched_generation = 0

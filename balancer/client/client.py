@@ -8,6 +8,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Unpack
 
 from balancer.client.calls import Call, CallOptions, Request, checked_seconds
+from balancer.client.dialer import KeyPath
 from balancer.client.map_window import WINDOW, Plan, storing
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import StreamSteps, pieces_of
@@ -42,17 +43,19 @@ class Client:
         address: str | Sequence[str] = DEFAULT_ADDRESS,
         *,
         timeout: float = DEFAULT_TIMEOUT_S,
+        key: KeyPath = None,
     ) -> None:
         """Start to connect. No error is raised if no balancer is running: calls wait for one.
 
         - ``address``: the address of the cluster, or a list of addresses. If the connection is
           lost, the client uses the next address.
         - ``timeout``: seconds for each call that sets no timeout of its own.
+        - ``key``: the path of the cluster's key file. All tcp connections are then encrypted.
 
-        Raises TypeError or ValueError if an address or the timeout is invalid.
+        Raises TypeError or ValueError if an address, the timeout or the key file is invalid.
         """
         self._timeout_s = checked_seconds("timeout", timeout)
-        self._connection = SharedConnection(address)
+        self._connection = SharedConnection(address, key)
         # The finalizer keeps the connection out of the garbage collector's reach. The collector
         # would terminate a ZeroMQ context that still has open sockets, and that blocks forever.
         weakref.finalize(self, self._connection.close)

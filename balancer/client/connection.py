@@ -21,29 +21,19 @@ from collections.abc import Sequence
 from os import getpid
 from typing import Generic
 
-import zmq
-
 from balancer.client.call_deadlines import CallDeadlines
 from balancer.client.call_queue import CallQueue
-from balancer.client.calls import (
-    DRAINING,
-    HELLO_ID,
-    LOST,
-    REFUSAL_BYTES,
-    Call,
-    Owner,
-    Request,
-)
+from balancer.client.calls import DRAINING, HELLO_ID, LOST, REFUSAL_BYTES, Call, Owner, Request
 from balancer.client.dealer import Dealer
+from balancer.client.dialer import Dialer, KeyPath
 from balancer.client.error_replies import (
     CLOSED,
     cancelled_reply,
     lost_reply,
+    refused_reply,
     timed_out_reply,
     unreachable_reply,
 )
-from balancer.client.reconnect_policy import HINT, ReconnectPolicy
-from balancer.client.sockets import Sockets
 from balancer.wire.reply import Reply, read_welcome
 
 
@@ -54,17 +44,16 @@ class Connection(Generic[Owner]):
     or when ``has_news`` returns True. Sleep in between.
     """
 
-    def __init__(self, address: str | Sequence[str], now: float) -> None:
-        """Start to connect. Raise TypeError or ValueError if an address is invalid or missing.
+    def __init__(self, address: str | Sequence[str], now: float, key: KeyPath = None) -> None:
+        """Start to connect. Raise TypeError or ValueError if an address or the key is invalid.
         Whether a balancer is running shows later."""
-        self._reconnect = ReconnectPolicy(address, now)
+        self._dialer = Dialer(address, key, now)
+        self._reconnect, self._sockets = self._dialer.policy, self._dialer.sockets
         self._pid = getpid()
-        self._sockets = Sockets()
         self._ids = itertools.count(1)
         self._calls: dict[bytes, Call[Owner]] = {}
         self._queue: CallQueue[Owner] = CallQueue()
         self._deadlines = CallDeadlines(self._calls)
-        self._dealer: Dealer | None = None
         self._retired: dict[Dealer, deque[Call[Owner]]] = {}
         """Sockets on which nothing more is sent, each with the calls that its balancer accepted."""
         self.ended: deque[Call[Owner]] = deque()
@@ -73,17 +62,9 @@ class Connection(Generic[Owner]):
         connection, but no answer is lost. The order of the steps in this class serves the same
         purpose."""
         self.is_closed = False
-        self.generation = 0
+        self.generation = 1
         """Changes with the sockets. A new one may have the descriptor number of an old one."""
-        addresses = self._reconnect.addresses
-        try:
-            for other in addresses[1:]:
-                self._sockets.close(self._sockets.open(other))
-            self._dial(now)
-        except zmq.ZMQError as error:
-            self._sockets.end()
-            names = " or ".join(addresses)
-            raise ValueError(f"cannot connect to {names} ({error.strerror}): {HINT}") from error
+        self._dealer: Dealer | None = self._dialer.open_first(now)
 
     # --- questions of the event loop ------------------------------------------------------------
 
@@ -160,7 +141,8 @@ class Connection(Generic[Owner]):
         if self._dealer is not None:
             self._read_current(self._dealer, now)
         if self._dealer is None and self._queue and now >= self._reconnect.next_at:
-            self._redial(now)
+            self._dealer = self._dialer.open_next(now)
+            self.generation += 1
         if self._dealer is not None and self._dealer.is_ready and not self._dealer.is_half_sent:
             if self._queue.held:
                 for call, reply in self._queue.release(self._dealer):
@@ -190,7 +172,9 @@ class Connection(Generic[Owner]):
         if dealer.is_broken or (not dealer.is_ready and now >= self._reconnect.times_out_at):
             # A reply may have arrived just before the connection ended.
             self._receive(dealer)
-            self._reconnect.schedule(now)
+            if self._dialer.record_end(dealer, now):
+                for call in [call for call in self._calls.values() if call.dealer is None]:
+                    self._end(call, refused_reply(call, self._dialer.refusals))
             self._handle_loss(dealer)
         elif drains:
             self._reconnect.schedule_after_refusal(now)
@@ -243,20 +227,9 @@ class Connection(Generic[Owner]):
             return call.refusal
         if call.is_sent or (self._dealer is not None and self._dealer.is_ready):
             return timed_out_reply(call)
-        return unreachable_reply(call, self._reconnect.addresses)
+        return unreachable_reply(call, self._reconnect.addresses, self._dialer.refusals)
 
     # --- connecting -----------------------------------------------------------------------------
-
-    def _dial(self, now: float) -> None:
-        self._dealer = self._sockets.open(self._reconnect.next_address(now))
-        self.generation += 1
-
-    def _redial(self, now: float) -> None:
-        try:
-            self._dial(now)
-        except zmq.ZMQError:
-            # For example too many open files, which may pass.
-            self._reconnect.schedule(now)
 
     def _retire(self, dealer: Dealer) -> None:
         """Stop sending on this socket, but keep it open for the answers to accepted calls."""

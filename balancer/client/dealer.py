@@ -37,6 +37,7 @@ _EVENTS = (
     | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
     | zmq.EVENT_HANDSHAKE_FAILED_AUTH
 )
+_OTHER_MECHANISM = zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL, zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH
 
 
 class _Monitor(Monitor):
@@ -49,8 +50,12 @@ class Dealer:
     """One socket for one connection. Once ``is_broken`` is True, read the remaining messages, close
     the socket and open another one."""
 
-    def __init__(self, context: zmq.Context[zmq.Socket[bytes]], address: str) -> None:
-        """Start to connect. Raise ZMQError if the address is invalid."""
+    def __init__(self, context: zmq.SyncContext, address: str, secret: bytes | None) -> None:
+        """Start to connect, with CURVE if there is a secret. Raise ZMQError if the address is
+        invalid."""
+        self.address, self.secret = address, secret
+        self.refusal = ""
+        """The reason, if the handshake has failed because of a key."""
         self.is_ready = False
         self._is_lost = False
         # The following attributes are for signal handlers that raise an exception, as for Ctrl-C.
@@ -75,6 +80,8 @@ class Dealer:
             self._socket.close(0)
             raise
         try:
+            if secret is not None:
+                self._protect(secret)
             self._socket.connect(address)
             # Connecting clears pending wake-ups, including the monitor's, so look once now.
             self.read_events()
@@ -91,6 +98,12 @@ class Dealer:
         dealer.heartbeat_ivl = 1000
         dealer.heartbeat_timeout = 3000
         dealer.maxmsgsize = REPLY_BYTES_MAX
+
+    def _protect(self, secret: bytes) -> None:
+        from balancer.keys.curve import protect_client  # a client without a key starts faster
+
+        protect_client(self._socket, secret)
+        self._socket.handshake_ivl = 2000  # CURVE needs more round trips
 
     @property
     def is_broken(self) -> bool:
@@ -119,12 +132,18 @@ class Dealer:
         if self._has_lost_message or not self._monitor.has_news():
             return
         self._has_lost_message = True
-        for event, _ in self._monitor.read():
+        for event, detail in self._monitor.read():
             if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
                 self.is_ready = True
             else:
+                self.refusal = self.refusal or self._read_refusal(event, detail)
                 self._is_lost = True
         self._has_lost_message = False
+
+    def _read_refusal(self, event: int, detail: int) -> str:
+        if (event, detail) == _OTHER_MECHANISM:
+            return "unexpected_key" if self.secret else "missing_key"
+        return "wrong_key" if self.secret and event == zmq.EVENT_HANDSHAKE_FAILED_AUTH else ""
 
     def send(self, frames: Sequence[bytes]) -> bool:
         """Send a message. Return False if the socket has no room and nothing was sent.

@@ -1,7 +1,7 @@
 """The error replies that the client itself creates, for example when no balancer answers."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from balancer.wire.reply import Reply
@@ -16,6 +16,11 @@ USED_AFTER_CLOSE = (
 CLOSED = "The client was closed."
 UNSENT = Reply(503, error=f"Error 503: Service Unavailable. {CLOSED}", reason="connection_lost")
 """The reply to a call that was not sent before its client was closed."""
+_REFUSALS = {
+    "wrong_key": "has refused the key, which is wrong or old: copy its key file to the client",
+    "missing_key": "needs a key: give the client its key file, with key= or --key",
+    "unexpected_key": "has no key: start it with --key, or give the client no key",
+}
 
 
 def cancelled_reply(call: "Call[Any]") -> Reply:
@@ -30,11 +35,30 @@ def timed_out_reply(call: "Call[Any]") -> Reply:
     return Reply(504, error=text, reason="deadline", may_have_run=call.may_have_run)
 
 
-def unreachable_reply(call: "Call[Any]", addresses: Sequence[str]) -> Reply:
+def describe_refusals(refusals: Mapping[str, str]) -> str:
+    """Return a sentence for each address and the reason of its refusal."""
+    return " ".join(f"The cluster at {at} {_REFUSALS[reason]}." for at, reason in refusals.items())
+
+
+def refused_reply(call: "Call[Any]", refusals: Mapping[str, str]) -> Reply:
+    """Return the reply to a call after all addresses have refused the handshake."""
+    text = describe_refusals(refusals)
+    if call.may_have_run:
+        return lost_reply(call, f"The connection was lost. {text}")
+    return Reply(
+        401, error=f"Error 401: Unauthorized. {text}", reason=next(iter(refusals.values()))
+    )
+
+
+def unreachable_reply(
+    call: "Call[Any]", addresses: Sequence[str], refusals: Mapping[str, str]
+) -> Reply:
     """Return the reply to a call that timed out while no balancer was connected."""
     no_answer = f"No balancer answers at {' or '.join(addresses)}."
     if any(map(_is_forbidden, addresses)):
         no_answer = f"{no_answer[:-1]} (permission denied: see its option ipc_access)."
+    if refusals:
+        no_answer += f" {describe_refusals(refusals)}"
     if call.may_have_run:
         return lost_reply(call, f"The connection was lost. {no_answer}")
     return Reply(503, error=f"Error 503: Service Unavailable. {no_answer}", reason="unreachable")

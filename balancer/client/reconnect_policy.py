@@ -47,6 +47,11 @@ class ReconnectPolicy:
         self._last_at = now
         return self.addresses[(self._count - 1) % len(self.addresses)]
 
+    def repeat_address(self, now: float) -> None:
+        """Schedule another connection to the latest address, at once."""
+        self._count -= 1
+        self.next_at = now
+
     def schedule(self, now: float) -> None:
         """Schedule the next attempt after a connection was lost or could not be opened."""
         # Count from the last attempt, so that the loss of an old connection causes no delay.

@@ -31,14 +31,14 @@ class Sockets:
         do not survive a fork (https://github.com/zeromq/libzmq/issues/3223)."""
         return os.getpid() != self._pid
 
-    def open(self, address: str) -> Dealer:
+    def open(self, address: str, secret: bytes | None) -> Dealer:
         """Open a socket and start to connect. Raise ZMQError if the address is invalid or no file
         descriptor is left."""
         if self._is_interrupted:
             self._abandon()
         self._is_interrupted = True
         try:
-            dealer = Dealer(self._context, address)
+            dealer = Dealer(self._context, address, secret)
         except zmq.ZMQError:
             self._is_interrupted = False
             raise

@@ -19,6 +19,7 @@ from time import monotonic
 
 from balancer.client.calls import Call, Request
 from balancer.client.connection import Connection
+from balancer.client.dialer import KeyPath
 from balancer.client.error_replies import USED_AFTER_CLOSE
 from balancer.client.interruptible_lock import InterruptibleLock
 
@@ -54,14 +55,14 @@ class Waiter:
 class SharedConnection:
     """The connection behind ``Client``. Any thread may call any method at any time."""
 
-    def __init__(self, address: str | Sequence[str]) -> None:
+    def __init__(self, address: str | Sequence[str], key: KeyPath = None) -> None:
         """Start to connect. Raise TypeError or ValueError if an address is invalid."""
         self._pipe: tuple[int, ...] = os.pipe()
         """A pipe that wakes the leader; empty after it was closed."""
         for end in self._pipe:
             os.set_blocking(end, False)
         try:
-            self._connection: Connection[Waiter] = Connection(address, monotonic())
+            self._connection: Connection[Waiter] = Connection(address, monotonic(), key)
         except BaseException:
             self._close_pipe()
             raise

@@ -3,7 +3,7 @@
 import weakref
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import count
-from os import getpid
+from os import fspath, getpid
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 Handler = str | Callable[..., Any] | Mapping[str, Any]
 """A function or class, its name ``module:attribute``, or the keys of a ``[[pool]]`` table."""
 
+_FILE_OPTIONS = {"key", "tls_cert", "tls_key", "token"}
 _numbers = count(1)
 
 
@@ -77,6 +78,8 @@ class Cluster(Client):
         is_local = options.get("workers") == 0
         if is_local:
             del options["workers"]
+        for name in options.keys() & _FILE_OPTIONS:
+            options[name] = "off" if options[name] is None else fspath(options[name])
         config = from_options(pools, {**options, "log_format": "json"})
         if is_local:
             self._local = LocalHandlers(config)
@@ -87,7 +90,7 @@ class Cluster(Client):
         try:
             self._launcher.start_cluster()
             self._launcher.wait_until_ready()
-            super().__init__(self.address, timeout=timeout)
+            super().__init__(self.address, timeout=timeout, key=config.key)
         except BaseException:
             self._launcher.kill()
             raise

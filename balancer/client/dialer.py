@@ -1,0 +1,100 @@
+"""Open the connections of a client: to each address in turn, and there with each secret in turn."""
+
+import os
+from collections.abc import Sequence
+
+import zmq
+
+from balancer.client.dealer import Dealer
+from balancer.client.error_replies import describe_refusals
+from balancer.client.reconnect_policy import HINT, ReconnectPolicy
+from balancer.client.sockets import Sockets
+
+KeyPath = str | os.PathLike[str] | None
+
+
+class Dialer:
+    """Chooses the address and the secret, and keeps track of refused handshakes."""
+
+    def __init__(self, address: str | Sequence[str], key: KeyPath, now: float) -> None:
+        """Raise TypeError or ValueError if there is no address, or the key file cannot be used."""
+        self.policy = ReconnectPolicy(address, now)
+        self._keys = None
+        if key is not None:
+            from balancer.keys.key_file import KeyFile  # a client without a key starts faster
+
+            self._keys = KeyFile(key)
+        self.sockets = Sockets()
+        self.refusals: dict[str, str] = {}
+        """The reason for each address that has refused its latest handshake."""
+        self._refused_secrets: set[bytes | None] = set()
+        """Those that the current address has refused."""
+        self._refusals_in_a_row = 0
+        self._is_first = True
+
+    def open_first(self, now: float) -> Dealer:
+        """Start to connect. Raise ValueError if one of the addresses is invalid."""
+        try:
+            for other in self.policy.addresses[1:]:
+                self.sockets.close(self._open(other))
+            return self._open(self.policy.next_address(now))
+        except zmq.ZMQError as error:
+            self.sockets.end()
+            names = " or ".join(self.policy.addresses)
+            raise ValueError(f"cannot connect to {names} ({error.strerror}): {HINT}") from error
+
+    def open_next(self, now: float) -> Dealer | None:
+        """Start to connect again. Return None if that must be tried later."""
+        if now >= self.policy.times_out_at:
+            self._forget_refusals()
+        self._is_first = False
+        try:
+            return self._open(self.policy.next_address(now))
+        except zmq.ZMQError:  # for example too many open files, which may pass
+            self.policy.schedule(now)
+            return None
+
+    def record_end(self, dealer: Dealer, now: float) -> bool:
+        """Schedule the connection after this one. Return True if all addresses have just refused
+        the handshake, so that calls need not wait."""
+        self.policy.schedule(now)
+        if not dealer.refusal:
+            self.refusals.pop(dealer.address, None)
+            self._forget_refusals()
+            return False
+        # A refusal that an idle client reads late may be out of date.
+        if not self._is_first and now < self.policy.times_out_at:
+            self._refused_secrets.add(dealer.secret)
+        if not self._refused_secrets.issuperset(self._secrets_for(dealer.address)):
+            self.policy.repeat_address(now)
+            return False
+        self._record_refusal(dealer)
+        if self._refusals_in_a_row < len(self.policy.addresses):
+            self.policy.next_at = now
+            return False
+        self._forget_refusals()
+        return True
+
+    def _open(self, address: str) -> Dealer:
+        secrets = self._secrets_for(address)
+        untried = [secret for secret in secrets if secret not in self._refused_secrets]
+        # The last line is the new key during a change, so its connection is not dropped later.
+        return self.sockets.open(address, (untried or secrets)[-1])
+
+    def _secrets_for(self, address: str) -> Sequence[bytes | None]:
+        return [None] if self._keys is None or address.startswith("ipc:") else self._keys.secrets()
+
+    def _record_refusal(self, dealer: Dealer) -> None:
+        if len(self.policy.addresses) > 1 and dealer.address not in self.refusals:
+            import logging  # takes long to load
+
+            # No call shows this refusal while another address answers.
+            text = describe_refusals({dealer.address: dealer.refusal})
+            logging.getLogger("balancer.client").warning(text)
+        self.refusals[dealer.address] = dealer.refusal
+        self._refused_secrets.clear()
+        self._refusals_in_a_row += 1
+
+    def _forget_refusals(self) -> None:
+        self._refused_secrets.clear()
+        self._refusals_in_a_row = 0
