@@ -84,16 +84,23 @@ def checked_size_bytes(dtype: Any, shape: Any) -> int:
     """Return the memory that such an array needs. Raise ValueError if it is not supported."""
     if not isinstance(dtype, str) or not _DTYPE.fullmatch(dtype):
         raise ValueError("the dtype is not supported")
+    _check_shape(shape)
+    return int(math.prod(shape) * numpy.dtype(dtype).itemsize)
+
+
+def _check_shape(shape: Any) -> None:
     if len(shape) > DIMENSIONS_MAX or not all(type(n) is int and n >= 0 for n in shape):
         raise ValueError("the shape is invalid")
-    return int(math.prod(shape) * numpy.dtype(dtype).itemsize)
 
 
 def read_array(packed: memoryview, dtype: str, shape: list[int]) -> Any:
     """Return a writable array for a dtype and shape that were checked. Raise ValueError or
     TypeError if the plain form does not match them."""
     if dtype[1:] not in _FORMATS or 0 in shape:
-        return numpy.array(_flatten(decode_payload(packed), shape), dtype).reshape(shape)
+        items = _flatten(decode_payload(packed), shape)
+        if any(isinstance(item, list | tuple | dict) for item in items):
+            raise ValueError("it does not have its shape")
+        return numpy.array(items, dtype).reshape(shape)
     prefix, number = _FORMATS[dtype[1:]]
     if dtype[1] == "c":
         parts = _numbers_in(packed, [*shape, 2], prefix, number)
@@ -104,6 +111,12 @@ def read_array(packed: memoryview, dtype: str, shape: list[int]) -> Any:
     return numpy.array(numbers != _FALSE if dtype[1] == "b" else numbers, dtype, order="C")
 
 
+def array_of_objects(rows: Any, shape: Any) -> Any:
+    """Return nested lists as an array of dtype object. Raise ValueError for another shape."""
+    _check_shape(shape)
+    return numpy.fromiter(_flatten(rows, shape), object).reshape(shape)
+
+
 def _flatten(plain: Any, shape: list[int]) -> list[Any]:
     """Return the elements. The shape is checked first, because it has bounded the memory."""
     items = [plain]
@@ -111,6 +124,4 @@ def _flatten(plain: Any, shape: list[int]) -> list[Any]:
         if not all(type(row) is list and len(row) == length for row in items):
             raise ValueError("it does not have its shape")
         items = [item for row in items for item in row]
-    if any(isinstance(item, list | tuple | dict) for item in items):
-        raise ValueError("it does not have its shape")
     return items

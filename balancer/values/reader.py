@@ -65,6 +65,8 @@ class _Reader:
             return self._read_object(details[0], details[1], depth + 1)
         if name in ("ndarray", "numpy_scalar"):
             return self._read_array(details[0], details[1], name == "numpy_scalar")
+        if name == "object_array":
+            return _as_object_array(self.read(details[1], depth + 1), details[0])
         return self.read(None, depth)  # a later version may know more types
 
     def _next_packed(self) -> memoryview:
@@ -121,6 +123,14 @@ class _Reader:
             raise WireError("the array needs far more memory than its payload; send tolist()")
         array = read_array(self._next_packed(), dtype, shape)
         return array[()] if is_scalar else array
+
+
+def _as_object_array(rows: Any, shape: Any) -> Any:
+    try:
+        from balancer.values.arrays import array_of_objects
+    except ImportError:
+        return rows  # NumPy is not installed
+    return array_of_objects(rows, shape)
 
 
 def _expand(runs: list[Any], count: int) -> Iterator[Any]:

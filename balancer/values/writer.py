@@ -141,6 +141,8 @@ class _Writer:
             item = value.item()
             if type(item) is not type(value):  # Python has no longdouble
                 return self.write(item, depth)
+        if value.dtype.kind == "O" and not hasattr(value, "mask"):
+            return ["object_array", list(value.shape), self.write(value.tolist(), depth)]
         from balancer.values.arrays import write_array
 
         packed, details = write_array(value)

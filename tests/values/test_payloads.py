@@ -76,10 +76,24 @@ def test_an_array_keeps_its_dtype_and_shape(dtype):
             assert plain_form(array) == array.tolist()
 
 
+@pytest.mark.parametrize("shape", [(), (0, 2), (2,), (2, 3)])
+@pytest.mark.parametrize("item", ["label", None, DAY, [1, 2], Box((1,))])
+def test_an_array_of_objects_keeps_its_items_and_shape(item, shape):
+    array = numpy.empty(shape, object)
+    array.fill(item)
+    assert repr(sent(array)) == repr(array)
+    assert plain_form(array) == plain_form(array.tolist())
+
+
+def test_the_error_names_the_place_in_an_array_of_objects():
+    with pytest.raises(Unsendable, match=r"^at rows\[0\]\[1\]: an object of type module"):
+        pack_value({"rows": numpy.array([["a", sys]], object)})
+
+
 @pytest.mark.parametrize(
     ("value", "text"),
     [
-        (numpy.array([None]), "dtype object; send tolist"),
+        (numpy.ma.array([None], mask=[True]), "send filled"),
         (numpy.zeros(1, "i4,f4"), "send tolist"),
         (numpy.ma.array([1], mask=[True]), "send filled"),
         ({Unregistered(1): 2}, "the key .* send astuple"),
@@ -97,6 +111,7 @@ def test_a_value_without_a_plain_form_is_refused(value, text):
         (["ndarray", "<f8", [1000]], [1.0], "needs 9003 bytes"),
         (["ndarray", "<U9999999", [8]], [""] * 8, "far more memory"),
         (["ndarray", "<U99", [1]], [[""] * 9], "not have its shape"),
+        (["object_array", [2**40], None], [1], "not have its shape"),
         (["list", 2**60, None], [1], "it has 1 items"),
         (["list", 1, ["object", "Fraction", None]], [[1, 0]], r"at \[0\]: .*ZeroDivisionError"),
     ],
