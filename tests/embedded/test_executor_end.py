@@ -1,5 +1,6 @@
 """However a program with an Executor ends, it does not hang, and nothing of it is left."""
 
+import atexit
 import gc
 import os
 import re
@@ -19,7 +20,7 @@ from tests.embedded.test_cluster import program
 ENDS = {
     "returns": (0, "runs\nan Executor cannot be used after a fork: .*\n0\n1\n2\n"),
     "killed": (-signal.SIGKILL, "runs\n"),
-    "killed at os.mkdir": (-signal.SIGKILL, ""),
+    "killed at subprocess.Popen": (-signal.SIGKILL, ""),
     "killed at socket.bind": (-signal.SIGKILL, ""),
     "interrupted": (-signal.SIGINT, "runs\n"),
     "interrupted in its block": (-signal.SIGINT, "runs\n"),
@@ -53,10 +54,10 @@ def test_a_signal_handler_may_submit_and_shut_down() -> None:
 
 @pytest.mark.parametrize("frozen", ["launcher", "balancer", "worker"])
 def test_a_frozen_process_does_not_delay_the_end(
-    frozen: str, caplog: pytest.LogCaptureFixture
+    frozen: str, caplog: pytest.LogCaptureFixture, tmp_path: Path
 ) -> None:
     with Executor(1) as executor:
-        executor.submit(int).result()
+        executor.submit(atexit.register, os.mkdir, tmp_path / "exited").result()
         [directory] = path_of("any").parent.glob(f"executor-{os.getpid()}-*")
         status = ask(directory.name, "status")
         pids = {
@@ -67,6 +68,7 @@ def test_a_frozen_process_does_not_delay_the_end(
         os.kill(pids[frozen], signal.SIGSTOP)
     assert not directories_of(os.getpid())
     assert not caplog.records  # nothing had to be killed
+    assert (tmp_path / "exited").exists()
 
 
 def test_a_callback_may_shut_down_the_executor_that_calls_it(tmp_path: Path) -> None:
