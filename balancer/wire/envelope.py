@@ -16,7 +16,9 @@ def count_frames(sizes: Sequence[int]) -> int:
     A proxy with a REQ socket puts an envelope of its own before that of its client. So the last
     empty frame counts that has a routing id before it and a body behind it.
     """
-    for at in range(len(sizes) - 2, 0, -1):
+    # The body behind an envelope that is too long may not have been kept.
+    body_frames = 1 if len(sizes) <= ENVELOPE_FRAMES_MAX + 3 else 0
+    for at in range(len(sizes) - 1 - body_frames, 0, -1):
         if not sizes[at] and 0 < sizes[at - 1] <= ENVELOPE_FRAME_BYTES_MAX:
             return at + 1
     return sizes.index(0) + 1 if 0 in sizes else 0

@@ -54,9 +54,7 @@ FRAMES_PER_MESSAGE = 16
 
 def _continues_envelope(frames: list[bytes], size_bytes: int) -> bool:
     """Return True if the next frame may belong to an envelope that is too long."""
-    return (
-        len(frames) < RETURNED_FRAMES_MAX and size_bytes <= ENVELOPE_FRAME_BYTES_MAX and all(frames)
-    )
+    return len(frames) < RETURNED_FRAMES_MAX and size_bytes <= ENVELOPE_FRAME_BYTES_MAX
 
 
 class Decoder:
@@ -193,6 +191,10 @@ class Decoder:
         write = self.framing.write
         end = count_frames([*map(len, frames)])
         return b"".join(write(MORE, len(frame)) + frame for frame in frames[:end])
+
+    def ends_with(self, command: bytes) -> bool:
+        """Return True if nothing was received after this command."""
+        return self._data.endswith(command)
 
     @property
     def is_skipping(self) -> bool:

@@ -7,7 +7,9 @@ import pytest
 import zmq
 from msgpack import packb, unpackb
 
+from balancer.server.client_heartbeats import ClientHeartbeats
 from balancer.wire.zmtp_client import encode_message
+from balancer.wire.zmtp_handshake import Peer
 from balancer.wire.zmtp_heads import encode_command
 from tests.cluster.running import Cluster, plain_client
 from tests.server.dealer import GREETING, READY
@@ -70,9 +72,9 @@ def test_no_part_of_a_payload_is_taken_for_a_header(cluster):
 
 
 @pytest.mark.parametrize("size", [1, 200_000])
-@pytest.mark.parametrize("proxies", [8, 11, 200])
-def test_the_error_for_a_long_envelope_finds_its_way_back(cluster, proxies, size):
-    envelope = [*(b"proxy %d" % number for number in range(proxies)), b""]
+@pytest.mark.parametrize(("proxies", "nested"), [(8, 1), (11, 1), (200, 1), (1, 6), (3, 9)])
+def test_the_error_for_a_long_envelope_finds_its_way_back(cluster, proxies, nested, size):
+    envelope = [*(b"proxy %d" % number for number in range(proxies)), b""] * nested
     returned, reply = exchange(cluster, [*envelope, packb("x" * size)])
     assert (returned, reply["status"]) == (envelope, 400)
     assert "an envelope may have 7" in reply["error"]
@@ -88,9 +90,30 @@ def test_only_a_client_that_outlasts_its_time_to_live_in_silence_is_disconnected
         raw_client(cluster, READY + ping(0)) as unlimited,
         raw_client(cluster, READY + ping(600)) as patient,
         raw_client(cluster, READY + ping(2)) as talking,
+        raw_client(cluster, READY + ping(2) + encode_message([b"", packb("soon")])) as hasty,
     ):
+        assert receives(hasty, b"soon")
         assert receives(talking, b"PONG")
         assert is_served(talking)
         with raw_client(cluster, READY + ping(2)) as silent:
             assert not receives(silent, b"anything more")
-        assert all(map(is_served, [unlimited, patient, talking]))
+        assert all(map(is_served, [unlimited, patient, talking, hasty]))
+
+
+def test_data_that_the_balancer_has_not_read_yet_keeps_a_client_connected():
+    peer, checks = Peer(100, 10), []
+    peer.is_quiet_since_ping = True
+    ours, client = socket.socketpair()
+    with ours, client:
+        ours.setblocking(False)
+        ClientHeartbeats(lambda _, check: checks.append(check)).expect(ours, peer, 0)
+        client.sendall(b"in time")
+        checks.pop()()
+        client.sendall(b", and more")
+        assert ours.recv(100) == b"in time, and more"
+
+
+def test_a_client_that_leaves_when_it_learns_our_socket_type_is_logged(cluster):
+    with raw_client(cluster, b"") as client:
+        assert receives(client, b"ROUTER")
+    cluster.wait_for_log("perhaps because its socket type is not REQ or DEALER")
