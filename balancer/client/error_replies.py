@@ -76,7 +76,8 @@ def too_large_reply(call: "Call[Any]", max_body: int) -> Reply:
     text = f"The payload of {size_bytes} bytes is above the limit max_body of {max_body} bytes."
     return Reply(
         413,
-        error=f"Error 413: Too Large. {text}",
+        error=f"Error 413: Too Large. {text} Send less, or start the cluster with a higher "
+        "max_body.",
         reason="too_large",
         may_have_run=call.may_have_run,
     )

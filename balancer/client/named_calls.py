@@ -10,6 +10,28 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 
+def _wrong_arguments(name: str, arguments: tuple[Any, ...]) -> TypeError:
+    """Return the error for a call of ``name`` without a payload, or with several."""
+    what = "an iterable of payloads" if name.partition(".")[0] == "map" else "one payload"
+    if arguments and callable(arguments[0]):
+        return TypeError(
+            f"{name}() takes {what} and no function: the cluster has its functions already"
+        )
+    return TypeError(
+        f"{name}() takes {what}: pass a list or a dict as a payload of several values, "
+        "or None as an empty one"
+    )
+
+
+class _NamedCall(partial[R]):
+    """A method with a route. It is a ``partial``, so ``inspect`` sees whether it is async."""
+
+    def __call__(self, /, *arguments: Any, **options: Any) -> R:
+        if len(arguments) != 1 and (arguments or not options.keys() & {"payload", "payloads"}):
+            raise _wrong_arguments(f"{self.func.__name__}.{self.keywords['route']}", arguments)
+        return self.func(*arguments, **(self.keywords | options))
+
+
 class BoundCall(Generic[P, R]):
     """The method ``call`` of one client. Its attributes are functions of the cluster."""
 
@@ -21,11 +43,7 @@ class BoundCall(Generic[P, R]):
 
     def __call__(self, *arguments: P.args, **options: P.kwargs) -> R:
         if len(arguments) > 1:
-            name = self.__wrapped__.__name__
-            what = "an iterable of payloads" if name == "map" else "one payload"
-            raise TypeError(
-                f"{name}() takes {what} and no function: the cluster has its functions already"
-            )
+            raise _wrong_arguments(self.__wrapped__.__name__, arguments)
         return self.__wrapped__(*arguments, **options)
 
     def __getattr__(self, name: str) -> Callable[P, R]:
@@ -35,7 +53,7 @@ class BoundCall(Generic[P, R]):
             return found
         if self._check is not None:
             self._check(self.__self__, name)
-        return partial(self.__wrapped__, route=name)  # type: ignore[arg-type]
+        return _NamedCall(self.__wrapped__, route=name)
 
 
 class CallableByName(Generic[Owner, P, R]):

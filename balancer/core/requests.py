@@ -186,7 +186,8 @@ class Requests:
         elif request.returned_nothing:
             detail = (
                 f"{request.returned_nothing[-1]} returned None or an empty text, "
-                "which means 'not mine, ask the next'"
+                "which means 'not mine, ask the next'; if it is a result, "
+                "return it in a list or a dict"
             )
         elif request.tried and request.tried[-1].why is Why.TIMEOUT:
             detail = f"it took {request.tried[-1].worker} longer than try_timeout"

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import count
 from os import fspath, getpid
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Never
 
 from balancer.client import Client
 from balancer.client.calls import Request, checked_seconds
@@ -47,7 +47,7 @@ class Cluster(Client):
     def __init__(
         self,
         handlers: Handler | Sequence[Handler],
-        *,
+        *surplus: Never,
         timeout: float = DEFAULT_TIMEOUT_S,
         **options: Any,
     ) -> None:
@@ -63,6 +63,11 @@ class Cluster(Client):
         cluster cannot start.
         """
         refuse_during_import()
+        if surplus:
+            raise TypeError(
+                "Cluster() takes its handlers as one list and its options by name, for example "
+                "Cluster([resize, crop], workers=4)"
+            )
         if isinstance(handlers, str | Mapping) or not isinstance(handlers, Sequence):
             handlers = [handlers]
         pools = [_pool(handler) for handler in handlers]

@@ -12,6 +12,12 @@ def name_of(handler: str | Callable[..., Any]) -> str:
     if isinstance(handler, str):
         return handler
     path = getattr(handler, "__qualname__", "")
+    kind = type(handler)
+    if not path and kind.__module__.partition(".")[0] not in sys.stdlib_module_names:
+        raise ValueError(
+            f"worker processes cannot import an instance: pass the class {kind.__name__}, or a "
+            "class of your own that loads the object in setup()"
+        )
     if not path or "<" in path or not getattr(handler, "__module__", None):
         raise ValueError(
             f"{handler!r} has no name to import it by: define a function in a module, or run this "

@@ -158,7 +158,9 @@ def _check_call(call: object, spec: str, arguments: int, what: str = "the reques
     try:
         signature.bind(*[None] * arguments)
     except TypeError as error:
-        raise UnknownHandler(f"{spec} must take one argument, {what}: {error}") from error
+        takes_more = len(signature.parameters) > arguments
+        fix = "; take several values as one list or dict" if takes_more else ""
+        raise UnknownHandler(f"{spec} must take one argument, {what}: {error}{fix}") from error
 
 
 def _takes(code: CodeType, arguments: int, *, may_yield: bool) -> bool:
