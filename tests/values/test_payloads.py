@@ -65,6 +65,18 @@ def test_a_repeated_hour_keeps_its_zone_and_instant():
     assert repr(sent(value)) == repr(value)
 
 
+def test_the_instant_stays_if_the_sender_has_other_rules_for_the_zone():
+    if "Europe/Berlin" not in available_timezones():
+        pytest.skip("needs tzdata")
+    types, text = ["datetime", "Europe/Berlin", 0], "2024-07-01T12:00:00+01:00"
+    assert unpack_value(head_for(msgpack.packb(types)) + msgpack.packb(text)).isoformat() == text
+
+
+def test_the_plain_form_of_a_set_is_sorted_if_possible():
+    assert plain_form({8, 1, -3}) == [-3, 1, 8]
+    assert set(plain_form({1, "a"})) == {1, "a"}
+
+
 @pytest.mark.parametrize("dtype", [*"?bBhHiIqQefdFDUS", ">i4", ">c8", "M8[ns]", ">M8[D]", "m8[5s]"])
 def test_an_array_keeps_its_dtype_and_shape(dtype):
     for shape in [(), (0,), (2, 0, 3), (15,), (3, 16, 2), (1, 65536)]:
