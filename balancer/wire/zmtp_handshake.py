@@ -21,7 +21,9 @@ _MECHANISM_AT = _VERSION_AT + 2
 GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
 _GREETING_2 = _SIGNATURE + b"\x03\x06" + b"\x00\x00"
 """Our version, the number for ROUTER, and an empty routing id."""
-_HTTP_METHODS = (b"GET ", b"POST ", b"HEAD ", b"PUT ", b"OPTIONS ", b"DELETE ")
+_HTTP_METHODS = (b"GET ", b"POST ", b"HEAD ", b"PUT ", b"OPTIONS ", b"DELETE ", b"PATCH ", b"PRI ")
+"""HTTP/2, and so gRPC, begins with PRI."""
+_TLS_HANDSHAKE = b"\x16\x03"
 _SOCKET_TYPES = {b"REQ", b"DEALER", b"ROUTER"}
 _SOCKET_TYPES_2 = {3, 5, 6}
 """The same socket types, by number."""
@@ -124,7 +126,9 @@ class Peer:
     def end(self) -> None:
         """Raise WireError if the peer has disconnected because of our greeting."""
         if self._decoder is None and len(self._greeting) > _VERSION_AT:
-            raise WireError("it disconnected at the greeting, perhaps because it needs CURVE")
+            raise WireError(
+                "it disconnected at the greeting, perhaps because it needs CURVE or PLAIN"
+            )
         # libzmq may read our READY and disconnect before it has sent its own.
         if self._version == 3 and not self.is_ready:
             raise WireError(
@@ -137,6 +141,8 @@ class Peer:
     def _read_greeting(self, greeting: bytes) -> None:
         if greeting.startswith(_HTTP_METHODS):
             raise WireError("it speaks HTTP, not ZeroMQ: the option http opens an address for that")
+        if greeting.startswith(_TLS_HANDSHAKE):
+            raise WireError("it speaks TLS, not ZeroMQ: for HTTPS, use the option http and a proxy")
         if greeting[:1] != _SIGNATURE[:1]:
             self._begin(1, OLD_FRAMING, greeting)
         elif len(greeting) < _VERSION_AT:

@@ -119,10 +119,13 @@ def ready_as(kind: bytes) -> bytes:
     [
         (GREETING + ready_as(b"SUB"), "its socket type SUB cannot send requests"),
         (GREETING.replace(b"NULL\0", b"PLAIN"), "its security mechanism is PLAIN, not NULL"),
-        (GREETING[:12], "it disconnected at the greeting, perhaps because it needs CURVE"),
+        (GREETING[:12], "it disconnected at the greeting, perhaps because it needs CURVE or PLAIN"),
         (b"GET / HTTP/1.1\r\n\r\n", "it speaks HTTP, not ZeroMQ"),
+        (b"PATCH / HTTP/1.1\r\n\r\n", "it speaks HTTP, not ZeroMQ"),
+        (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "it speaks HTTP, not ZeroMQ"),
+        (b"\x16\x03\x01\x02\x00\x01", "it speaks TLS, not ZeroMQ"),
     ],
-    ids=["SUB", "PLAIN", "CURVE", "HTTP"],
+    ids=["SUB", "PLAIN", "CURVE", "HTTP", "PATCH", "HTTP/2", "TLS"],
 )
 def test_a_client_that_cannot_work_here_is_told_what_this_is(said: bytes, cause: str) -> None:
     client, accepted = socket.socketpair()
