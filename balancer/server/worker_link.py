@@ -26,6 +26,7 @@ from balancer.server import worker_socket
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import pack_tasks
 from balancer.wire.encoding import Blob
+from balancer.wire.task_timeouts import TaskTimeouts, read_task_timeouts
 from balancer.wire.worker_handshake import CURRENT, Capabilities
 from balancer.wire.worker_reply import (
     decode_batch_reply,
@@ -70,6 +71,8 @@ class Link:
         self._is_new = False
         """The handshake has succeeded, but WorkerConnected was not emitted yet."""
         self._is_pinging = False
+        self.task_timeouts: TaskTimeouts | None = None
+        """None until the worker has answered the ping."""
         self._expected_replies = 0
         """Number of requests that the worker has not answered yet. It is above 1 only for a
         batch."""
@@ -179,6 +182,7 @@ class Link:
         if self._is_pinging:
             self._is_pinging = False
             if len(frames[-1]):
+                self.task_timeouts = read_task_timeouts(frames[0]) if self._is_ours else {}
                 return WorkerReady(self.worker, decode_pong(frames))
             self._lose("it sent an empty reply to the ping")
             return None

@@ -20,6 +20,7 @@ from balancer.server.static_workers import Endpoint, Endpoints
 from balancer.server.stream_link import StreamLink
 from balancer.server.worker_link import Link
 from balancer.wire.encoding import Blob
+from balancer.wire.task_timeouts import TaskTimeouts
 from balancer.wire.worker_handshake import CURRENT, Capabilities
 
 NO_DESCRIPTORS_PAUSE_S = 0.5
@@ -44,6 +45,8 @@ class Links:
     ) -> None:
         self.open: dict[WorkerId, Link] = {}
         self.endpoints = Endpoints(self._dial_endpoint, self._is_linked, selector, emit, after)
+        self.task_timeouts: dict[str, TaskTimeouts] = {}
+        """By slot: the limits of its latest lost worker, if that had any."""
         self._context = context
         self._max_body_bytes = max_body_bytes
         self._selector = selector
@@ -84,6 +87,7 @@ class Links:
     def _check_link(self, link: Link) -> Iterator[Event]:
         for event in link.read():
             if isinstance(event, WorkerLost):
+                self._keep_task_timeouts(link)
                 self._close(link)
             yield event
             if not self._is_open(link):
@@ -92,6 +96,12 @@ class Links:
         if stream is not None:
             self._selector.unregister(stream)
             stream.close()
+
+    def _keep_task_timeouts(self, link: Link) -> None:
+        if link.task_timeouts:
+            self.task_timeouts[link.worker.slot] = link.task_timeouts
+        elif link.task_timeouts is not None:
+            self.task_timeouts.pop(link.worker.slot, None)
 
     def _is_open(self, link: Link) -> bool:
         return self.open.get(link.worker) is link

@@ -290,3 +290,9 @@ def _shortened(entry: dict[str, Any]) -> dict[str, Any]:
 
 _STR_BYTES = 2
 """By how many bytes the head of a string of that size is longer than that of an empty string."""
+
+
+def add_task_timeouts(pong: bytes, timeouts_s: dict[str, float]) -> bytes:
+    """Return the reply to a ping with these limits in it, if they fit into a header."""
+    packed: bytes = msgpack.packb({**msgpack.unpackb(pong), "try_timeouts": timeouts_s})
+    return packed if len(packed) <= HEADER_BYTES_MAX else pong

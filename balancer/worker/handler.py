@@ -94,7 +94,7 @@ class Handler:
         never_returns: bool = False,
         methods: "Mapping[str, Handler] | None" = None,
         uses_event_loop: bool = False,
-        has_try_timeout: bool = False,
+        try_timeout_s: float | None = None,
     ) -> None:
         self.call = call
         """The user's function. Callers must set ``current_request`` as ``handle`` does."""
@@ -110,7 +110,8 @@ class Handler:
         """The routes that the handler serves, unless the configuration names others."""
         self.uses_event_loop = uses_event_loop
         """True if any function of the handler is async."""
-        self.has_try_timeout = has_try_timeout
+        self.try_timeout_s = try_timeout_s
+        self.has_try_timeout = any(one.try_timeout_s for one in (self, *self.methods.values()))
         """True if a SIGALRM may end this process, because a task takes too long."""
         self.begin_stream: Callable[[Any], Any] | None = None
         """The user's function, if it yields its results. ``call`` then returns a list of them."""
@@ -203,7 +204,7 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
         is_batch_handler=is_batch_handler,
         never_returns=never_returns_a_value(call),
         uses_event_loop=is_async(call) or yields_async(call),
-        has_try_timeout=limits is not None and limits.try_timeout_s is not None,
+        try_timeout_s=None if limits is None else limits.try_timeout_s,
     )
     if yields(call) and not is_batch_handler:
         _prepare_streams(handler, run, limits or Limits(None, None))
@@ -232,7 +233,6 @@ def _load_methods(
         close and _awaited(close),
         methods=methods,
         uses_event_loop=any(method.uses_event_loop for method in methods.values()),
-        has_try_timeout=any(method.has_try_timeout for method in methods.values()),
     )
 
 

@@ -27,8 +27,14 @@ from balancer.worker.stopwatch import Stopwatch
 
 
 def pong(handler: Handler) -> list[bytes]:
-    """Return the reply to a ping. It says whether the handler takes whole batches."""
-    return worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
+    """Return the reply to a ping. It says whether the handler takes whole batches, and how long its
+    tasks may take."""
+    frames = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
+    if not handler.has_try_timeout:
+        return frames
+    tasks = handler.methods or {"": handler}
+    timeouts_s = {name: one.try_timeout_s for name, one in tasks.items() if one.try_timeout_s}
+    return [worker_messages.add_task_timeouts(frames[0], timeouts_s)]
 
 
 def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> list[bytes]:
