@@ -66,7 +66,8 @@ def parse_command(
             "--check", action="store_true", help="exit with 1 if the cluster cannot answer requests"
         )
     parser.add_argument("-h", "--help", action="help", help="show this and exit")
-    return vars(parser.parse_args(argv))
+    parse = parser.parse_intermixed_args if command == "endpoints" else parser.parse_args
+    return vars(parse(argv))
 
 
 class Done(Exception):

@@ -25,6 +25,8 @@ from balancer.printable_text import printable_line
 
 STOP_MARGIN_S = 15.0
 """Time that a launcher may need after its drain_timeout to end every process."""
+ENDPOINTS_BYTES_MAX = 65_000
+"""The launcher closes a connection whose command is much longer."""
 
 Ask = Callable[[str, str], dict[str, Any]]
 WaitUntilGone = Callable[[str, float], bool]
@@ -108,6 +110,8 @@ def not_running(name: str) -> str:
 
 
 def _change_workers(word: str, name: str, words: Mapping[str, Any], as_json: bool) -> int:
+    if len(json.dumps(words.get("endpoints"))) > ENDPOINTS_BYTES_MAX:
+        return fail(f"the list has more than {ENDPOINTS_BYTES_MAX} bytes: use dns://", FAILED)
     reply = ask(name, word, **words)
     if as_json:
         print_json({key: value for key, value in reply.items() if key != "op"})
@@ -120,7 +124,7 @@ def _change_workers(word: str, name: str, words: Mapping[str, Any], as_json: boo
 
 # --- arguments ----------------------------------------------------------------------------------
 
-_WORDS = ("worker", "pool", "workers", "request", "last", "follow", "troubled")
+_WORDS = ("worker", "pool", "workers", "endpoints", "request", "last", "follow", "troubled")
 """Arguments that are sent to the cluster unchanged."""
 
 
@@ -142,7 +146,15 @@ def _add_scale(parser: argparse.ArgumentParser) -> None:
     add_json(parser)
 
 
+def _add_endpoints(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("pool", metavar="POOL", help="its name, as in status --json")
+    help = "tcp://HOST:PORT, ipc://PATH or dns://NAME:PORT; without any, the pool is emptied"
+    parser.add_argument("endpoints", metavar="ADDRESS", nargs="*", default=[], help=help)
+    add_json(parser)
+
+
 _OPTIONS = {
+    "endpoints": _add_endpoints,
     "drain": _add_worker,
     "ready": _add_worker,
     "kill": _add_worker,

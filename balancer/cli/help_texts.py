@@ -11,6 +11,7 @@ COMMANDS = {
     "restart": "Replace a worker, or all one after another, without losing a request.",
     "kill": "Kill a worker, as kill -9 does.",
     "scale": "Change the number of workers in a pool of a running cluster.",
+    "endpoints": "Set the addresses of the workers in a pool of endpoints: the whole list.",
     "events": "Show what happens in a running cluster, as it happens.",
     "trace": "Show the attempts of one request, or of the latest, with results and durations.",
     "stop": "Stop a running cluster after it has finished its requests; return when it has ended.",
@@ -22,6 +23,7 @@ OPERANDS = {
     **dict.fromkeys(("drain", "ready", "kill"), "WORKER "),
     "restart": "[WORKER] ",
     "scale": "POOL N ",
+    "endpoints": "POOL [ADDRESS ...] ",
     "trace": "[REQUEST] ",
 }
 
@@ -32,6 +34,7 @@ USAGE = f"""{PROGRAM} [HANDLER ...] [options]        run a cluster
        {PROGRAM} events | trace [REQUEST]       show events, or attempts of requests
        {PROGRAM} drain | ready | restart | kill WORKER
        {PROGRAM} scale POOL N
+       {PROGRAM} endpoints POOL [ADDRESS ...]   set the addresses of a pool's workers
        {PROGRAM} stop [--name NAME]             finish its requests, then stop it
        {PROGRAM} bench [options]                measure it under load
        {PROGRAM} key > cluster.key              create the secret for other machines

@@ -57,6 +57,8 @@ def _start(config: Config, read_again: Callable[[], Config]) -> int:
     _refuse_without_packages()
     _refuse_outdated_modules()
     _refuse_impossible_web_servers(config)
+    if config.on is not None:
+        _refuse_without({"distributed": "distributed"}, "Dask", "--on")
     from balancer.launcher.launcher import run
 
     return run(config, read_again)

@@ -25,6 +25,28 @@ def read_address(text: str) -> str:
     return text
 
 
+def is_dns_name(endpoint: str) -> bool:
+    return endpoint.startswith("dns://")
+
+
+def read_endpoint(text: str) -> str:
+    """Accept the address of a worker, or ``dns://NAME:PORT`` for all addresses of a name."""
+    if not is_dns_name(text):
+        return read_address(text)
+    found = re.fullmatch(r"dns://[\w.-]{1,254}:([0-9]{1,5})", text, re.ASCII)
+    if not found or not 1 <= int(found[1]) <= 65535:
+        raise ValueError(f"{text!r} needs a name and a port; write it like dns://workers:6001")
+    return text
+
+
+def read_engine(text: str) -> str:
+    """Accept the address of a Dask scheduler."""
+    found = re.fullmatch(r"dask(?:\+tls)?://(?:[\w.-]+|\[[\w:.]+\]):([0-9]{1,5})", text, re.ASCII)
+    if not found or not 1 <= int(found[1]) <= 65535:
+        raise ValueError(f"{text!r} is not an engine; write dask://HOST:8786, dask+tls://HOST:8786")
+    return text
+
+
 def _check_ipc_path(text: str, path: str) -> None:
     size_bytes = len(os.fsencode(path))
     if path in ("", "*", "@") or path.endswith("/"):

@@ -32,6 +32,8 @@ class Config:
     """The permissions of the socket if ``bind`` is an ipc address."""
     runtime_dir: str | None = None
     pools: tuple[Pool, ...] = ()
+    on: str | None = None
+    """The engine that runs the workers; None if they run on this machine."""
     limits: Limits = field(default_factory=Limits)
     startup_timeout_s: float = 120.0
     drain_timeout_s: float = 25.0
@@ -61,11 +63,11 @@ class Config:
         return self.drain_timeout_s + max(0.0, self.stop_grace_s - Config().stop_grace_s)
 
     def worker_slots(self) -> list[tuple[str, str, str]]:
-        """Return the name, pool and handler of every slot for a worker process that we start."""
+        """Return the name, pool and handler of every slot for a worker process on this machine."""
         return [
             (slot, pool.name, pool.handler)
             for pool in self.pools
-            if pool.handler is not None
+            if pool.handler is not None and self.on is None
             for slot in pool.slots
         ]
 
@@ -80,6 +82,7 @@ def from_json(data: Mapping[str, Any]) -> Config:
         Pool(
             **pool
             | {key: tuple(pool[key]) for key in ("endpoints", "routes")}
+            | {"slot_numbers": _numbers(pool.get("slot_numbers"))}
             | {"policy": Policy(pool["policy"])}
             | {"env": _pairs(pool.get("env", ()))}
             | {"worker": tuple(map(_pairs, pool.get("worker", ())))}
@@ -88,6 +91,10 @@ def from_json(data: Mapping[str, Any]) -> Config:
     )
     values: dict[str, Any] = {**data, "pools": pools, "limits": Limits(**data["limits"])}
     return Config(**values)
+
+
+def _numbers(numbers: Sequence[int] | None) -> tuple[int, ...] | None:
+    return None if numbers is None else tuple(numbers)
 
 
 def _pairs(variables: Sequence[Sequence[str]]) -> Variables:
@@ -117,6 +124,8 @@ def from_options(pools: Sequence[Mapping[str, Any]], options: Mapping[str, Any])
     for name in options:
         if name in POOL_KEYS and name not in kinds:
             raise ConfigError(f"{name} belongs to one pool: pass {{'handler': …, {name!r}: …}}")
+    if "on" in options:
+        raise ConfigError("on needs a cluster of its own: start one with --on, and use a Client")
     if "retries" in options:
         raise ConfigError("retries belongs to one function: write @task(retries=…) above it")
     check_keys("Cluster", options, tuple(kinds))
@@ -133,8 +142,7 @@ def _build(
         **_chosen(settings, Config),
     )
     _check_times(config.limits)
-    _check_pools(config)
-    _check_key(config)
+    check_workers(config)
     if config.http is not None and config.http == config.dashboard:
         raise ConfigError(f"http and dashboard cannot share {config.http}: give two ports")
     return config
@@ -209,6 +217,16 @@ def _check_times(limits: Limits) -> None:
             f"batch_wait ({batch_wait}) must be shorter than deadline ({deadline}): "
             "lower --batch-wait"
         )
+
+
+def check_workers(config: Config) -> None:
+    """Raise ConfigError if the pools cannot work, or if an address needs a key that is missing."""
+    _check_pools(config)
+    _check_key(config)
+    if config.on is not None and not all(pool.handler for pool in config.pools):
+        raise ConfigError("on needs a handler in every pool: remove the pools with endpoints")
+    if config.on is not None and not config.restart:
+        raise ConfigError("workers on an engine are always restarted: remove --no-restart")
 
 
 def _check_key(config: Config) -> None:

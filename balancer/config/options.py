@@ -8,6 +8,7 @@ from balancer.config.value_types import (
     DIRECTORY,
     DURATION,
     DURATION_OR_ZERO,
+    ENGINE,
     FILE,
     HOSTS,
     KEY_FILE,
@@ -76,6 +77,13 @@ OPTIONS: tuple[Option, ...] = (
         help="worker processes of each pool",
         default_text="usable CPUs for one handler; 1 each for several, and for the demo",
         short_flag="-w",
+    ),
+    Option(
+        name="on",
+        kind=or_off(ENGINE),
+        group=CLUSTER,
+        help="run the workers on the machines of this Dask scheduler: dask://HOST:PORT",
+        field="on",
     ),
     Option(
         name="restart",

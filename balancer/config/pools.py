@@ -4,12 +4,13 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from balancer.config.addresses import is_dns_name
 from balancer.config.checked_values import ConfigError, read_all, read_value
 from balancer.config.joined_pools import join_by_name
 from balancer.config.misspelt_names import check_keys
 from balancer.config.options import OPTIONS
 from balancer.config.value_types import (
-    ADDRESS,
+    ENDPOINT,
     HANDLER,
     NAME,
     ROUTE,
@@ -28,7 +29,7 @@ _VALUE_TYPES = {
     "name": NAME,
     "handler": HANDLER,
     "workers": WORKERS,
-    "endpoints": ADDRESS,
+    "endpoints": ENDPOINT,
     "probe": SWITCH,
     "routes": ROUTE,
     "weight": WEIGHT,
@@ -47,6 +48,8 @@ class Pool:
     handler: str | None
     workers: int = 0
     endpoints: tuple[str, ...] = ()
+    slot_numbers: tuple[int, ...] | None = None
+    """The slot of each endpoint, if the list changes while the cluster runs."""
     probe: bool = False
     """True if static endpoints are pinged before use."""
     routes: tuple[str, ...] = ()
@@ -67,7 +70,14 @@ class Pool:
     def slots(self) -> tuple[str, ...]:
         """The names of the pool's worker slots."""
         places = len(self.endpoints) if self.handler is None else self.workers
-        return tuple(f"{self.name}-{number}" for number in range(1, places + 1))
+        numbers = self.slot_numbers or range(1, places + 1)
+        return tuple(f"{self.name}-{number}" for number in numbers)
+
+    @property
+    def awaits_endpoints(self) -> bool:
+        """True if a command or a name look-up must supply addresses."""
+        is_incomplete = not self.endpoints or any(map(is_dns_name, self.endpoints))
+        return self.handler is None and is_incomplete
 
     @property
     def settings(self) -> PoolSettings:
@@ -83,7 +93,7 @@ def read_pool(table: Mapping[str, Any], source: str) -> Mapping[str, Any]:
             text = f"{option.name} holds for all pools; write it above the first [[pool]]"
             raise ConfigError(f"{source}: {text}")
     check_keys(source, table, POOL_KEYS)
-    is_static = bool(table.get("endpoints"))
+    is_static = bool(table.get("endpoints")) or ("endpoints" in table and "handler" not in table)
     if is_static == ("handler" in table):
         raise ConfigError(f"{source}: write either a handler or a list of endpoints")
     for misplaced in ("workers", "env", "worker") if is_static else ("probe",):

@@ -5,7 +5,14 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from balancer.config.addresses import read_address, read_directory, read_hosts, read_web_address
+from balancer.config.addresses import (
+    read_address,
+    read_directory,
+    read_endpoint,
+    read_engine,
+    read_hosts,
+    read_web_address,
+)
 from balancer.config.name_formats import read_handler, read_name, read_route
 from balancer.units import format_duration_s, format_size_bytes, parse_duration_s, parse_size_bytes
 
@@ -131,6 +138,8 @@ def _switch() -> ValueType:
 
 NAME = ValueType("NAME", read_name, str)
 ADDRESS = ValueType("ADDRESS", read_address, str)
+ENDPOINT = ValueType("ADDRESS", read_endpoint, str)
+ENGINE = ValueType("ENGINE", read_engine, str)
 WEB_ADDRESS = ValueType("HOST:PORT", read_web_address, str)
 DIRECTORY = ValueType("DIR", read_directory, str)
 HOSTS = ValueType("HOST,...", read_hosts, str)

@@ -39,6 +39,14 @@ def format_line(secret: bytes) -> str:
     return f"{FORMAT} {secret.decode()}\n"
 
 
+def create_key_file(path: str) -> None:
+    """Write a file with a new secret, without libzmq. Any 32 random bytes are a CURVE secret."""
+    groups = [int.from_bytes(os.urandom(4)) for _ in range(8)]
+    digits = (_Z85[group // 85**place % 85] for group in groups for place in (4, 3, 2, 1, 0))
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
+        file.write(format_line("".join(digits).encode()))
+
+
 def read_secrets(path: str) -> tuple[bytes, ...]:
     """Return the one or two secrets of the file. Raise KeyFileError if it cannot be used."""
     rows = [line.split() for line in _read_text(path).splitlines()]

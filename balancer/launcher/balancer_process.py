@@ -164,6 +164,7 @@ class BalancerProcess:
                 if self.restarts:
                     self._log(f"back (pid {self.process.pid})", "info")
                 self._check_pulse(self.process)
+                self._on_message(message)
             case _:
                 self._on_message(message)
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.dask_process import DaskProcess
 from balancer.launcher.handler_check import CheckResult, HandlersCheck, ImportSettings
 from balancer.launcher.source_watcher import SourceWatcher
 from balancer.launcher.worker_environment import environments_by_handler
@@ -23,11 +24,13 @@ class Reload:
         self,
         context: LauncherContext,
         supervisor: WorkerSupervisor,
+        dask: DaskProcess,
         read: Callable[[], Config],
     ) -> None:
         """``read`` returns the new configuration or raises ConfigError."""
         self._context = context
         self._supervisor = supervisor
+        self._dask = dask
         self._read = read
         self._check: HandlersCheck | None = None
         self._must_start_again = False
@@ -74,6 +77,9 @@ class Reload:
                 self._refuse("configuration", str(error))
                 return
         config = new_config or self._context.config
+        if config.on is not None:
+            self._dask.reload(config)  # this machine may lack what the handlers import
+            return
         handlers = [pool.handler for pool in config.pools if pool.handler is not None]
         self._check = HandlersCheck(
             self._context.loop,
@@ -129,6 +135,7 @@ def refuse_what_cannot_change(old: Config, new: Config) -> None:
         "name": (old.name, new.name),
         "bind": (old.bind, new.bind),
         "key": (old.key, new.key),
+        "on": (old.on, new.on),
         "max_body": (old.limits.max_body_bytes, new.limits.max_body_bytes),
         "log_format": (old.log_format, new.log_format),
         "dashboard": (old.dashboard, new.dashboard),
@@ -152,6 +159,8 @@ def refuse_what_cannot_change(old: Config, new: Config) -> None:
             f"client_limit can be lowered but not raised (from {old.limits.client_limit} to "
             f"{new.limits.client_limit}) while the cluster runs: stop it and start it again"
         )
+    if old.on is not None and {one.name for one in old.pools} != {one.name for one in new.pools}:
+        raise ConfigError("pools on an engine cannot be added or removed: start the cluster again")
     was_static = {pool.name: pool.handler is None for pool in old.pools}
     for pool in new.pools:
         is_static = pool.handler is None

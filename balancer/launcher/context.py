@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from balancer.config.cluster import Config
 from balancer.control.channel import Message
 from balancer.control.runtime_directory import RuntimeDirectory
+from balancer.launcher.endpoint_lists import EndpointLists
 from balancer.launcher.event_loop import Loop
 from balancer.launcher.log import Console
 from balancer.launcher.release_link import Release, ReleaseLink
@@ -16,7 +17,7 @@ POOL_FAILED, BAD_CONFIGURATION, CANNOT_BIND = 1, 2, 3
 
 @dataclass(slots=True)
 class LauncherContext:
-    """The objects that most parts of the launcher need. Only ``config`` ever changes."""
+    """The objects that most parts of the launcher need. Only ``config`` is ever replaced."""
 
     loop: Loop
     console: Console
@@ -27,6 +28,13 @@ class LauncherContext:
     import_path: Sequence[str] = ()
     """Where workers look for modules first. Empty: in the current directory."""
     release_link: ReleaseLink = field(default_factory=ReleaseLink)
+    endpoints: EndpointLists = field(default_factory=EndpointLists)
+
+    @property
+    def worker_key(self) -> str | None:
+        """The key file for connections to workers. An engine gets a secret for this run alone, so
+        that the cluster's own key never travels."""
+        return self.config.key if self.config.on is None else f"{self.directory.path}/workers.key"
 
     @property
     def balancer_address(self) -> str:

@@ -116,6 +116,8 @@ class ControlServer:
                 return self._operations.kill(worker)
             case {"op": "scale", "pool": str(pool), "workers": int(workers)} if workers is not True:
                 return self._operations.scale(pool, workers)
+            case {"op": "endpoints", "pool": str(pool), "endpoints": list(endpoints)}:
+                return self._operations.set_endpoints(pool, endpoints)
         return None
 
     def _send_events(self, command: Message, connection: "ControlConnection") -> None:

@@ -63,7 +63,7 @@ class HttpProcess(WebProcess):
 
     def _cluster(self) -> Message:
         config = self._supervisor.config_with_routes()
-        ready = {slot.pool for slot in self._supervisor if slot.was_ever_ready}
+        ready = self._supervisor.started_pools
         pools: list[dict[str, Any]] = []
         for pool, configured in zip(config.pools, self._context.config.pools, strict=True):
             is_ready = pool.handler is None or pool.name in ready

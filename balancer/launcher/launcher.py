@@ -16,7 +16,7 @@ from balancer.command_name import PROGRAM
 from balancer.config.cluster import Config
 from balancer.control.channel import Message
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
-from balancer.descriptor_limit import raise_descriptor_limit, shortage_warning
+from balancer.launcher.announcements import Announcements
 from balancer.launcher.balancer_process import BalancerProcess
 from balancer.launcher.config_reload import Reload
 from balancer.launcher.context import (
@@ -28,20 +28,17 @@ from balancer.launcher.context import (
 from balancer.launcher.control_server import ControlServer
 from balancer.launcher.curve_process import CurveProcess
 from balancer.launcher.dashboard_process import DashboardProcess
+from balancer.launcher.dask_process import DaskProcess
+from balancer.launcher.dns_process import DnsProcess
 from balancer.launcher.event_loop import Loop
 from balancer.launcher.http_process import HttpProcess
 from balancer.launcher.log import Console, as_json
-from balancer.launcher.service_manager import notify_ready, take_notify_address
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.source_watcher import missing_package
 from balancer.launcher.terminal import Terminal
 from balancer.launcher.worker_commands import CommandRefused, Operations
 from balancer.launcher.worker_supervisor import WorkerSupervisor
 from balancer.printable_text import printable_line
-
-QUIET_START_S = 2.0
-"""The log is held back for this long, unless a worker gets ready or a traceback is logged. A start
-that fails because of a wrong configuration fails within this time, and prints only that error."""
 
 
 def run(
@@ -96,8 +93,6 @@ class Launcher:
         self._terminal = Terminal()
         # nohup(1) starts a program with SIGHUP ignored.
         self._must_outlive_terminal = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-        self._is_announced = self._has_worker = False
-        self._notify_address = take_notify_address()
         self._balancer = BalancerProcess(
             self._loop,
             self._console,
@@ -109,15 +104,21 @@ class Launcher:
             self._loop, self._console, config, directory, self._send_to_balancer, import_path
         )
         self._supervisor = WorkerSupervisor(self._context, self._fail)
-        self._reload = Reload(self._context, self._supervisor, read_again)
+        self._announcements = Announcements(self._context)
+        self._dask = DaskProcess(self._context, self._supervisor, self._fail)
+        self._dns = DnsProcess(self._context, self._supervisor.reconfigure_balancer)
+        self._reload = Reload(self._context, self._supervisor, self._dask, read_again)
         self.shutdown = Shutdown(self._context, self._balancer, self._supervisor, self._reload)
-        self._operations = Operations(self._context, self._supervisor, self.shutdown)
+        self._operations = Operations(self._context, self._supervisor, self._dask, self.shutdown)
         self._control_server = ControlServer(
             self._context, self._supervisor, self._balancer, self._operations, self.shutdown
         )
-        self._curve = CurveProcess(self._context, self._announce_ready, self._fail)
+        self._curve = CurveProcess(
+            self._context, lambda: self._announcements.on_ready("gateway"), self._fail
+        )
         self._http = HttpProcess(self._context, self._supervisor, self._fail)
-        self._helpers = (self._curve, DashboardProcess(self._context, self._fail), self._http)
+        dashboard = DashboardProcess(self._context, self._fail)
+        self._helpers = (self._curve, dashboard, self._http, self._dns, self._dask)
         self._console.feed.on_watched = self._send_watch_state
 
     @property
@@ -134,9 +135,7 @@ class Launcher:
         self._loop.on_signal(signal.SIGHUP, self._on_hangup)
         self._loop.on_signal(signal.SIGTTIN, lambda: self._scale_by(1))
         self._loop.on_signal(signal.SIGTTOU, lambda: self._scale_by(-1))
-        self._announce_start()
-        self._provide_descriptors()
-        self._loop.after(QUIET_START_S, self._console.release)
+        self._announcements.start()
         self._balancer.start()
         self._supervisor.start()
         for helper in self._helpers:
@@ -164,7 +163,7 @@ class Launcher:
             self._loop.selector.unregister(owner)
             self.shutdown.on_owner_gone()
 
-        self._notify_address = ""  # the owner is the service
+        self._announcements.notify_address = ""  # the owner is the service
         self._loop.selector.register(owner, selectors.EVENT_READ, on_closed)
 
     def _is_empty(self) -> bool:
@@ -183,11 +182,15 @@ class Launcher:
         match message:
             case {"op": "cannot_bind", "error": error}:
                 self._fail(str(error), CANNOT_BIND)
+            case {"op": "bound"}:
+                self._announcements.on_ready("balancer")
+            case {"op": "in_use"} | {"address": _}:
+                self._dask.send(message)
             case {"id": number}:
                 self._control_server.on_answer(number, message)
             case {"op": op, "slot": _, "incarnation": _}:
-                self._has_worker |= op == "ready"
-                self._announce_ready()
+                if op == "ready":
+                    self._announcements.on_ready("worker")
                 self._supervisor.on_balancer_message(message)
                 if op == "ready":
                     self._http.update()
@@ -195,6 +198,7 @@ class Launcher:
     def _send_to_balancer(self, message: Message) -> None:
         self._balancer.send(message)
         if message["op"] == "reconfigure":
+            self._dns.start()
             self._http.update()
 
     def _on_balancer_started(self) -> None:
@@ -203,28 +207,6 @@ class Launcher:
 
     def _send_watch_state(self) -> None:
         self._balancer.send({"op": "watch", "is_watched": self._console.feed.is_watched})
-
-    def _announce_start(self) -> None:
-        workers = len(self._config.worker_slots())
-        endpoints = sum(len(pool.endpoints) for pool in self._config.pools)
-        tasks = [f"starts {workers} worker{'s' * (workers != 1)}"] if workers else []
-        tasks += [f"dials {endpoints} endpoint{'s' * (endpoints != 1)}"] if endpoints else []
-        self._log(
-            f"'{self._config.name}' {' and '.join(tasks)} (pid {os.getpid()}); Ctrl-C stops it"
-        )
-
-    def _provide_descriptors(self) -> None:
-        """Raise the limit of open files for all processes. Warn if the hard limit is too low."""
-        workers = sum(pool.workers + len(pool.endpoints) for pool in self._config.pools)
-        if warning := shortage_warning(raise_descriptor_limit(), workers):
-            self._log(warning, "warning")
-
-    def _announce_ready(self) -> None:
-        if self._has_worker and not self._curve.is_starting and not self._is_announced:
-            self._is_announced = True
-            self._console.release()
-            self._log(f"ready on {self._config.bind}")
-            notify_ready(self._notify_address)
 
     # --- the workers ------------------------------------------------------------------------------
 
@@ -280,7 +262,7 @@ class Launcher:
     # --- failure, state and log -------------------------------------------------------------------
 
     def _fail(self, failure: str, exit_code: int) -> None:
-        self.shutdown.fail(failure, exit_code, was_ready=self._is_announced)
+        self.shutdown.fail(failure, exit_code, was_ready=self._announcements.is_ready)
 
     def _dump_state(self) -> None:
         """Log the status of the cluster."""

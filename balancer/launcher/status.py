@@ -91,7 +91,7 @@ def _endpoint_statuses(config: Config, workers: Mapping[str, Any]) -> list[dict[
             "pid": None,
             "incarnation": 0,
             "state": (figures := workers.get(slot, {})).get("state", "down"),
-            "why": why_not_endpoint(figures),
+            "why": why_not_endpoint(figures) if endpoint else f"waits for its start on {config.on}",
             "endpoint": endpoint,
             "restarts": 0,
             **_counted(figures),

@@ -1,4 +1,4 @@
-"""Operations that a user can run on workers: drain, ready, restart, kill, scale.
+"""Operations that a user can run on workers: drain, ready, restart, kill, scale, endpoints.
 
 Each returns a text that says what was done. It changes nothing if the result is there already.
 """
@@ -6,9 +6,12 @@ Each returns a text that says what was done. It changes nothing if the result is
 from dataclasses import replace
 from typing import NamedTuple
 
+from balancer.config.checked_values import ConfigError, read_all
+from balancer.config.cluster import check_workers
 from balancer.config.pools import Pool
-from balancer.config.value_types import WORKERS_MAX
+from balancer.config.value_types import ENDPOINT, WORKERS_MAX
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.dask_process import DaskProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.worker_slot import WorkerSlot
 from balancer.launcher.worker_supervisor import WorkerSupervisor
@@ -28,10 +31,15 @@ class Operations:
     """Run operations on workers. Refuse them once the shutdown has begun."""
 
     def __init__(
-        self, context: LauncherContext, supervisor: WorkerSupervisor, shutdown: Shutdown
+        self,
+        context: LauncherContext,
+        supervisor: WorkerSupervisor,
+        dask: DaskProcess,
+        shutdown: Shutdown,
     ) -> None:
         self._context = context
         self._supervisor = supervisor
+        self._dask = dask
         self._shutdown = shutdown
 
     def drain(self, worker: str) -> CommandResult:
@@ -58,6 +66,8 @@ class Operations:
     def restart(self, worker: str | None) -> CommandResult:
         """Replace one worker, or all, by new processes. Each is in rotation before the old one
         stops."""
+        if self._context.config.on is not None:
+            return self._restart_on_engine(worker)
         if worker is not None:
             slot = self._slot(worker)
             if slot.is_drained:
@@ -74,8 +84,28 @@ class Operations:
             return CommandResult("all workers are about to be replaced already", False)
         return CommandResult(f"{_workers(number)} to be replaced, one at a time in each pool")
 
+    def _restart_on_engine(self, worker: str | None) -> CommandResult:
+        config = self._context.config
+        if worker is not None:
+            self._send_to_engine("restart", worker)
+            return CommandResult(f"{worker} is replaced once its successor is ready")
+        self._refuse_at_the_end()
+        self._dask.reload(config)
+        number = sum(pool.workers for pool in config.pools)
+        return CommandResult(f"{_workers(number)} to be replaced, one at a time in each pool")
+
+    def _send_to_engine(self, op: str, worker: str) -> None:
+        self._refuse_at_the_end()
+        known = [slot for pool in self._context.config.pools for slot in pool.slots]
+        if worker not in known:
+            raise CommandRefused(f"there is no worker '{worker}' here, but {', '.join(known)}")
+        self._dask.send({"op": op, "worker": worker})
+
     def kill(self, worker: str) -> CommandResult:
         """Kill the worker's process, as ``kill -9`` would."""
+        if self._context.config.on is not None:
+            self._send_to_engine("kill", worker)
+            return CommandResult(f"{worker} is killed")
         slot = self._slot(worker)
         # The current process comes first. A drained worker may have one that has not finished.
         process = next((process for process in slot.processes if process.is_alive), None)
@@ -92,7 +122,7 @@ class Operations:
         self._refuse_in_reload()
         config = self._context.config
         pool = self._pool(pool_name)
-        others = len(config.worker_slots()) - pool.workers
+        others = sum(one.workers for one in config.pools) - pool.workers
         if not 1 <= workers <= WORKERS_MAX - others:
             raise CommandRefused(
                 f"{workers} workers are not possible: 1 to {WORKERS_MAX - others} are"
@@ -102,7 +132,8 @@ class Operations:
         pools = (
             replace(other, workers=workers) if other is pool else other for other in config.pools
         )
-        self._supervisor.scale(replace(config, pools=tuple(pools)))
+        owner = self._supervisor if config.on is None else self._dask
+        owner.scale(replace(config, pools=tuple(pools)))
         return CommandResult(f"pool {pool_name} goes from {pool.workers} to {_workers(workers)}")
 
     def scale_by(self, step: int) -> CommandResult:
@@ -112,6 +143,35 @@ class Operations:
             raise CommandRefused("there are only endpoints here: nothing to start or stop")
         return self.scale(pool.name, pool.workers + step)
 
+    def set_endpoints(self, pool_name: str, texts: list[object]) -> CommandResult:
+        """Replace the list of a pool of endpoints. Workers that stay are not touched."""
+        self._refuse_at_the_end()
+        lists = self._context.endpoints
+        if pool_name not in lists.entries:
+            known = ", ".join(lists.entries)
+            fix = f", but {known}" if known else ": configure a [[pool]] with endpoints = []"
+            raise CommandRefused(f"there is no pool '{pool_name}' of endpoints here{fix}")
+        entries = self._read_endpoints(pool_name, texts)
+        before, after = set(lists.entries[pool_name]), set(entries)
+        if before == after:
+            return CommandResult(f"pool {pool_name} has these endpoints already", False)
+        lists.set_entries(pool_name, entries)
+        self._supervisor.reconfigure_balancer()
+        added, removed, kept = len(after - before), len(before - after), len(before & after)
+        return CommandResult(f"pool {pool_name}: {added} added, {removed} removed, {kept} kept")
+
+    def _read_endpoints(self, pool_name: str, texts: list[object]) -> tuple[str, ...]:
+        """Return the pool's new list if a configuration file could have it, too."""
+        config = self._context.config
+        try:
+            entries = read_all(ENDPOINT, texts, "endpoints")
+            lists = {**self._context.endpoints.entries, pool_name: entries}
+            pools = (replace(pool, endpoints=lists.get(pool.name, ())) for pool in config.pools)
+            check_workers(replace(config, pools=tuple(pools)))
+        except ConfigError as error:
+            raise CommandRefused(str(error)) from None
+        return entries
+
     def _slot(self, name: str) -> WorkerSlot:
         self._refuse_at_the_end()
         slot = self._supervisor.find(name)
@@ -119,7 +179,9 @@ class Operations:
             raise CommandRefused(f"{name} is leaving its pool, and gone when it has finished")
         if slot is not None:
             return slot
-        if any(name in pool.slots for pool in self._context.config.pools):
+        if self._context.config.on is not None:
+            raise CommandRefused("workers on an engine cannot be drained: use scale or restart")
+        if any(name in pool.slots for pool in self._supervisor.config_with_routes().pools):
             raise CommandRefused(f"{name} is an endpoint: stop it where it was started")
         known = ", ".join(slot.name for slot in self._supervisor)
         raise CommandRefused(f"there is no worker '{name}' here, but {known}")

@@ -36,6 +36,7 @@ class WorkerSupervisor:
         self._first_pools = {pool for _, pool, _ in context.config.worker_slots()}
         self.restarts: Counter[str] = Counter()
         """Number of restarts by cause."""
+        context.endpoints.configure(context.config)
         for slot, pool, handler in context.config.worker_slots():
             self._add(slot, pool, handler)
 
@@ -54,6 +55,13 @@ class WorkerSupervisor:
         """Pids of processes that may not have been reaped."""
         return {process.pid for slot in self for process in slot.processes}
 
+    @property
+    def started_pools(self) -> set[str]:
+        """The pools with a handler whose functions are known, for the HTTP gateway."""
+        if self._context.config.on is not None:
+            return set(self._routes)
+        return {slot.pool for slot in self if slot.was_ever_ready}
+
     def start(self) -> None:
         for note in standby_notes(self._context.config.pools):
             self._context.console.write("cluster", note, "warning")
@@ -68,10 +76,11 @@ class WorkerSupervisor:
     def reload(self, config: Config) -> None:
         """Apply a new configuration: the limits immediately, then the workers one after another."""
         for pool in self.config_with_routes().pools:
-            former = replace(pool, handler=None, workers=0, endpoints=())
+            former = replace(pool, handler=None, workers=0, endpoints=(), slot_numbers=None)
             self._former_pools[pool.name] = former
         self._context.config = config
-        self._reconfigure_balancer()
+        self._context.endpoints.configure(config)
+        self.reconfigure_balancer()
         self.forget_errors()
         self._rolling_restart.reload(is_new_config=True)
 
@@ -124,9 +133,10 @@ class WorkerSupervisor:
         unreported = () if self._context.config.http is None else None
         if self._routes.get(pool, unreported) != routes:
             self._routes[pool] = routes
-            self._reconfigure_balancer()
+            self.reconfigure_balancer()
 
-    def _reconfigure_balancer(self) -> None:
+    def reconfigure_balancer(self) -> None:
+        """Send the balancer the latest limits, pools and endpoints."""
         message = {"op": "reconfigure", "config": to_json(self.config_with_routes())}
         self._context.send_to_balancer(message)
 
@@ -139,7 +149,8 @@ class WorkerSupervisor:
         pools = with_reported_routes(bare, self._routes)
         if config.http is not None:
             pools = with_names_as_routes(pools, self._routes)
-        return replace(config, pools=pools)
+        pools = tuple(map(self._context.endpoints.apply, pools))
+        return replace(config, pools=pools, key=self._context.worker_key)
 
     def config_for_balancer(self) -> Config:
         """Return the latest configuration, with the pools of workers that have not ended yet."""
@@ -163,7 +174,7 @@ class WorkerSupervisor:
                 self._context.send_to_balancer({"op": "add", "slot": slot.name, "pool": slot.pool})
             slot.on_balancer_started()
         if self._removed_pools():
-            self._reconfigure_balancer()  # it forgets these pools with their last workers
+            self.reconfigure_balancer()  # it forgets these pools with their last workers
 
     def on_balancer_message(self, message: Message) -> None:
         """Handle what the balancer says of a worker process. Ignore it if the process is gone."""

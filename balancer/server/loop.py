@@ -29,6 +29,7 @@ from balancer.core.events import (
 )
 from balancer.descriptor_limit import raise_descriptor_limit
 from balancer.server import log_messages
+from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.listener import CannotBind, descriptors_for_clients
 from balancer.server.log_messages import LogMessage
 from balancer.server.monitoring import Monitoring
@@ -91,11 +92,9 @@ class Server:
         self._transport.add_action_listener(Released, self._report_released)
         self._transport.add_action_listener(Replace, self._report_busy)
         self._transport.emit(OnceIdsRestored(tuple(once_ids)))
-        self._static: dict[str, tuple[str, str, bool]] = {}
-        """Pool, address and probe of each slot with a worker that the launcher does not start."""
-        for slot, pool in slots:
-            if pool.handler is not None:
-                self._transport.emit(SlotAdded(slot, pool.name))
+        self._endpoints = EndpointSlots(self._transport)
+        for slot, pool_name, _ in config.worker_slots():
+            self._transport.emit(SlotAdded(slot, pool_name))
 
     def run(self) -> None:
         """Serve until drained. Raise CannotBind if the address cannot be bound."""
@@ -105,7 +104,7 @@ class Server:
             self._launcher.send({"op": "cannot_bind", "error": str(error)})
             raise
         self._launcher.send({"op": "bound"})
-        self._dial_endpoints(self._config)
+        self._endpoints.follow(self._config)
         # Objects created so far stay alive, so exclude them from garbage collection.
         gc.freeze()
         transport, dispatcher, clock = self._transport, self._dispatcher, time.monotonic
@@ -152,7 +151,8 @@ class Server:
     def _on_worker_ready(self, event: WorkerReady) -> None:
         self._transport.links.endpoints.on_ready(event.worker)
         self._send_worker_event("ready", event.worker)
-        if event.worker.slot in self._static:
+        self._endpoints.on_ready(event.worker)
+        if event.worker.slot in self._endpoints.addresses:
             self._log([log_messages.in_rotation(event.worker.slot)])
 
     def _report_loss(self, event: WorkerLost) -> None:
@@ -162,11 +162,12 @@ class Server:
         held = member.held if member is not None else None
         names = self._monitoring.names(held.requests) if held is not None else None
         self._send_worker_event("lost", event.worker, cause=event.cause, request=names)
+        self._endpoints.on_gone(event.worker)
         slot, is_new = event.worker.slot, self._transport.links.endpoints.record_problem(event)
-        if member is not None and slot in self._static:
+        if member is not None and slot in self._endpoints.addresses:
             self._log([log_messages.lost(slot, event.cause)])
         elif is_new:
-            _, address, _ = self._static[slot]
+            address = self._endpoints.addresses[slot]
             self._log([log_messages.unusable(slot, address, event.cause)])
 
     def _report_hung(self, action: Kill) -> None:
@@ -175,6 +176,7 @@ class Server:
             action.worker,
             request=self._monitoring.names(action.requests),
         )
+        self._endpoints.on_gone(action.worker)
 
     def _report_busy(self, action: Replace) -> None:
         self._send_worker_event(
@@ -183,6 +185,7 @@ class Server:
 
     def _report_released(self, action: Released) -> None:
         self._send_worker_event("released", action.worker)
+        self._endpoints.on_gone(action.worker)
 
     def _log_full(self, connections: int) -> None:
         self._log([log_messages.full(connections)])
@@ -195,6 +198,8 @@ class Server:
             self._transport.perform([Released(event.worker)])
 
     def _send_worker_event(self, op: str, worker: WorkerId, **fields: Any) -> None:
+        if op in ("hung", "unneeded", "replace") and (found := self._endpoints.address_of(worker)):
+            fields["address"] = found
         self._launcher.send(
             {"op": op, "slot": worker.slot, "incarnation": worker.incarnation, **fields}
         )
@@ -242,6 +247,8 @@ class Server:
                 self._reconfigure(from_json(config))
             case {"op": "drain", "timeout_s": timeout_s}:
                 self._transport.emit(DrainStarted(timeout_s))
+            case {"op": "in_use"}:
+                self._launcher.send({**message, "addresses": self._endpoints.addresses_in_use()})
             case {"op": "pulse"}:
                 self._launcher.send({"op": "pulse"})
             case {"op": "watch", "is_watched": is_watched}:
@@ -268,25 +275,7 @@ class Server:
         self._transport.frontend.limits = config.limits
         settings = {pool.name: pool.settings for pool in config.pools}
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))
-        self._dial_endpoints(config)
-
-    def _dial_endpoints(self, config: Config) -> None:
-        """Connect to the workers at configured addresses and disconnect from removed ones."""
-        wanted = {
-            slot: (pool.name, address, pool.probe)
-            for pool in config.pools
-            for slot, address in zip(pool.slots, pool.endpoints, strict=False)
-        }
-        # Add new workers first. If a pool had no worker in between, its waiting requests would be
-        # refused.
-        for slot, (pool_name, address, probe) in wanted.items():
-            if self._static.get(slot) != wanted[slot]:
-                self._transport.emit(SlotAdded(slot, pool_name, is_ours=False))
-                self._transport.links.endpoints.add(slot, address, probe)
-        for slot in self._static.keys() - wanted.keys():
-            self._transport.links.endpoints.remove(slot)
-            self._transport.emit(SlotRetired(slot))
-        self._static = wanted
+        self._endpoints.follow(config)
 
     def _on_launcher_gone(self) -> None:
         if not self._dispatcher.drained:

@@ -1,0 +1,126 @@
+"""Inside a Dask worker: run worker processes for as long as the engine stays connected."""
+
+import asyncio
+import contextlib
+import io
+import os
+import selectors
+import shutil
+import tempfile
+import time
+import zipfile
+from pathlib import Path
+from typing import Any
+
+from balancer.control.channel import Message
+from balancer.dask_engine.agent_process import AgentProcess
+from balancer.launcher.child_process import NoProcess
+
+PROTOCOL = 1
+POLL_S = 0.05
+PULSE_S = 1.0
+SILENCE_MAX_S = 30.0
+"""Both ends send a message every second. Each gives the other up after this time."""
+
+
+def install(operation: str, protocol: int, dask_worker: Any) -> None:
+    """Have the Dask worker accept one connection that asks for this operation. Dask may log the
+    arguments of this call, so the secret is none of them."""
+    if protocol != PROTOCOL:
+        raise ImportError("it has another version of failover-cluster")
+
+    async def serve(comm: Any) -> None:
+        del dask_worker.handlers[operation]
+        place = tempfile.TemporaryDirectory("", "failover-", dask_worker.local_directory, True)
+        with place as directory:
+            await Agent(comm, Path(directory), dask_worker.ip).run()
+        comm.abort()
+
+    dask_worker.handlers[operation] = serve
+    asyncio.get_running_loop().call_later(SILENCE_MAX_S, dask_worker.handlers.pop, operation, None)
+
+
+class Agent:
+    """Follow the commands of one engine, and report what its processes do."""
+
+    def __init__(self, comm: Any, directory: Path, ip: str) -> None:
+        self._comm = comm
+        self._directory = directory
+        self._key = directory / "workers.key"
+        self._bind = f"tcp://[{ip}]:*" if ":" in ip else f"tcp://{ip}:*"
+        self._selector = selectors.DefaultSelector()
+        self._processes: dict[int, AgentProcess] = {}
+        self._reports: list[Message] = []
+
+    async def run(self) -> None:
+        """Return when the engine has ended or is silent, and all processes are gone."""
+        reporting = asyncio.create_task(self._report())
+        try:
+            with contextlib.suppress(OSError):  # a closed connection, or a timeout
+                while (command := await self._read())["op"] != "end":
+                    await self._obey(command)
+        finally:
+            reporting.cancel()
+            for process in self._processes.values():
+                process.kill("the cluster has ended")
+            while self._processes:
+                await asyncio.sleep(POLL_S)
+                self._poll()
+            self._selector.close()
+
+    async def _read(self) -> Message:
+        return await asyncio.wait_for(self._comm.read(), SILENCE_MAX_S)
+
+    async def _obey(self, command: Message) -> None:
+        process = self._processes.get(command.get("id", 0))
+        match command["op"]:
+            case "key":
+                self._key.touch(0o600)
+                self._key.write_text(command["text"])
+            case "code":
+                await asyncio.to_thread(self._unpack, command)
+            case "start":
+                self._start(command)
+            case "stop" if process is not None:
+                process.stop()
+            case "abort" if process is not None:
+                process.abort(command["reason"])
+            case "kill" if process is not None:
+                process.kill(command["reason"])
+
+    def _unpack(self, command: Message) -> None:
+        for version in command["unused"]:
+            shutil.rmtree(self._directory / version, ignore_errors=True)
+        os.makedirs(folder := self._directory / command["version"], exist_ok=True)
+        with zipfile.ZipFile(io.BytesIO(command["archive"])) as archive:
+            archive.extractall(folder)
+
+    def _start(self, command: Message) -> None:
+        def report(fields: Message) -> None:
+            self._reports.append({**fields, "id": command["id"]})
+
+        folder = self._directory / command["version"]
+        listening = ["--bind", self._bind, "--key", str(self._key)]
+        try:
+            process = AgentProcess(command, folder, listening, self._selector, report)
+        except NoProcess as error:
+            report({"event": "exited", "cause": str(error)})
+        else:
+            self._processes[command["id"]] = process
+
+    async def _report(self) -> None:
+        pulse_at = 0.0
+        with contextlib.suppress(OSError):  # ``run`` notices a closed connection, too
+            while True:
+                self._poll()
+                if self._reports or time.monotonic() >= pulse_at:
+                    reports, self._reports = self._reports, []
+                    pulse_at = time.monotonic() + PULSE_S
+                    await self._comm.write({"reports": reports})
+                await asyncio.sleep(POLL_S)
+
+    def _poll(self) -> None:
+        """Look at the processes. Signals such as SIGCHLD belong to Dask."""
+        for key, _ in self._selector.select(0):
+            key.data()
+        self._processes = {id: one for id, one in self._processes.items() if one.poll()}

@@ -1,0 +1,83 @@
+"""One worker process that an agent has started. It ends with the Dask worker."""
+
+import contextlib
+import json
+import math
+import os
+import selectors
+import sys
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from balancer.control.channel import Message
+from balancer.launcher.child_process import Process
+from balancer.launcher.release_link import Release
+from balancer.launcher.worker_arguments import STOP_SIGNAL
+from balancer.launcher.worker_process import ABORT_GRACE_S
+
+READ_BYTES = 1 << 20
+
+
+class AgentProcess:
+    """Pass the worker's own reports to ``report``, and the events ``output`` and ``exited``."""
+
+    def __init__(
+        self,
+        command: Message,
+        folder: Path,
+        listening: Sequence[str],
+        selector: selectors.BaseSelector,
+        report: Callable[[Message], None],
+    ) -> None:
+        """Start the process in the folder with its code. Raise NoProcess if the system refuses."""
+        arguments = [*command["arguments"], *listening, f"--stop-signal={int(STOP_SIGNAL)}"]
+        arguments += [f"--import-path={folder / one}" for one in command["import_path"]]
+        self._process = Process(
+            "balancer.worker",
+            arguments,
+            selector,
+            lambda line: report({"event": "output", "text": line}),
+            environment={**os.environ, **command["variables"]},
+            release=Release(str(folder), sys.executable),
+        )
+        self._process.connection.setblocking(False)
+        self._report = report
+        self._stop_grace_s = command["stop_grace_s"]
+        self._partial = b""
+        self._kill_at = math.inf
+        self._reason = ""
+
+    def stop(self) -> None:
+        """Let the worker close its handler and end."""
+        self._process.signal(STOP_SIGNAL)
+        self._kill_at = min(self._kill_at, time.monotonic() + self._stop_grace_s)
+
+    def abort(self, reason: str) -> None:
+        """Have the worker print its stack and end."""
+        self._reason = reason
+        self._process.abort()
+        self._kill_at = time.monotonic() + ABORT_GRACE_S
+
+    def kill(self, reason: str) -> None:
+        self._reason = reason
+        self._process.kill_group()
+
+    def poll(self) -> bool:
+        """Report what has happened. Return False once the process has ended."""
+        if time.monotonic() >= self._kill_at:
+            self._process.kill_group()
+        has_ended = self._process.reap()
+        self._read_reports()
+        if has_ended:
+            self._process.connection.close()
+            self._report({"event": "exited", "cause": self._reason or self._process.exit_cause})
+        return not has_ended
+
+    def _read_reports(self) -> None:
+        with contextlib.suppress(OSError):  # nothing to read
+            self._partial += self._process.connection.recv(READ_BYTES)
+        *lines, self._partial = self._partial.split(b"\n")
+        for line in lines:
+            with contextlib.suppress(ValueError, TypeError):  # user code can write there, too
+                self._report({**json.loads(line), "pid": self._process.pid})

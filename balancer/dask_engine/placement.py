@@ -1,0 +1,202 @@
+"""Decide for one pool which workers start on which hosts, and when workers stop."""
+
+import time
+from collections import Counter
+from collections.abc import Collection, Container
+from typing import Any
+
+from balancer.control.channel import Message
+from balancer.dask_engine.host import Host
+from balancer.dask_engine.launcher_link import LauncherLink
+from balancer.dask_engine.placed_worker import PlacedWorker
+from balancer.dask_engine.project_code import Version
+from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
+
+RETRY_S = 5.0
+"""A host on which a worker could not start gets no other for this long."""
+UNREACHED_MAX_S = 15.0
+
+
+class Placement:
+    """Keep a worker in each slot of a pool.
+
+    A replaced worker stops only after its successor is ready and the balancer has released it.
+    """
+
+    def __init__(
+        self,
+        pool: str,
+        version: Version,
+        hosts: Collection[Host],
+        workers: dict[int, PlacedWorker],
+        launcher: LauncherLink,
+        *,
+        had_workers: bool,
+    ) -> None:
+        """``hosts`` and ``workers`` (by id) are shared by all pools."""
+        self.size = 0
+        self.current: dict[int, PlacedWorker] = {}
+        """The ready worker of each slot number."""
+        self._starting: dict[int, PlacedWorker] = {}
+        self._pool = pool
+        self._hosts = hosts
+        self._workers = workers
+        self._launcher = launcher
+        self._version = version
+        self._proven = version if had_workers else None
+        """The latest version with which a worker got ready."""
+        self._failed_at: dict[Host, float] = {}
+        self._logged_errors: set[str] = set()
+
+    def use(self, version: Version) -> None:
+        """Replace all workers that have another version."""
+        self._version = version
+        self._failed_at.clear()
+        self._logged_errors.clear()
+
+    def addresses(self, round_number: int) -> list[str]:
+        """Return the address of each slot for the balancer; empty where no worker is ready."""
+        for worker in self.current.values():
+            worker.listed_in_round = round_number
+        workers = map(self.current.get, range(1, self.size + 1))
+        return [worker.address if worker else "" for worker in workers]
+
+    # --- starting ---------------------------------------------------------------------------------
+
+    def update(self) -> None:
+        """Fill the empty slots. If there are none, begin the next replacement."""
+        self._vacate_slots()
+        for number in range(1, self.size + 1):
+            if number not in self.current and number not in self._starting:
+                self._start(number)
+        if not self._starting and (worker := self._next_to_replace()):
+            self._start(worker.number)
+
+    def _vacate_slots(self) -> None:
+        for worker in [*self._starting.values(), *self.current.values()]:
+            is_lost = not worker.host.is_responsive and not worker.is_in_use
+            waited_s = time.monotonic() - worker.seen_at
+            if is_lost:
+                self._log(worker, f"Dask worker {worker.host.address} is silent", "warning", "died")
+            if is_lost or worker.number > self.size:
+                self._vacate(worker)
+            elif not worker.address and waited_s > worker.version.config.startup_timeout_s:
+                worker.send("abort", reason="not ready in time: raise --startup-timeout")
+
+    def _vacate(self, worker: PlacedWorker) -> bool:
+        """Take the worker out of its slot. Return False if it had none."""
+        slots = self.current if worker.address else self._starting
+        has_slot = slots.get(worker.number) is worker
+        if has_slot:
+            del slots[worker.number]
+        return has_slot
+
+    def _next_to_replace(self) -> PlacedWorker | None:
+        """Return an outdated worker, or else one whose move evens out the hosts' load."""
+        for worker in self.current.values():
+            if worker.needs_successor or worker.version is not self._version:
+                return worker
+        load = self._load()
+        target = self._best_host(load)
+        if target is None or target in self._failed_at or not self.current:
+            return None
+        worker = max(self.current.values(), key=lambda one: load[one.host] / one.host.threads)
+        is_better = (load[target] + 1) / target.threads < load[worker.host] / worker.host.threads
+        return worker if is_better else None
+
+    def _load(self, without: int = 0) -> Counter[Host]:
+        slots = self.current | self._starting
+        return Counter(worker.host for number, worker in slots.items() if number != without)
+
+    def _best_host(self, load: Counter[Host]) -> Host | None:
+        """Return the host that would have the fewest workers of this pool for each thread."""
+        now, of_all_pools = time.monotonic(), Counter(one.host for one in self._workers.values())
+        paused = {host for host, at in self._failed_at.items() if now - at < RETRY_S}
+
+        def rank(host: Host) -> tuple[float, float, int]:
+            return self._failed_at.get(host, 0), (load[host] + 1) / host.threads, of_all_pools[host]
+
+        usable = (host for host in self._hosts if host.is_responsive and host not in paused)
+        return min(usable, key=rank, default=None)
+
+    def _start(self, number: int) -> None:
+        host = self._best_host(self._load(without=number))
+        if host is not None:
+            worker = PlacedWorker(self._pool, number, host, self._version)
+            self._starting[number] = self._workers[worker.id] = worker
+            host.ship(self._version, {one.version.id for one in self._workers.values()})
+            worker.start()
+
+    # --- what the balancer and the agents report --------------------------------------------------
+
+    def on_use(self, worker: PlacedWorker, in_use: Container[str], round_number: int) -> None:
+        """Handle the addresses that the balancer uses after it has got those of this round."""
+        worker.is_in_use, now = worker.address in in_use, time.monotonic()
+        if worker.is_in_use:
+            worker.seen_at = now
+        elif self.current.get(worker.number) is worker:
+            if now - worker.seen_at > UNREACHED_MAX_S:
+                self._failed_at[worker.host] = now
+                reason = f"the balancer cannot reach {worker.address}: frozen, or behind a firewall"
+                worker.send("kill", reason=reason)
+        elif worker not in self._starting.values() and worker.listed_in_round < round_number:
+            worker.stop()
+
+    def on_report(self, worker: PlacedWorker, report: Message) -> None:
+        match report:
+            case {"event": "output", "text": text}:
+                self._launcher.log(f"| {text}", "info", worker.name, output=True)
+            case {"event": "ready"} if self._starting.get(worker.number) is worker:
+                self._on_ready(worker, report)
+            case {"event": "worn"}:
+                worker.needs_successor = True
+            case {"event": "boot_error" | "unknown_handler" as event, "error": error}:
+                worker.error, worker.has_unknown_handler = error, event == "unknown_handler"
+                self._log_once(worker, report.get("traceback", error).rstrip())
+            case {"event": "exited", "cause": cause}:
+                self.on_exit(worker, cause)
+
+    def _on_ready(self, worker: PlacedWorker, report: Message) -> None:
+        now = time.monotonic()
+        took_ms = (now - worker.seen_at) * 1000
+        self.current[worker.number] = self._starting.pop(worker.number)
+        worker.address, worker.seen_at = report["endpoint"], now
+        self._failed_at.pop(worker.host, None)
+        if self._proven is not self._version:
+            self._proven = worker.version
+        self._launcher.send("routes", pool=self._pool, routes=report.get("routes", "").split())
+        text = f"ready after {took_ms:.0f} ms (pid {report['pid']}) at {worker.address}"
+        self._log(worker, text, "info", "ready")
+
+    def on_exit(self, worker: PlacedWorker, cause: str) -> None:
+        del self._workers[worker.id]
+        if not self._vacate(worker) or worker.is_stopping:
+            return
+        if worker.address:
+            self._log(worker, f"{cause}; restarting", "warning", "died")
+        elif worker.version is self._version and worker.host in self._hosts:
+            if not worker.error:
+                self._log_once(worker, cause)
+            self._on_failed_start(worker, worker.error or cause)
+
+    def _on_failed_start(self, worker: PlacedWorker, error: str) -> None:
+        """Give a version up that has failed on every host and never worked."""
+        self._failed_at[worker.host] = time.monotonic()
+        if self._proven is self._version or not all(one in self._failed_at for one in self._hosts):
+            return
+        if self._proven is None:
+            exit_code = BAD_CONFIGURATION if worker.has_unknown_handler else POOL_FAILED
+            text = f"no worker of pool '{self._pool}' could start on Dask: {error}"
+            self._launcher.fail(text, exit_code)
+        else:
+            self._launcher.log(f"pool '{self._pool}' keeps its old code: {error}", "error")
+            self.use(self._proven)
+
+    def _log_once(self, worker: PlacedWorker, error: str) -> None:
+        text = f"cannot start on Dask worker {worker.host.address}:\n{error}"
+        if text not in self._logged_errors:
+            self._logged_errors.add(text)
+            self._log(worker, text, "error", "failed")
+
+    def _log(self, worker: PlacedWorker, text: str, level: str, event: str) -> None:
+        self._launcher.log(text, level, worker.name, event=event, worker=worker.name)

@@ -1,0 +1,117 @@
+"""Ask the Dask scheduler for its workers, and keep a connection to each."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from distributed import Client
+
+from balancer.control.channel import Message
+from balancer.dask_engine.host import Host
+from balancer.dask_engine.launcher_link import LauncherLink
+from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
+
+TIMEOUT_S = 5.0
+POLL_S = 0.5
+RETRY_S = 5.0
+
+
+class SchedulerWatch:
+    """Keep ``hosts`` current. A problem at the start ends the cluster; a later one is logged."""
+
+    def __init__(
+        self,
+        engine: str,
+        key_text: str,
+        launcher: LauncherLink,
+        on_report: Callable[[Message], None],
+        on_lost: Callable[[Host], None],
+        *,
+        had_workers: bool,
+    ) -> None:
+        self.hosts: list[Host] = []
+        self._address = engine.replace("dask+tls://", "tls://").replace("dask://", "tcp://")
+        self._key_text = key_text
+        self._launcher = launcher
+        self._on_report = on_report
+        self._on_lost = on_lost
+        self._had_scheduler = self._had_host = had_workers
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._logged: dict[str, str] = {}
+        """The latest line about the scheduler and about each Dask worker, by address."""
+        self._is_closed = False
+
+    async def run(self) -> None:
+        """Follow the scheduler. The workers go on while it does not answer."""
+        while True:
+            try:
+                await self._follow()
+            except Exception as error:  # Dask raises many types for a lost or foreign peer
+                text = f"no Dask scheduler answers at {self._address} ({_describe(error)})"
+                if not self._had_scheduler:
+                    fix = "start one with 'dask scheduler', or correct --on"
+                    self._launcher.fail(f"{text}: {fix}", POOL_FAILED)
+                    return
+                self._log(self._address, f"{text}; still trying", "warning")
+            await asyncio.sleep(POLL_S)
+
+    def close(self) -> None:
+        """Have each agent remove its files and disconnect."""
+        self._is_closed = True
+        for host in self.hosts:
+            host.send("end")
+
+    async def _follow(self) -> None:
+        client: Any = Client(self._address, timeout=TIMEOUT_S, asynchronous=True)
+        try:
+            await asyncio.wait_for(client, 2 * TIMEOUT_S)
+            self._had_scheduler = True
+            while True:
+                self._connect(client, await asyncio.wait_for(client.nthreads(), TIMEOUT_S))
+                await asyncio.sleep(POLL_S)
+        finally:
+            with contextlib.suppress(Exception):
+                await asyncio.wait_for(client.close(), POLL_S)
+
+    def _connect(self, client: Any, threads: Mapping[str, int]) -> None:
+        text = f"the scheduler has {len(threads)} Dask worker{'s' * (len(threads) != 1)}"
+        fix = "" if threads else f": waiting for 'dask worker {self._address}'"
+        self._log(self._address, text + fix, "info")
+        for address in self._logged.keys() - {self._address, *threads}:
+            del self._logged[address]
+        for address in sorted(threads.keys() - self._tasks.keys()):
+            self.hosts.append(host := Host(address, threads[address]))
+            self._tasks[address] = asyncio.create_task(self._serve(client, host))
+
+    async def _serve(self, client: Any, host: Host) -> None:
+        host.send("key", text=self._key_text)
+        try:
+            await host.serve(client, self._on_report)
+        except Exception as error:  # it may come from the Dask worker
+            self.hosts.remove(host)
+            self._report_loss(host, error)
+            self._on_lost(host)
+        await asyncio.sleep(RETRY_S)
+        del self._tasks[host.address]
+
+    def _report_loss(self, host: Host, error: Exception) -> None:
+        self._had_host |= not host.is_connecting
+        text = f"cannot use Dask worker {host.address} ({_describe(error)})"
+        if isinstance(error, ImportError):
+            text += ": install this version of failover-cluster in its Python"
+            if not self.hosts and not self._had_host:
+                self._launcher.fail(text, BAD_CONFIGURATION)
+                return
+        elif not host.is_connecting:
+            text = f"lost Dask worker {host.address}"
+        self._log(host.address, text, "warning")
+
+    def _log(self, subject: str, text: str, level: str) -> None:
+        if self._logged.get(subject) != text and not self._is_closed:
+            self._logged[subject] = text
+            self._launcher.log(text, level)
+
+
+def _describe(error: Exception) -> str:
+    return str(error) or type(error).__name__

@@ -1,0 +1,54 @@
+"""Tell the log and the service manager that the cluster starts, and that it is ready."""
+
+import os
+
+from balancer.descriptor_limit import raise_descriptor_limit, shortage_warning
+from balancer.launcher.context import LauncherContext
+from balancer.launcher.service_manager import notify_ready, take_notify_address
+
+QUIET_START_S = 2.0
+"""The log is held back for this long, unless a worker gets ready or a traceback is logged. A start
+that fails because of a wrong configuration fails within this time, and prints only that error."""
+
+
+class Announcements:
+    """A cluster is ready when clients can connect and it has a worker. One that starts no workers
+    and gets its endpoints later needs no worker for that."""
+
+    def __init__(self, context: LauncherContext) -> None:
+        self._context = context
+        self.is_ready = False
+        self.notify_address = take_notify_address()
+        pools = context.config.pools
+        has_handler = any(pool.handler for pool in pools)
+        self._missing = {"balancer"}
+        if has_handler or not any(pool.awaits_endpoints for pool in pools):
+            self._missing.add("worker")
+        if context.config.clients_need_key:
+            self._missing.add("gateway")
+
+    def start(self) -> None:
+        """Log what the cluster starts. Raise the limit of open files for that, or warn."""
+        config = self._context.config
+        workers = sum(pool.workers for pool in config.pools)
+        endpoints = sum(len(pool.endpoints) for pool in config.pools)
+        place = f" on {config.on}" if config.on else ""
+        tasks = [f"starts {workers} worker{'s' * (workers != 1)}{place}"] if workers else []
+        tasks += [f"dials {endpoints} endpoint{'s' * (endpoints != 1)}"] if endpoints else []
+        doing = " and ".join(tasks) or "waits for endpoints"
+        self._log(f"'{config.name}' {doing} (pid {os.getpid()}); Ctrl-C stops it")
+        if warning := shortage_warning(raise_descriptor_limit(), workers + endpoints):
+            self._log(warning, "warning")
+        self._context.loop.after(QUIET_START_S, self._context.console.release)
+
+    def on_ready(self, part: str) -> None:
+        """Note that the "balancer", the "gateway" or a "worker" is ready."""
+        self._missing.discard(part)
+        if not self._missing and not self.is_ready:
+            self.is_ready = True
+            self._context.console.release()
+            self._log(f"ready on {self._context.config.bind}")
+            notify_ready(self.notify_address)
+
+    def _log(self, text: str, level: str = "info") -> None:
+        self._context.console.write("cluster", text, level, event="cluster")

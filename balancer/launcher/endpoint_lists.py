@@ -1,0 +1,97 @@
+"""The workers' addresses in each pool, as commands, name look-ups and an engine change them."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from itertools import count
+
+from balancer.config.addresses import is_dns_name
+from balancer.config.cluster import Config
+from balancer.config.pools import Pool
+from balancer.config.value_types import WORKERS_MAX
+
+
+class EndpointLists:
+    """Give each address a slot, which it keeps for as long as it is listed."""
+
+    def __init__(self) -> None:
+        self.entries: dict[str, tuple[str, ...]] = {}
+        """By pool of endpoints: its tcp, ipc and dns addresses."""
+        self.found: dict[str, Sequence[str]] = {}
+        """By dns address: the tcp addresses of its latest successful look-up."""
+        self.placed: Mapping[str, Sequence[str]] = {}
+        """By pool on an engine: the address of each slot, empty while its worker starts."""
+        self._config = Config()
+        self._numbers: dict[str, dict[str, int]] = {}
+        """By pool of endpoints: the slot number of each address."""
+        self._changing: set[str] = set()
+
+    @property
+    def dns_names(self) -> list[str]:
+        return [one for entries in self.entries.values() for one in entries if is_dns_name(one)]
+
+    def configure(self, config: Config) -> None:
+        """Take each list that differs from that of the previous configuration. The other pools keep
+        what a command has set."""
+        before, after = _lists_of(self._config), _lists_of(config)
+        self._config = config
+        for name in before.keys() - after.keys():
+            del self.entries[name], self._numbers[name]
+        for pool in config.pools:
+            if pool.handler is None and before.get(pool.name) != pool.endpoints:
+                self.entries[pool.name] = pool.endpoints
+                if pool.awaits_endpoints:
+                    self._changing.add(pool.name)
+                else:
+                    self._changing.discard(pool.name)
+                    self._numbers[pool.name] = dict(zip(pool.endpoints, count(1)))
+        self._assign_slots()
+
+    def set_entries(self, pool: str, entries: Sequence[str]) -> None:
+        self.entries[pool] = tuple(entries)
+        self._changing.add(pool)
+        self._assign_slots()
+
+    def set_found(self, dns_name: str, addresses: Sequence[str]) -> None:
+        self.found[dns_name] = addresses
+        self._assign_slots()
+
+    def apply(self, pool: Pool) -> Pool:
+        """Return the pool with the addresses that the balancer must connect to now."""
+        if self._config.on is not None:
+            addresses = (*self.placed.get(pool.name, ()), *[""] * pool.workers)
+            return replace(pool, endpoints=addresses[: pool.workers], probe=True)
+        if pool.handler is not None or pool.name not in self._changing:
+            return pool
+        numbers = self._numbers[pool.name]
+        ordered = tuple(sorted(numbers, key=numbers.__getitem__))
+        return replace(pool, endpoints=ordered, slot_numbers=tuple(sorted(numbers.values())))
+
+    def _assign_slots(self) -> None:
+        """Number the addresses. Leave out those that have a slot in another pool, and those above
+        the limit of workers: a name may stand for any addresses."""
+        self.found = {name: self.found[name] for name in self.dns_names if name in self.found}
+        fixed = [entries for name, entries in self.entries.items() if name not in self._changing]
+        taken = {address for entries in fixed for address in entries}
+        addresses_max = WORKERS_MAX - len(self._config.worker_slots())
+        for name, entries in self.entries.items():
+            if name in self._changing:
+                free = [address for address in self._expand(entries) if address not in taken]
+                addresses = free[: max(0, addresses_max - len(taken))]
+                self._numbers[name] = _renumber(self._numbers.get(name, {}), addresses)
+                taken.update(addresses)
+
+    def _expand(self, entries: Iterable[str]) -> Iterable[str]:
+        groups = (self.found.get(one, ()) if is_dns_name(one) else [one] for one in entries)
+        return dict.fromkeys(address for group in groups for address in group)
+
+
+def _lists_of(config: Config) -> dict[str, tuple[str, ...]]:
+    return {pool.name: pool.endpoints for pool in config.pools if pool.handler is None}
+
+
+def _renumber(before: Mapping[str, int], addresses: Iterable[str]) -> dict[str, int]:
+    # A new address does not get the slot of one that is removed just now. The removed worker would
+    # get requests until the new one is ready.
+    used = set(before.values())
+    free = (number for number in count(1) if number not in used)
+    return {address: before.get(address) or next(free) for address in addresses}

@@ -1,0 +1,78 @@
+"""Keep the core's slots in line with the endpoints of the configuration."""
+
+from balancer.config.cluster import Config
+from balancer.config.pools import Pool
+from balancer.core.events import SlotAdded, SlotRetired, WorkerId
+from balancer.server.transport import Transport
+
+
+class EndpointSlots:
+    """The slots of workers that are no children of the launcher.
+
+    The core refuses requests for a pool without slots. A pool whose list can change therefore has
+    a placeholder while none of its workers is connected: a slot that never gets a worker. Requests
+    wait for it as for a worker that is starting.
+    """
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+        self.addresses: dict[str, str] = {}
+        """By slot. An address is empty while an engine starts the worker."""
+        self._pools: dict[str, Pool] = {}
+        """By slot."""
+        self._changing_pools: set[str] = set()
+        self._pools_with_placeholder: set[str] = set()
+        self._ready: dict[WorkerId, str] = {}
+        """The address of each worker that has got ready and is still connected."""
+
+    def follow(self, config: Config) -> None:
+        """Connect to new addresses. Let the workers at removed ones finish their requests."""
+        before, endpoints = self.addresses, self._transport.links.endpoints
+        self.addresses, self._pools = {}, {}
+        # Add new workers first. If a pool had no worker in between, its waiting requests would be
+        # refused.
+        for pool in config.pools:
+            for slot, address in zip(pool.slots, pool.endpoints, strict=False):
+                self.addresses[slot], self._pools[slot] = address, pool
+                if slot not in before:
+                    is_ours = pool.handler is not None
+                    self._transport.emit(SlotAdded(slot, pool.name, is_ours=is_ours))
+                if address:
+                    endpoints.add(slot, address, pool.probe)
+        self._changing_pools = {
+            pool.name for pool in config.pools if pool.slot_numbers is not None and not pool.handler
+        }
+        self._update_placeholders()
+        for slot, address in before.items():
+            if address and not self.addresses.get(slot):
+                endpoints.remove(slot)
+            if slot not in self.addresses:
+                self._transport.emit(SlotRetired(slot))
+
+    def address_of(self, worker: WorkerId) -> str:
+        """Return the address of a ready worker, or an empty text. Its slot may have a newer one."""
+        return self._ready.get(worker, "")
+
+    def addresses_in_use(self) -> list[str]:
+        """Return the addresses of the workers that hold a request or may get one."""
+        return list(self._ready.values())
+
+    def on_ready(self, worker: WorkerId) -> None:
+        link = self._transport.links.open.get(worker)
+        if link is not None and worker.slot in self.addresses:
+            self._ready[worker] = link.address
+            self._update_placeholders()
+
+    def on_gone(self, worker: WorkerId) -> None:
+        """Forget a worker that was lost, killed or released."""
+        if self._ready.pop(worker, None) is not None:
+            self._update_placeholders()
+
+    def _update_placeholders(self) -> None:
+        served = {self._pools[one.slot].name for one in self._ready if one.slot in self._pools}
+        before, wanted = self._pools_with_placeholder, self._changing_pools - served
+        self._pools_with_placeholder = wanted
+        for pool in sorted(wanted - before):
+            self._transport.emit(SlotAdded(f"{pool}-0", pool))
+        for pool in sorted(before - wanted):
+            self._transport.emit(SlotRetired(f"{pool}-0"))
