@@ -24,6 +24,7 @@ MAY_USE = {
         supported_systems""",
     "curve_gateway": """server, launcher, control, keys, zmq_socket, wire, descriptor_limit,
         parent_death""",
+    "dask_engine": "launcher, config, control, parent_death",
     "http_gateway": "client, errors, control, core, wire, units, web",
     "bench": "client, config, control, wire, printable_text, histogram, units",
     "balancer": "values, client, embedded, worker",
@@ -36,7 +37,7 @@ MAY_USE = {
         parent_death, descriptor_limit""",
     "worker": "values, wire, unix_stream, handler_exceptions, memory_allocator, parent_death",
     "dashboard": "web, control, core, chart_points, histogram, printable_text, parent_death",
-    "launcher": """web, config, control, command_name, printable_text, parent_death,
+    "launcher": """keys, web, config, control, command_name, printable_text, parent_death,
         descriptor_limit""",
     "web": "control, parent_death",
     "top": "control, chart_points, command_name, printable_text",
@@ -82,6 +83,9 @@ USED_BY = {
         balancer.worker.__main__ balancer.worker.rep_socket""",
     "_socket": "balancer.unix_stream balancer.worker.inbox",
     "asyncio": """
+        balancer.dask_engine.__main__ balancer.dask_engine.agent balancer.dask_engine.engine
+        balancer.dask_engine.host balancer.dask_engine.launcher_link
+        balancer.dask_engine.scheduler_watch
         balancer.client.asyncio_connection balancer.client.async_map
         balancer.dashboard.web_server balancer.dashboard.live_state
         balancer.dashboard.cluster_watcher balancer.dashboard.event_stream
@@ -120,7 +124,9 @@ USED_BY = {
         balancer.embedded.call_groups balancer.worker.event_loop
         balancer.client.submitted_calls balancer.client.guarded_callbacks
         balancer.joblib_backend""",
-    "logging": "balancer.client.dialer balancer.embedded.launcher_process",
+    "distributed": "balancer.dask_engine.host balancer.dask_engine.scheduler_watch",
+    "logging": """
+        balancer.dask_engine.__main__ balancer.client.dialer balancer.embedded.launcher_process""",
     "pickle": "balancer.embedded.pickled_calls",
     "cloudpickle": "balancer.embedded.functions_by_value",
     "joblib": "balancer.joblib_backend",

@@ -69,7 +69,7 @@ class Agent:
             self._selector.close()
 
     async def _read(self) -> Message:
-        return await asyncio.wait_for(self._comm.read(), SILENCE_MAX_S)
+        return dict(await asyncio.wait_for(self._comm.read(), SILENCE_MAX_S))
 
     async def _obey(self, command: Message) -> None:
         process = self._processes.get(command.get("id", 0))

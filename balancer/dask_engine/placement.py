@@ -3,7 +3,6 @@
 import time
 from collections import Counter
 from collections.abc import Collection, Container
-from typing import Any
 
 from balancer.control.channel import Message
 from balancer.dask_engine.host import Host
@@ -152,7 +151,7 @@ class Placement:
                 worker.needs_successor = True
             case {"event": "boot_error" | "unknown_handler" as event, "error": error}:
                 worker.error, worker.has_unknown_handler = error, event == "unknown_handler"
-                self._log_once(worker, report.get("traceback", error).rstrip())
+                self._log_once(worker, str(report.get("traceback", error)).rstrip())
             case {"event": "exited", "cause": cause}:
                 self.on_exit(worker, cause)
 

@@ -17,8 +17,12 @@ def worker_arguments(
     """Return the arguments for ``balancer.worker``. The worker binds ``endpoint`` for ZeroMQ and
     ``stream_path`` for the Unix stream."""
     arguments = [handler, "--name", name, "--bind", endpoint, "--stream", stream_path]
-    arguments += ["--max-body", str(config.limits.max_body_bytes)]
-    arguments += ["--stop-signal", str(int(STOP_SIGNAL))]
+    return [*arguments, "--stop-signal", str(int(STOP_SIGNAL)), *limit_arguments(config)]
+
+
+def limit_arguments(config: Config) -> list[str]:
+    """Return the arguments that tell a worker its limits."""
+    arguments = ["--max-body", str(config.limits.max_body_bytes)]
     if config.max_requests is not None:
         arguments += ["--max-requests", str(config.max_requests)]
     if config.max_rss_bytes is not None:

@@ -91,6 +91,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "ejection": ("3s", 3.0),
     "name": ("blue", "blue"),
     "bind": ("ipc:///tmp/x", "ipc:///tmp/x"),
+    "on": ("dask://head:8786", "dask://head:8786"),
     "restart": ("false", False),
     "max_requests": ("50", 50),
     "max_rss": ("1GiB", 1 << 30),
@@ -268,6 +269,7 @@ def test_hang_kill_after_is_a_fifth_of_the_try_timeout() -> None:
 
 def every_setting(tmp_path: Path) -> Config:
     texts = {name: text for name, (text, _) in EXAMPLES.items()}
+    del texts["on"]  # it excludes pools of endpoints
     return from_file(tmp_path, POOLS, **texts)
 
 
@@ -468,7 +470,7 @@ def test_a_name_outside_the_pattern_is_refused(name: str) -> None:
         ("pool = 3", "cluster.toml: pool must be tables"),
         ("handlers = ['a:b']\n[[pool]]\nhandler = 'a:b'", "write either handlers or [[pool]]"),
         ("[[pool]]", "[[pool]] 1: write either a handler or a list of endpoints"),
-        ("[[pool]]\nendpoints = []", "[[pool]] 1: write either a handler or a list of endpoints"),
+        ("[[pool]]\nprobe = true", "[[pool]] 1: write either a handler or a list of endpoints"),
         ("[[pool]]\nendpoints = 'ipc:///x'", "[[pool]] 1: endpoints: write a list of texts"),
         ("[[pool]]\nhandler = 'a:b'\nprobe = true", "probe goes with endpoints; remove it"),
         ("[[pool]]\nendpoints = ['ipc:///x']\nworkers = 1", "workers goes with handler; remove it"),
