@@ -204,8 +204,21 @@ def _refuse_stray_word(word: str) -> None:
         hint = _nearest(word, [command for command in COMMANDS if command[:1] == word[:1]])
         raise ConfigError(
             f"{word!r} is neither a command nor a handler (module:attribute)"
-            f"{hint or ', for example workers.demo:server1'}"
+            f"{_equivalent(word) or hint or ', for example workers.demo:server1'}"
         )
+
+
+def _equivalent(word: str) -> str:
+    """Return a hint for a word that other tools accept, or an empty text."""
+    module, _, attribute = word.rpartition(".")
+    is_dotted_name = module and all(part.isidentifier() for part in word.split("."))
+    if is_dotted_name and attribute not in ("py", "toml"):
+        return f"; did you mean '{module}:{attribute}'?"
+    return {
+        "health": "; for a health probe, use 'status --check'",
+        "reload": "; 'restart' loads new code, and SIGHUP to the launcher a new configuration, too",
+        "call": "; send a request with 'python -m balancer.client'",
+    }.get(word, "")
 
 
 def _nearest(word: str, known: Sequence[str]) -> str:
