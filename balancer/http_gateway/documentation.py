@@ -33,7 +33,7 @@ class Documentation:
         raise self._paths.not_found(path)
 
     def _overview(self, request: Request) -> Response:
-        url = f"http://{request.headers['host']}"
+        url = f"{request.scope['scheme']}://{request.headers.get('host', 'localhost')}"
         if "text/html" in request.headers.get("accept", ""):
             return HTMLResponse(as_html(self._name, url, self._operations()))
         return PlainTextResponse(as_text(url, self._operations()))

@@ -14,8 +14,9 @@ from balancer.http_gateway.cluster_clients import ClusterClients
 from balancer.http_gateway.cluster_paths import ClusterPaths
 from balancer.http_gateway.documentation import Documentation
 from balancer.http_gateway.json_responses import Refusal
+from balancer.web.access import Access
 from balancer.web.connection_limits import LimitedProtocol, Server
-from balancer.web.cross_site_guard import Guard
+from balancer.web.token_guard import guarded
 
 KEEP_ALIVE_S = 75
 """How long an idle connection is kept. A client that reuses one just as it is closed loses its
@@ -49,7 +50,7 @@ class GatewayProtocol(LimitedProtocol):
 
 
 async def serve(
-    configuration: Message, hosts: frozenset[str], listener: socket.socket, launcher: socket.socket
+    configuration: Message, access: Access, listener: socket.socket, launcher: socket.socket
 ) -> None:
     """Serve until the launcher says stop or is gone."""
     paths = ClusterPaths(configuration["cluster"])
@@ -58,12 +59,12 @@ async def serve(
     application = Application(clients, paths, documentation)
     application.is_draining = configuration["is_draining"]
     server = Server(
-        Guard(application, hosts, _refuse),
+        guarded(application, access, _refuse),
         GatewayProtocol,
         timeout_keep_alive=KEEP_ALIVE_S,
         timeout_graceful_shutdown=1,
     )
-    serving = asyncio.create_task(server.serve([listener]))
+    serving = asyncio.create_task(server.serve_at(listener, access))
     reader, _ = await asyncio.open_unix_connection(sock=launcher, limit=LINE_BYTES_MAX)
     while (line := await reader.readline()) and (message := decode_message(line)):
         match message:

@@ -47,9 +47,12 @@ class WebProcess(HelperProcess):
         """Bind the address if there is one, and start the process."""
         if not self._is_wanted or self._address is None:
             return
+        access = self._access()
         if self._listener is None:
+            is_protected = bool(access["tls"] and access["token_file"])
             try:
-                self._listener = listen(parse_address(self._address), self.flag)
+                address = parse_address(self._address, is_protected=is_protected)
+                self._listener = listen(address, self.flag)
             except CannotBind as error:
                 self._give_up(str(error))
                 return
@@ -57,9 +60,15 @@ class WebProcess(HelperProcess):
         if self._process is not None:
             with contextlib.suppress(OSError):  # it has ended already, and ``reap`` will notice
                 send_listener(self._process.connection, self._listener)
-            allowed = self._context.config.allowed_hosts
-            hosts = allowed.split(",") if allowed else []
-            self.send({"op": "configure", "hosts": hosts, **self.configuration()})
+            self.send({"op": "configure", **access, **self.configuration()})
+
+    def _access(self) -> Message:
+        config = self._context.config
+        return {
+            "hosts": config.allowed_hosts.split(",") if config.allowed_hosts else [],
+            "tls": [config.tls_cert, config.tls_key] if config.tls_cert else None,
+            "token_file": config.token,
+        }
 
     def send(self, message: Message) -> None:
         """Send a message to the server if it runs."""
@@ -84,10 +93,13 @@ class WebProcess(HelperProcess):
             case {"op": "serving"}:
                 self._ready_since = time.monotonic()
                 if not self._was_ever_serving:
-                    self._log(self.announcement(f"http://{self._origin()}/"), "info")
+                    url = f"{self._context.config.web_scheme}://{self._origin()}/"
+                    self._log(self.announcement(url), "info")
                 self._was_ever_serving = True
             case {"op": "cannot_serve", "error": error} if not self._was_ever_serving:
                 self._give_up(str(error))
+            case {"error": text} | {"text": text}:
+                self._log(text, "warning")
 
     def _origin(self) -> str:
         assert self._listener is not None

@@ -1,4 +1,4 @@
-"""The loopback address of a web server: parse and bind it, pass the socket on, and list the host
+"""The address of a web server: parse and bind it, pass the socket on, and list the host
 names that it accepts."""
 
 import contextlib
@@ -25,10 +25,11 @@ class Address(NamedTuple):
         return f"{host}:{self.port}"
 
 
-def parse_address(text: str) -> Address:
+def parse_address(text: str, *, is_protected: bool = False) -> Address:
     """Parse ``127.0.0.1:8080``, ``[::1]:8080`` or ``localhost:8080``.
 
-    Raises CannotBind if the text is invalid or the host is not a loopback address.
+    Raises CannotBind if the text is invalid, or if the host is beyond loopback and the server is
+    not protected by TLS and a token.
     """
     found = re.fullmatch(r"(?:\[([0-9a-fA-F:.]+)\]|([^:\[\]]+)):(\d{1,5})", text)
     if found is None or int(found[3]) > 65535:
@@ -36,10 +37,10 @@ def parse_address(text: str) -> Address:
     host = found[1] or found[2]
     if host == "localhost":
         host = "127.0.0.1"
-    if not _is_loopback(host):
+    if not is_protected and not _is_loopback(host):
         raise CannotBind(
             f"cannot listen on {text}, loopback only: write 127.0.0.1:{found[3]}, "
-            "and put a TLS proxy in front of it for access from other machines"
+            "or add --tls-cert, --tls-key and --token for access from other machines"
         )
     return Address(host, int(found[3]))
 

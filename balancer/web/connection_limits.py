@@ -9,14 +9,17 @@ import re
 import socket
 from collections import deque
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import uvicorn
 from starlette.types import ASGIApp
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 
+from balancer.web.access import Access
 from balancer.web.cross_site_guard import HEAD_BYTES_MAX
 from balancer.web.joined_writes import JoinedWrites
+from balancer.web.tls_acceptor import TlsAcceptor
 
 IDLE_BEFORE_EVICTION_S = 0.5
 """A connection that has waited for its request for less than this is not closed for a newer one."""
@@ -42,6 +45,20 @@ class Server(uvicorn.Server):
             **options,
         )
         super().__init__(config)
+        self._protocol = protocol
+
+    async def serve_at(self, listener: socket.socket, access: Access) -> None:
+        """Serve the clients of this socket, with TLS if there is a certificate."""
+        if access.certificate is None:
+            await self.serve([listener])
+            return
+        new_protocol = partial(self._protocol, self.config, self.server_state, {})
+        close_timeout_s = self._protocol.stalled_reader_timeout_s
+        acceptor = TlsAcceptor(access.certificate, new_protocol, access.log, close_timeout_s)
+        async with asyncio.TaskGroup() as group:
+            accepting = group.create_task(acceptor.run(listener))
+            await self.serve([])
+            accepting.cancel()
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
@@ -75,8 +92,8 @@ class LimitedProtocol(HttpToolsProtocol):
         self._head_bytes: int | None = 0
         """How much of the next head has arrived; None while a body arrives."""
         self._idle_since: float | None = self.loop.time()
-        connection: socket.socket = transport.get_extra_info("socket")
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+        self._socket: socket.socket = transport.get_extra_info("socket")
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
         if len(self.connections) > self.connections_max:
             self._close_one_connection()
         self._start_request_timer()
@@ -136,7 +153,7 @@ class LimitedProtocol(HttpToolsProtocol):
     def pause_writing(self) -> None:
         super().pause_writing()
         self._stalled_timer = self.loop.call_later(
-            self.stalled_reader_timeout_s, self.transport.abort
+            self.stalled_reader_timeout_s, self._abort
         )
 
     def resume_writing(self) -> None:
@@ -148,7 +165,7 @@ class LimitedProtocol(HttpToolsProtocol):
         """Start the timer unless it runs already. Partial data does not restart it, so a client
         that sends one byte at a time gains no time."""
         if self._request_timer is None and not self.transport.is_closing():
-            self._request_timer = self.loop.call_later(self.request_timeout_s, self.transport.abort)
+            self._request_timer = self.loop.call_later(self.request_timeout_s, self._abort)
 
     def _on_request_received(self) -> None:
         if self._request_timer is not None:
@@ -162,14 +179,22 @@ class LimitedProtocol(HttpToolsProtocol):
         oldest = min(idle, key=lambda one: one._idle_since)
         if now - oldest._idle_since >= IDLE_BEFORE_EVICTION_S:
             self.connections.discard(oldest)
-            oldest.transport.abort()
+            oldest._abort()
         else:
             self.refuse_connection()
 
     def refuse_connection(self) -> None:
         """End this new connection, because all others are in use."""
         self.connections.discard(self)
-        self.transport.abort()
+        self._abort()
+
+    def _abort(self) -> None:
+        if self.scheme == "https" and self.transport.is_closing():
+            # asyncio cannot abort a TLS transport that was closed twice.
+            with contextlib.suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RDWR)
+        else:
+            self.transport.abort()
 
     def _stop_timers(self) -> None:
         for timer in (self._request_timer, self._stalled_timer):

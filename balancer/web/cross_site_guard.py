@@ -8,7 +8,7 @@ one. Therefore:
 - The response headers forbid other pages to read or to frame the response.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 
 from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse
@@ -55,10 +55,11 @@ class Guard:
     """ASGI middleware that checks every request and adds HEADERS to every response."""
 
     def __init__(
-        self, app: ASGIApp, hosts: Iterable[str], refuse: Refuse = refuse_in_plain_text
+        self, app: ASGIApp, hosts: frozenset[str] | None, refuse: Refuse = refuse_in_plain_text
     ) -> None:
+        """``hosts`` is None if every host name is accepted."""
         self._app = app
-        self._hosts = frozenset(hosts)
+        self._hosts = hosts
         self._refuse = refuse
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -79,7 +80,7 @@ class Guard:
         if _head_bytes(scope) > HEAD_BYTES_MAX:
             return self._refuse(431, "the request head exceeds 8 KiB", None)
         host = headers.get("host", "").lower()
-        if host not in self._hosts and host.rpartition(":")[0] not in self._hosts:
+        if self._hosts is not None and self._hosts.isdisjoint((host, host.rpartition(":")[0])):
             known = ", ".join(sorted(self._hosts))
             fix = "give the name of a proxy with --allowed-hosts"
             return self._refuse(421, f"unknown host name: this server is {known}; {fix}", None)

@@ -15,12 +15,13 @@ from typing import Any
 
 from balancer.control.channel import Message, encode_message
 from balancer.parent_death import die_with_parent
+from balancer.web.access import Access
 from balancer.web.address import Address, known_hosts, receive_listener
 
 EXIT_CANNOT_SERVE = 3
 
-Serve = Callable[[Message, frozenset[str], socket.socket, socket.socket], Coroutine[Any, Any, None]]
-"""Serves requests. It takes the configuration, the accepted host names, the listening socket and
+Serve = Callable[[Message, Access, socket.socket, socket.socket], Coroutine[Any, Any, None]]
+"""Serves requests. It takes the configuration, the rules for access, the listening socket and
 the launcher's socket."""
 
 
@@ -39,16 +40,19 @@ def run(module: str, flag: str, load: Callable[[], Serve]) -> int:
     launcher = socket.socket(fileno=arguments.launcher_fd)
     listener = receive_listener(launcher)
     configuration = json.loads(_first_line(launcher))
+    hosts = known_hosts(Address(*listener.getsockname()[:2]), configuration["hosts"])
     try:
-        serve = load()
+        serve, access = load(), Access(configuration, hosts, launcher)
     except ModuleNotFoundError as error:
         text = f"{flag} needs {error.name}: {sys.executable} -m pip install {error.name}"
-        launcher.sendall(encode_message({"op": "cannot_serve", "error": text}))
-        return EXIT_CANNOT_SERVE
-    launcher.sendall(encode_message({"op": "serving"}))
-    hosts = known_hosts(Address(*listener.getsockname()[:2]), configuration["hosts"])
-    asyncio.run(serve(configuration, hosts, listener, launcher))
-    return 0
+    except ValueError as error:
+        text = str(error)
+    else:
+        launcher.sendall(encode_message({"op": "serving"}))
+        asyncio.run(serve(configuration, access, listener, launcher))
+        return 0
+    launcher.sendall(encode_message({"op": "cannot_serve", "error": text}))
+    return EXIT_CANNOT_SERVE
 
 
 def _first_line(launcher: socket.socket) -> bytes:

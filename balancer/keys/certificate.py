@@ -1,0 +1,43 @@
+"""Load the TLS certificate of the web servers, and load it again after it was renewed."""
+
+import os
+import ssl
+from contextlib import suppress
+
+
+class Certificate:
+    """A certificate chain and its private key, in PEM files that may change."""
+
+    def __init__(self, chain_path: str, key_path: str) -> None:
+        """Raise ValueError if the files cannot be used."""
+        self._paths = chain_path, key_path
+        for flag, path in zip(("--tls-cert", "--tls-key"), self._paths, strict=True):
+            if not os.path.isfile(path) or not os.access(path, os.R_OK):
+                raise ValueError(f"cannot read {path}: give {flag} the path of a PEM file")
+        self._version = self._read_version()
+        self.context = self._load()
+
+    def refresh(self) -> None:
+        """Load the files if they have changed. If they cannot be used, keep the current context and
+        raise ValueError."""
+        if self._version != (version := self._read_version()):
+            self._version = version
+            self.context = self._load()
+
+    def _read_version(self) -> list[tuple[int, int, int]]:
+        with suppress(OSError):
+            return [(one.st_ino, one.st_ctime_ns, one.st_size) for one in map(os.stat, self._paths)]
+        return []
+
+    def _load(self) -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.options |= ssl.OP_NO_RENEGOTIATION
+        try:
+            context.load_cert_chain(*self._paths, password="")  # or OpenSSL asks at the terminal
+        except OSError:
+            raise ValueError(
+                f"{' and '.join(self._paths)} are not a certificate and its private key: "
+                "give --tls-cert and --tls-key matching PEM files without a password"
+            ) from None
+        return context

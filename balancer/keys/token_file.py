@@ -1,0 +1,41 @@
+"""Read the token file of the web servers. Each line is one token."""
+
+import os
+import re
+import stat
+
+TOKENS_MAX = 2
+FILE_BYTES_MAX = 4096
+TOKEN_COMMAND = "(umask 077; openssl rand -hex 24 > cluster.token)"
+_TOKEN = rb"[!-~]{20,1000}"
+
+
+def read_tokens(path: str) -> tuple[bytes, ...]:
+    """Return the one or two tokens of the file. Raise ValueError if it cannot be used."""
+    lines = [line.strip() for line in _read(path).removeprefix(b"\xef\xbb\xbf").splitlines()]
+    tokens = tuple(filter(None, lines))
+    if not tokens or not all(re.fullmatch(_TOKEN, token) for token in tokens):
+        raise ValueError(
+            f"{path} needs a token of 20 to 1000 ASCII characters without spaces on each line: "
+            f"create it with '{TOKEN_COMMAND}'"
+        )
+    if len(tokens) > TOKENS_MAX:
+        raise ValueError(f"{path} has {len(tokens)} tokens: remove all but {TOKENS_MAX}")
+    return tokens
+
+
+def _read(path: str) -> bytes:
+    try:
+        mode = os.stat(path).st_mode
+        if not stat.S_ISREG(mode):  # a pipe could be read only once, and might block
+            return b""
+        if mode & (stat.S_IRWXO | stat.S_IWGRP):
+            raise ValueError(f"other users can open the token file: run 'chmod 600 {path}'")
+        with open(path, "rb") as file:
+            return file.read(FILE_BYTES_MAX)
+    except OSError as error:
+        # Not the path, because the user may have given the token in its place.
+        raise ValueError(
+            f"cannot read the token file ({error.strerror}): give --token the path of a file, "
+            f"and create that with '{TOKEN_COMMAND}'"
+        ) from None

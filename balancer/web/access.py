@@ -1,0 +1,94 @@
+"""What a web server requires of its clients, and the log of those that it refuses."""
+
+import hmac
+import math
+import socket
+from collections import deque
+from collections.abc import Iterable
+from contextlib import suppress
+from hashlib import sha256
+from time import monotonic
+
+from balancer.control.channel import Message, encode_message
+from balancer.keys.certificate import Certificate
+from balancer.keys.token_file import read_tokens
+
+LOG_INTERVAL_S = 60.0
+REREAD_INTERVAL_S = 0.25
+KNOWN_TOKENS_MAX = 16
+
+_HOW = "send a token of the token file as 'Authorization: Bearer TOKEN', or as the password"
+MISSING = f"the token is missing: {_HOW}"
+WRONG = f"the token is wrong: {_HOW}"
+OLD = f"the token is old: {_HOW}"
+
+
+class WarningLog:
+    """Sends each kind of warning to the launcher at most once a minute."""
+
+    def __init__(self, launcher: socket.socket) -> None:
+        self._launcher = launcher
+        self._logged_at: dict[str, float] = {}
+
+    def refused(self, host: str, cause: str) -> None:
+        """Log a refused client. The cause must contain no text from the client."""
+        self.warn(f"a client at {host} was refused", cause)
+
+    def warn(self, event: str, cause: str) -> None:
+        """Log the event, unless this cause was logged recently."""
+        if monotonic() >= self._logged_at.get(cause, -math.inf) + LOG_INTERVAL_S:
+            self._logged_at[cause] = monotonic()
+            message = encode_message({"op": "log", "text": f"{event}: {cause}"})
+            with suppress(OSError):
+                self._launcher.send(message, socket.MSG_DONTWAIT)
+
+
+class Tokens:
+    """The tokens of a file that may change. Their digests are compared, so that the time of a
+    comparison does not show their length either."""
+
+    def __init__(self, path: str, log: WarningLog) -> None:
+        """Raise ValueError if the file cannot be used."""
+        self._path = path
+        self._log = log
+        self._known: deque[bytes] = deque(maxlen=KNOWN_TOKENS_MAX)
+        self._read()
+
+    def refusal(self, token: bytes) -> str:
+        """Return why this token is refused, or an empty text if it is valid."""
+        if not token:
+            return MISSING
+        digest = sha256(token).digest()
+        if monotonic() < self._read_at + REREAD_INTERVAL_S and _contains(self._valid, digest):
+            return ""
+        try:
+            self._read()
+        except ValueError as error:
+            self._log.warn("the previous tokens stay valid", str(error))
+        if _contains(self._valid, digest):
+            return ""
+        return OLD if _contains(self._known, digest) else WRONG
+
+    def _read(self) -> None:
+        self._read_at = monotonic()
+        self._valid = [sha256(token).digest() for token in read_tokens(self._path)]
+        self._known.extend(set(self._valid).difference(self._known))
+
+
+class Access:
+    """The certificate, the tokens and the host names of a server. None requires nothing."""
+
+    def __init__(
+        self, configuration: Message, hosts: frozenset[str], launcher: socket.socket
+    ) -> None:
+        """Raise ValueError if a file cannot be used."""
+        tls, token_file = configuration.get("tls"), configuration.get("token_file")
+        self.log = WarningLog(launcher)
+        self.certificate = Certificate(*tls) if tls else None
+        self.tokens = Tokens(token_file, self.log) if token_file else None
+        # A page that rebinds its name to this server has neither its certificate nor a token.
+        self.hosts = None if tls and token_file else hosts
+
+
+def _contains(digests: Iterable[bytes], digest: bytes) -> bool:
+    return sum(hmac.compare_digest(one, digest) for one in digests) > 0

@@ -1,0 +1,121 @@
+"""Accept TLS connections, with limits for the number and the duration of handshakes.
+
+uvicorn sees a connection only after its handshake, so its limits do not cover these.
+"""
+
+import asyncio
+import socket
+import ssl
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+
+from balancer.keys.certificate import Certificate
+from balancer.web.access import WarningLog
+
+HANDSHAKES_MAX = 256
+HANDSHAKE_TIMEOUT_S = 5.0
+AGE_BEFORE_EVICTION_S = 1.0
+"""A younger handshake is not ended for a new one, so that a burst of clients only has to wait."""
+PAUSE_S = 0.02
+
+TOO_SLOW = f"it did not complete its TLS handshake within {HANDSHAKE_TIMEOUT_S:g} s"
+TOO_MANY = "too many TLS handshakes are open, most of them from its host"
+FAILED = "its TLS handshake failed: it must trust the certificate, and use TLS 1.2 or later"
+NO_TLS = "this address needs TLS: write https://"
+_NO_TLS_RESPONSE = (
+    "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n"
+    f"content-length: {len(NO_TLS) + 1}\r\n\r\n{NO_TLS}\n"
+).encode()
+_HANDSHAKE_RECORD = b"\x16"
+_READ_BYTES = 64 * 1024
+
+
+class TlsAcceptor:
+    """Gives each connection to a new protocol after its handshake."""
+
+    def __init__(
+        self,
+        certificate: Certificate,
+        new_protocol: Callable[[], asyncio.Protocol],
+        log: WarningLog,
+        close_timeout_s: float,
+    ) -> None:
+        """A client gets ``close_timeout_s`` to read the last data of a closed connection."""
+        self._certificate = certificate
+        self._new_protocol = new_protocol
+        self._log = log
+        self._close_timeout_s = close_timeout_s
+        self._loop = asyncio.get_running_loop()
+        self._handshakes: dict[asyncio.Task[None], tuple[str, float]] = {}
+        """The host and the start of each."""
+
+    async def run(self, listener: socket.socket) -> None:
+        """Accept connections until the task is cancelled."""
+        listener.setblocking(False)
+        while True:
+            try:
+                connection, (host, *_) = await self._loop.sock_accept(listener)
+            except OSError as error:
+                self._log.warn("cannot accept a client", str(error))
+                await asyncio.sleep(PAUSE_S)
+                continue
+            while len(self._handshakes) >= HANDSHAKES_MAX:
+                await self._make_room()
+            task = asyncio.create_task(self._connect(connection, host))
+            self._handshakes[task] = host, self._loop.time()
+            task.add_done_callback(self._handshakes.pop)
+
+    async def _make_room(self) -> None:
+        """End the oldest handshake of the host with the most, or wait if that one is young."""
+        [(busiest, _)] = Counter(host for host, _ in self._handshakes.values()).most_common(1)
+        oldest = next(task for task, (host, _) in self._handshakes.items() if host == busiest)
+        if self._loop.time() >= self._handshakes[oldest][1] + AGE_BEFORE_EVICTION_S:
+            self._log.refused(busiest, TOO_MANY)
+            oldest.cancel()
+        await asyncio.wait([oldest], timeout=PAUSE_S)
+
+    async def _connect(self, connection: socket.socket, host: str) -> None:
+        with connection, suppress(OSError):
+            try:
+                async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
+                    first_byte = await self._peek(connection)
+                    if first_byte == _HANDSHAKE_RECORD:
+                        await self._shake_hands(socket.socket(fileno=connection.detach()))
+                    elif first_byte:
+                        self._log.refused(host, NO_TLS)
+                        await self._refuse_plain_request(connection)
+            except TimeoutError:
+                self._log.refused(host, TOO_SLOW)
+            except ssl.SSLError:
+                self._log.refused(host, FAILED)
+
+    async def _peek(self, connection: socket.socket) -> bytes:
+        """Wait for the first byte, and leave it unread. Return none if the client has left."""
+        is_readable = asyncio.Event()
+        self._loop.add_reader(connection, is_readable.set)
+        try:
+            await is_readable.wait()
+        finally:
+            self._loop.remove_reader(connection)
+        return connection.recv(1, socket.MSG_PEEK)
+
+    async def _shake_hands(self, connection: socket.socket) -> None:
+        """Pass the connection to asyncio, which also closes it."""
+        try:
+            self._certificate.refresh()
+        except ValueError as error:
+            self._log.warn("the previous certificate stays in use", str(error))
+        await self._loop.connect_accepted_socket(
+            self._new_protocol,
+            connection,
+            ssl=self._certificate.context,
+            ssl_shutdown_timeout=self._close_timeout_s,
+        )
+
+    async def _refuse_plain_request(self, connection: socket.socket) -> None:
+        connection.send(_NO_TLS_RESPONSE)
+        connection.shutdown(socket.SHUT_WR)
+        # Closing with unread data could reset the connection before the client has the response.
+        while await self._loop.sock_recv(connection, _READ_BYTES):
+            await asyncio.sleep(PAUSE_S)
