@@ -20,18 +20,26 @@ class LoadGenerator:
     """One run against one address."""
 
     def __init__(
-        self, address: str, plan: Plan, schedule: Schedule, stats: RunStats, started_at: float
+        self,
+        address: str,
+        plan: Plan,
+        schedule: Schedule,
+        stats: RunStats,
+        started_at: float,
+        key: str | None = None,
     ) -> None:
         self._request = Request(plan.payload, plan.timeout_s)
         self._schedule = schedule
         self._stats = stats
         self._started_at = started_at
         # The owner of each call is the time at which it was due.
-        self._connection: Connection[float] = Connection([address], started_at)
+        self._connection: Connection[float] = Connection([address], started_at, key)
         self._next_tick_s = 0.0
         self._is_stopped = False
         self.is_unreachable = False
         """True if no connection was established before the first request timed out."""
+        self.refusal: str | None = None
+        """The error text if the cluster has refused the key from the start."""
 
     def stop(self) -> None:
         """End the run soon, without waiting for open requests. Signal handlers may call this."""
@@ -75,6 +83,9 @@ class LoadGenerator:
         self._stats.record_end(at_s, at_s - call.owner, reply, is_answer=is_answer)
         if reply.reason == "unreachable" and not self._stats.answered:
             self.is_unreachable = True
+            self.stop()
+        elif reply.status == 401 and not self._stats.answered:
+            self.refusal = reply.error
             self.stop()
 
     def _sleep(self) -> None:

@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 class BenchArguments(NamedTuple):
-    """The parsed arguments. ``cluster`` holds the flags that select a cluster."""
+    """The parsed arguments. ``cluster`` holds the flags that select a cluster and its key."""
 
     cluster: dict[str, str]
     address: str | None
@@ -43,7 +43,9 @@ def parse_bench(argv: Sequence[str]) -> BenchArguments:
         rate_per_s=_value(flags, "rate", _read_rate, None),
         kill_every_s=_value(flags, "kill_every", duration(KILL_EVERY_MIN_S).read, None),
     )
-    cluster: dict[str, str] = {name: flags[name] for name in ("name", "config") if name in flags}
+    cluster: dict[str, str] = {
+        name: flags[name] for name in ("name", "config", "key") if name in flags
+    }
     return BenchArguments(
         cluster, _value(flags, "connect", ADDRESS.read, None), plan, "json" in flags
     )
@@ -82,6 +84,7 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     where.add_argument(
         "--connect", metavar="ADDRESS", help="address to load (default: the cluster's)"
     )
+    where.add_argument("--key", metavar="FILE", help="the key file of the cluster, if it has one")
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
 
 

@@ -21,7 +21,9 @@ from balancer.cli.cluster_commands import fail_without_cluster
 from balancer.cli.shared_options import select_cluster
 from balancer.command_name import TO_TYPE
 from balancer.config.checked_values import ConfigError
+from balancer.config.file_and_environment import read_file, read_texts
 from balancer.control.queries import NotRunning, ask
+from balancer.keys.key_file import KeyFile, KeyFileError
 
 
 def bench(argv: Sequence[str], environ: Mapping[str, str]) -> int:
@@ -31,13 +33,13 @@ def bench(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     name = select_cluster(arguments.cluster, environ)
     try:
         address, cluster = _find(arguments, name)
-        found = _measure(arguments.plan, address, cluster)
+        found = _measure(arguments.plan, address, cluster, _key_file(arguments, environ))
     except NotRunning as error:
         return fail_without_cluster(name, error)
     except KeyboardInterrupt:
         return INTERRUPTED
-    if found is None:
-        return fail(_nothing_there(address), FAILED)
+    if isinstance(found, str):
+        return fail(found, FAILED)
     _print(found, arguments.as_json)
     if found["interrupted"]:
         return INTERRUPTED
@@ -58,11 +60,24 @@ def _find(arguments: BenchArguments, name: str) -> tuple[str, str | None]:
     return bind, name
 
 
-def _measure(plan: Plan, address: str, cluster: str | None) -> Result | None:
-    """Run the load and return its result; None if nothing listens at the address."""
+def _key_file(arguments: BenchArguments, environ: Mapping[str, str]) -> str | None:
+    """Return the key file, from the same sources as for a cluster. Raise ConfigError if it cannot
+    be used."""
+    flags = arguments.cluster
+    key: str | None = {**read_file(flags, environ).settings, **read_texts(flags, environ)}.get(
+        "key"
+    )
+    try:
+        return key and KeyFile(key).path
+    except KeyFileError as error:
+        raise ConfigError(str(error)) from None
+
+
+def _measure(plan: Plan, address: str, cluster: str | None, key: str | None) -> Result | str:
+    """Run the load and return its result, or an error text if no connection was established."""
     started_at, wall_time = monotonic(), datetime.now(UTC).isoformat(timespec="milliseconds")
     stats, schedule = RunStats(plan.duration_s), schedule_of(plan)
-    load = LoadGenerator(address, plan, schedule, stats, started_at)
+    load = LoadGenerator(address, plan, schedule, stats, started_at, key)
     progress = Progress(sys.stderr, plan.duration_s)
     with _interrupting(load) as interrupts, _killing(plan, cluster, started_at) as killer:
 
@@ -76,7 +91,9 @@ def _measure(plan: Plan, address: str, cluster: str | None) -> Result | None:
     if killer is not None:
         killer.record_kills(stats)
     if load.is_unreachable and not interrupts:
-        return None
+        return _nothing_there(address)
+    if load.refusal:
+        return load.refusal
     run = Run(cluster, address, wall_time, took_s, bool(interrupts))
     return result(run, plan, schedule, stats)
 

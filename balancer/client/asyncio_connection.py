@@ -71,6 +71,7 @@ class LoopConnection:
     def __init__(self, address: str | Sequence[str], key: KeyPath = None) -> None:
         """Start to connect. Raise TypeError or ValueError if an address is invalid."""
         self._connection: Connection[asyncio.Future[None]] = Connection(address, monotonic(), key)
+        self.streams = self._connection.streams
         self._loop: asyncio.AbstractEventLoop | None = None
         self._watched: tuple[int, ...] = ()
         self._watched_generation = 0

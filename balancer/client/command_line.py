@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, Client
+from balancer.client.key_arguments import add_key_options
 from balancer.client.reply_text import body_text, json_text, reply_details, reply_json
 from balancer.printable_text import printable_block
 from balancer.saved_text import check_line, lookalike_hint, read_lines
@@ -64,12 +65,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command. Return its exit status: 0 all answered, 1 some were not, 2 bad arguments."""
     parser = _parser(os.environ)
     options = parser.parse_args(arguments)
-    style = Style(options.json, options.verbose, options.route, options.key)
+    style = Style(options.json, options.verbose, options.route, options.session_key)
     _accept_any_text()
     try:
         for text in options.requests:
             style.request(text)
-        client = Client(options.connect or _default_addresses(os.environ), timeout=options.timeout)
+        addresses = options.connect or _default_addresses(os.environ)
+        client = Client(addresses, timeout=options.timeout, key=options.key_file)
     except ValueError as error:
         parser.error(str(error))
     try:
@@ -192,9 +194,7 @@ def _parser(environ: Mapping[str, str]) -> argparse.ArgumentParser:
         help=f"timeout of each request (default: {format_duration_s(DEFAULT_TIMEOUT_S)})",
     )
     parser.add_argument("--route", help="the route of the requests, if the pools have routes")
-    parser.add_argument(
-        "--key", help="requests with the same key go to the same worker, if possible"
-    )
+    add_key_options(parser, environ)
     parser.add_argument("--json", action="store_true", help="requests and results are JSON values")
     parser.add_argument(
         "-v",

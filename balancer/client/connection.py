@@ -12,7 +12,8 @@ because it contains max_body: a payload far above that limit would end the conne
 
 The balancer of a stopping cluster refuses new requests and still answers those it has accepted. Its
 connection is kept for these answers, and a new one is opened for all other calls. The same is done
-with a connection on which a signal handler interrupted the sending of a message.
+with a connection on which a signal handler interrupted the sending of a message, and with one
+whose key has a successor.
 """
 
 import itertools
@@ -61,6 +62,8 @@ class Connection(Generic[Owner]):
         signal handler may raise an exception in the middle of ``advance``. This may cost a
         connection, but no answer is lost. The order of the steps in this class serves the same
         purpose."""
+        self.streams: set[int] = set()
+        """The ``id()`` of the first request of each open stream. A stream ends with its socket."""
         self.is_closed = False
         self.generation = 1
         """Changes with the sockets. A new one may have the descriptor number of an old one."""
@@ -184,6 +187,13 @@ class Connection(Generic[Owner]):
                 self._end_or_requeue(call)
             self._reconnect.next_at = now
             self._retire(dealer)
+        elif dealer.secret and self._dialer.has_newer_key(dealer, now) and not self._is_streaming():
+            self._reconnect.repeat_address(now)
+            self._retire(dealer)
+
+    def _is_streaming(self) -> bool:
+        queued = itertools.chain(self._queue.unsent.values(), self._queue.held.values())
+        return bool(self.streams - {id(call.request) for call in queued})
 
     def _read_retired(self, dealer: Dealer) -> None:
         """Read from a socket that gets no more calls. Close it when all its calls have ended."""

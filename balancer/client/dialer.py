@@ -11,6 +11,9 @@ from balancer.client.reconnect_policy import HINT, ReconnectPolicy
 from balancer.client.sockets import Sockets
 
 KeyPath = str | os.PathLike[str] | None
+KEY_CHECK_INTERVAL_S = 1.0
+REFUSED_KEY_PAUSE_S = 5.0
+"""Time until a new key is tried again at a cluster that did not have it yet."""
 
 
 class Dialer:
@@ -31,6 +34,7 @@ class Dialer:
         """Those that the current address has refused."""
         self._refusals_in_a_row = 0
         self._is_first = True
+        self._check_key_at = now
 
     def open_first(self, now: float) -> Dealer:
         """Start to connect. Raise ValueError if one of the addresses is invalid."""
@@ -66,6 +70,7 @@ class Dialer:
         if not self._is_first and now < self.policy.times_out_at:
             self._refused_secrets.add(dealer.secret)
         if not self._refused_secrets.issuperset(self._secrets_for(dealer.address)):
+            self._check_key_at = now + REFUSED_KEY_PAUSE_S
             self.policy.repeat_address(now)
             return False
         self._record_refusal(dealer)
@@ -74,6 +79,18 @@ class Dialer:
             return False
         self._forget_refusals()
         return True
+
+    def has_newer_key(self, dealer: Dealer, now: float) -> bool:
+        """Return True if the connection should be replaced by one with the last key of the file.
+        The cluster would end it later, with the calls that it has then."""
+        if now < self._check_key_at or not dealer.is_ready:
+            return False
+        self._forget_refusals()
+        self.refusals.pop(dealer.address, None)
+        if dealer.secret != self._secrets_for(dealer.address)[-1]:
+            return True
+        self._check_key_at = now + KEY_CHECK_INTERVAL_S
+        return False
 
     def _open(self, address: str) -> Dealer:
         secrets = self._secrets_for(address)

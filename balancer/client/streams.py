@@ -74,6 +74,7 @@ def pieces_of(connection: SharedConnection, steps: StreamSteps, client: object) 
     """
     waiter = Waiter()
     try:
+        connection.streams.add(id(steps.first))
         call = connection.submit(steps.first, waiter)
         while True:
             connection.wait(waiter)
@@ -92,6 +93,7 @@ def pieces_of(connection: SharedConnection, steps: StreamSteps, client: object) 
             connection.forget(waiter)
             if not steps.is_over:
                 connection.submit(steps.close, Waiter())
+        connection.streams.discard(id(steps.first))
 
 
 async def async_pieces_of(
@@ -100,6 +102,7 @@ async def async_pieces_of(
     """Do what ``pieces_of`` does, on an event loop."""
     call = connection.submit(steps.first)
     try:
+        connection.streams.add(id(steps.first))
         while True:
             await call.owner
             reply = call.reply()
@@ -116,3 +119,4 @@ async def async_pieces_of(
         if not steps.is_over:
             with contextlib.suppress(RuntimeError):
                 connection.submit(steps.close)
+        connection.streams.discard(id(steps.first))

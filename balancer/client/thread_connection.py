@@ -66,6 +66,7 @@ class SharedConnection:
         except BaseException:
             self._close_pipe()
             raise
+        self.streams = self._connection.streams
         self._state_lock = InterruptibleLock()
         """Protects all attributes here. No thread sleeps while it holds this lock."""
         self._leader_lock = InterruptibleLock()

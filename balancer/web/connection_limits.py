@@ -152,9 +152,7 @@ class LimitedProtocol(HttpToolsProtocol):
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        self._stalled_timer = self.loop.call_later(
-            self.stalled_reader_timeout_s, self._abort
-        )
+        self._stalled_timer = self.loop.call_later(self.stalled_reader_timeout_s, self._abort)
 
     def resume_writing(self) -> None:
         super().resume_writing()

@@ -1,6 +1,11 @@
 """Clients with the right key, a wrong one and none, against real clusters."""
 
 import asyncio
+import json
+import os
+import shutil
+import subprocess
+import sys
 
 import pytest
 
@@ -8,7 +13,7 @@ import balancer
 from balancer.client import AsyncClient, Client
 from balancer.errors import KeyRefused
 from balancer.keys.curve import new_secret
-from tests.cluster.running import Cluster, free_address
+from tests.cluster.running import PROJECT, Cluster, command_here, free_address
 from tests.curve_gateway.conftest import keyed_cluster
 from tests.keys.files import write_keys
 
@@ -88,3 +93,29 @@ def test_an_embedded_cluster_takes_a_key(wrong, tmp_path, is_tcp):
         assert cluster.call("a") == "a"
         with Client(cluster.address) as other:
             assert other.send("a").status == (401 if is_tcp else 200)
+
+
+def run_client(cluster, *arguments, **variables):
+    command = [sys.executable, "-m", "balancer.client", "--connect", cluster.address, "-v"]
+    options = {"cwd": PROJECT, "env": os.environ | variables, "capture_output": True, "text": True}
+    done = subprocess.run([*command, *arguments, "--json", "1"], timeout=60, **options)
+    return json.loads(done.stdout) if done.returncode == 0 else done.stderr
+
+
+def test_the_command_tells_a_key_file_from_a_session_key(keyed, tmp_path):
+    secret = shutil.copy(keyed.key, tmp_path / "secret")
+    assert not run_client(keyed, "--key", secret).get("sticky")
+    assert run_client(keyed, "--key", keyed.key, "--key", "ann")["sticky"]
+    assert run_client(keyed, "--key", "pyproject.toml", CLUSTER_KEY=keyed.key)["sticky"]
+    assert run_client(keyed, "--key-file", secret, "--session-key", "a.key")["sticky"]
+    assert "needs a key" in run_client(keyed, CLUSTER_KEY="off")
+    assert "cannot read the key file" in run_client(keyed, "--key", "absent.key")
+    secret.chmod(0o644)
+    assert "chmod 600" in run_client(keyed, "--key", secret)
+
+
+def test_bench_takes_the_key_and_names_a_refusal(keyed, wrong):
+    bench = ("bench", "--connect", keyed.address, "--duration", "100ms", "--key")
+    assert command_here(*bench, keyed.key).returncode == 0
+    assert "wrong or old" in command_here(*bench, wrong).stderr
+    assert command_here(*bench, "absent.key").returncode == 2

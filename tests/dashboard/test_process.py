@@ -72,7 +72,9 @@ def test_what_is_not_installed_is_told(tmp_path: Path) -> None:
     "address", ["0.0.0.0:8080", "[::]:8080", "192.168.1.4:8080", "example.org:8080", "10.0.0.1:80"]
 )
 def test_only_loopback(address: str) -> None:
-    with pytest.raises(CannotBind, match=r"loopback only: .* add --tls-cert, --tls-key and --token"):
+    with pytest.raises(
+        CannotBind, match=r"loopback only: .* add --tls-cert, --tls-key and --token"
+    ):
         parse_address(address)
 
 
