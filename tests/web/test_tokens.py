@@ -1,0 +1,82 @@
+"""Requests with the right token, a wrong one, an old one and none."""
+
+from base64 import b64encode
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.running import wait_until
+from tests.dashboard.browser import chromium
+from tests.web.conftest import TOKEN
+
+SECOND = "the-second-token-of-the-tests"
+
+
+def test_the_token_is_a_bearer_token_or_a_password_for_any_host_name(cluster):
+    assert cluster.ask("http", body="7", host="jobs.example").text.strip() == "7"
+    basic = f"Basic {b64encode(f'ann:{TOKEN}'.encode()).decode()}"
+    assert "failover_up" in cluster.ask("dashboard", "/metrics", None, authorization=basic).text
+    assert cluster.ask("http", body="7", origin="https://other.example").status == 403
+    assert "https://127.0.0.1" in cluster.ask("http").text
+
+
+@pytest.mark.parametrize("server", ["http", "dashboard"])
+def test_a_refused_token_is_named_and_logged_once(cluster, server):
+    (cluster.folder / "token").write_text(f"{TOKEN}\r\n{SECOND}\r\n")
+    assert [cluster.ask(server, token=token).status for token in (SECOND, TOKEN)] == [200, 200]
+    (cluster.folder / "token").write_text(TOKEN)
+    tokens = {"missing": None, "wrong": TOKEN[:-1], "old": SECOND}
+    for kind, token in tokens.items():
+        for _ in range(3):
+            response = cluster.ask(server, token=token)
+            assert (response.status, response.will_close) == (401, True)
+            assert f"the token is {kind}" in response.text
+
+    def counts():
+        lines = "".join(line for line in cluster.log().splitlines() if f" {server}" in line)
+        return [lines.count(f"127.0.0.1 was refused: the token is {kind}") for kind in tokens]
+
+    wait_until(lambda: all(counts()))
+    assert counts() == [1, 1, 1]
+
+
+@pytest.mark.parametrize("header", ["Bearer", "Bearer é", "Basic é", "Basic a", TOKEN])
+def test_a_malformed_header_is_refused(cluster, header):
+    assert cluster.ask("http", token=None, body=bytes(300_000), authorization=header).status == 401
+
+
+def test_only_the_probes_need_no_token(cluster):
+    for path in ("/healthz", "/readyz"):
+        wait_until(lambda path=path: cluster.ask("dashboard", path, None).status == 200)
+        assert cluster.ask("http", path, None, "7").status == 401
+    for path in ("/metrics", "/status.json", "/stream", "/healthz/../metrics"):
+        assert cluster.ask("dashboard", path, None).status == 401
+
+
+def test_an_empty_file_changes_no_token(cluster):
+    (cluster.folder / "token").write_text("")
+    assert [cluster.ask("http", token=token).status for token in ("a", TOKEN)] == [401, 200]
+    cluster.wait_for_log("the previous tokens stay valid")
+
+
+def test_the_events_of_the_page_end_with_their_token(cluster):
+    (cluster.folder / "token").write_text(SECOND)
+    with cluster.connect("dashboard") as connection:
+        connection.request("GET", "/stream", headers={"authorization": f"Bearer {SECOND}"})
+        response = connection.getresponse()
+        assert response.status == 200
+        (cluster.folder / "token").write_text(TOKEN)
+        wait_until(lambda: not response.read1())
+
+
+def test_a_browser_shows_the_page_and_its_buttons_work(cluster, tmp_path):
+    host = f"127.0.0.1:{cluster.ports['dashboard']}"
+    admin_token = Path(cluster.wait_for_log("its buttons").split()[-1]).read_text().strip()
+    with chromium(tmp_path) as page:
+        page.driver.execute_cdp_cmd("Security.setIgnoreCertificateErrors", {"ignore": True})
+        page.open(f"https://ann:{TOKEN}@{host}/status.json")
+        page.open(f"https://{host}/#token={admin_token}")
+        wait_until(lambda: page.count(".tile") == 1, 20, "a tile")
+        page.find(".tile").click()
+        page.find('[data-action="drain"]').click()
+        page.wait_for_text("#worker-result", "takes nothing new", 20)
