@@ -39,7 +39,7 @@ MAY_USE = {
     "dashboard": "web, control, core, chart_points, histogram, printable_text, parent_death",
     "launcher": """keys, web, config, control, command_name, printable_text, parent_death,
         descriptor_limit""",
-    "web": "control, parent_death",
+    "web": "keys, control, parent_death",
     "top": "control, chart_points, command_name, printable_text",
     "config": "keys, core, units, saved_text",
     "keys": "zmq_socket, command_name",
@@ -92,11 +92,11 @@ USED_BY = {
         balancer.web.server_process balancer.web.connection_limits balancer.web.joined_writes
         balancer.http_gateway.gateway balancer.http_gateway.disconnects
         balancer.http_gateway.cluster_clients balancer.http_gateway.cluster_paths
-        balancer.http_gateway.direct_connections
+        balancer.http_gateway.direct_connections balancer.web.tls_acceptor balancer.web.token_guard
         balancer.worker.event_loop""",
     "starlette": """
         balancer.dashboard.routes balancer.dashboard.worker_actions balancer.dashboard.admin_token
-        balancer.web.cross_site_guard balancer.web.connection_limits
+        balancer.web.cross_site_guard balancer.web.connection_limits balancer.web.token_guard
         balancer.http_gateway.gateway balancer.http_gateway.application
         balancer.http_gateway.documentation balancer.http_gateway.json_responses
         balancer.http_gateway.replies balancer.http_gateway.disconnects

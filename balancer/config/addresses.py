@@ -61,14 +61,14 @@ def _check_ipc_path(text: str, path: str) -> None:
 def check_is_local(text: str) -> None:
     """Raise ValueError if this address needs a key, because it is beyond this machine."""
     scheme, _, rest = text.partition("://")
-    if scheme != "ipc" and not _is_loopback(rest.rpartition(":")[0]):
+    if scheme != "ipc" and not is_loopback(rest.rpartition(":")[0]):
         raise ValueError(
             f"refused: {text!r} would open the cluster to the network without encryption; "
             f"run '{KEY_COMMAND}' and add --key cluster.key"
         )
 
 
-def _is_loopback(host: str) -> bool:
+def is_loopback(host: str) -> bool:
     octet = r"(?:0|[1-9][0-9]{0,2})"
     is_in_127 = re.fullmatch(rf"127(?:\.{octet}){{3}}", host) and all(
         int(part) <= 255 for part in host.split(".")
@@ -82,17 +82,14 @@ def _check_port(text: str, port: str) -> None:
 
 
 def read_web_address(text: str) -> str:
-    """Accept only a HOST:PORT that other machines cannot reach."""
+    """Accept a HOST:PORT."""
     host, _, port = text.rpartition(":")
     if not re.fullmatch(r"[0-9]{1,5}", port) or not 1 <= int(port) <= 65535:
         raise ValueError(f"{text!r} is not an address; write it like 127.0.0.1:8080")
     if not host:
         raise ValueError(f"{text!r} names no host; write 127.0.0.1:{port}")
-    if not _is_loopback(host):
-        raise ValueError(
-            f"refused: other machines could reach {host}; write 127.0.0.1:{port}, and put a proxy "
-            "with TLS and passwords before it to let others in"
-        )
+    if not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*|\[[0-9a-fA-F:.]+\]", host, re.ASCII):
+        raise ValueError(f"{text!r} names no host; write 127.0.0.1:{port} or 0.0.0.0:{port}")
     return text
 
 

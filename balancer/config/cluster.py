@@ -13,6 +13,7 @@ from balancer.config.misspelt_names import check_keys
 from balancer.config.options import OPTIONS
 from balancer.config.pools import POOL_KEYS, Pool, build_pools, check_weights, read_pool
 from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX
+from balancer.config.web_access import check_web_access
 from balancer.config.worker_variables import Variables
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy
@@ -48,9 +49,17 @@ class Config:
     dashboard_admin: bool = False
     http: str | None = None
     """HOST:PORT of the HTTP gateway; None without one."""
+    tls_cert: str | None = None
+    tls_key: str | None = None
+    token: str | None = None
+    """The absolute path of the token file of both web servers."""
     allowed_hosts: str | None = None
     """Further host names of both web servers, separated by commas."""
     reload: bool = False
+
+    @property
+    def web_scheme(self) -> str:
+        return "https" if self.tls_cert else "http"
 
     @property
     def clients_need_key(self) -> bool:
@@ -143,6 +152,7 @@ def _build(
     )
     _check_times(config.limits)
     check_workers(config)
+    check_web_access((config.http, config.dashboard), config.tls_cert, config.tls_key, config.token)
     if config.http is not None and config.http == config.dashboard:
         raise ConfigError(f"http and dashboard cannot share {config.http}: give two ports")
     return config

@@ -144,6 +144,9 @@ def refuse_what_cannot_change(old: Config, new: Config) -> None:
         "runtime_dir": (old.runtime_dir, new.runtime_dir),
         "allowed_hosts": (old.allowed_hosts, new.allowed_hosts),
         "http": (old.http, new.http),
+        "tls_cert": (old.tls_cert, new.tls_cert),
+        "tls_key": (old.tls_key, new.tls_key),
+        "token": (old.token, new.token),
         "reload": (old.reload, new.reload),
     }
     for name, (before, after) in fixed.items():

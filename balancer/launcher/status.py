@@ -39,7 +39,7 @@ def assemble(
             "started_at": started_at.isoformat(timespec="milliseconds"),
             "uptime_s": round((datetime.now(UTC) - started_at).total_seconds(), 1),
             "draining": counted.get("draining", False),
-            "dashboard": f"http://{config.dashboard}/" if config.dashboard else None,
+            "dashboard": config.dashboard and f"{config.web_scheme}://{config.dashboard}/",
         },
         "workers": [_slot_status(slot, workers.get(slot.name, {}), now) for slot in supervisor]
         + _endpoint_statuses(config, workers),

@@ -128,6 +128,8 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "client_limit": ("7", 7),
     "max_body": ("64 KiB", 65_536),
 }
+WEB_FILES = ("tls_cert", "tls_key", "token")
+"""These are tested together, in tests/web."""
 SETTINGS = [option for option in OPTIONS if option.field]
 
 
@@ -136,7 +138,9 @@ def value_of(config: Config, option: Option) -> object:
     return getattr(owner, option.field)
 
 
-@pytest.mark.parametrize("option", SETTINGS, ids=lambda option: option.name)
+@pytest.mark.parametrize(
+    "option", [one for one in SETTINGS if one.name not in WEB_FILES], ids=lambda option: option.name
+)
 def test_an_option_has_one_name_in_every_source(option: Option, tmp_path: Path) -> None:
     key = write_keys(tmp_path / "cluster.key", new_secret())
     text, value = {**EXAMPLES, "key": (key, key)}[option.name]
