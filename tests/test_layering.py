@@ -22,6 +22,7 @@ MAY_USE = {
     "cli": """keys,
         bench, launcher, top, config, control, command_name, printable_text, descriptor_limit,
         supported_systems""",
+    "remote_worker": "curve_gateway, server, worker, launcher, keys, wire, parent_death",
     "curve_gateway": """server, launcher, control, keys, zmq_socket, wire, descriptor_limit,
         parent_death""",
     "dask_engine": "launcher, config, control, parent_death",
@@ -34,8 +35,8 @@ MAY_USE = {
     "client": """keys, values, errors, wire, zmq_socket, printable_text, units, saved_text,
         supported_systems""",
     "server": """config, control, core, wire, unix_stream, zmq_socket, histogram, memory_allocator,
-        parent_death, descriptor_limit""",
-    "worker": "values, wire, unix_stream, handler_exceptions, memory_allocator, parent_death",
+        parent_death, descriptor_limit, keys""",
+    "worker": "keys, values, wire, unix_stream, handler_exceptions, memory_allocator, parent_death",
     "dashboard": "web, control, core, chart_points, histogram, printable_text, parent_death",
     "launcher": """keys, web, config, control, command_name, printable_text, parent_death,
         descriptor_limit""",
@@ -80,7 +81,8 @@ USED_BY = {
         balancer.server.transport balancer.server.worker_links balancer.server.worker_link
         balancer.server.stream_link balancer.server.worker_socket balancer.zmq_socket
         balancer.client.dealer balancer.client.dialer balancer.client.sockets
-        balancer.worker.__main__ balancer.worker.rep_socket""",
+        balancer.worker.__main__ balancer.worker.rep_socket balancer.worker.keyed_server
+        balancer.server.keyed_link""",
     "_socket": "balancer.unix_stream balancer.worker.inbox",
     "asyncio": """
         balancer.dask_engine.__main__ balancer.dask_engine.agent balancer.dask_engine.engine
@@ -109,7 +111,9 @@ USED_BY = {
         balancer.top.footer balancer.top.styled_text""",
     "watchfiles": "balancer.launcher.saved_files",
     "tomllib": "balancer.config.file_and_environment",
-    "subprocess": "balancer.embedded.launcher_process balancer.launcher.child_process",
+    "subprocess": """
+        balancer.embedded.launcher_process balancer.launcher.child_process
+        balancer.remote_worker.worker_process""",
     "importlib": """
         balancer.worker.project_modules balancer.worker.handler_import balancer.cli.main
         balancer.cli.compiled_check balancer.launcher.run_module
@@ -143,6 +147,7 @@ LOADS_NEITHER = {
     "run_cluster": "zmq msgpack asyncio rich",
     "balancer.launcher.launcher": "zmq msgpack asyncio",
     "balancer.worker.__main__": "asyncio tomllib dataclasses inspect balancer.core",
+    "balancer.remote_worker.__main__": "zmq asyncio",
     "balancer.server.__main__": "asyncio tomllib",
     "balancer.dashboard.__main__": "starlette uvicorn httptools prometheus_client",
     "balancer.dashboard.web_server": "zmq msgpack tomllib workers",

@@ -34,11 +34,12 @@ class Diagnosis:
         selector: selectors.BaseSelector,
         after: Callable[[float, Callable[[], None]], None],
         on_result: Callable[[Capabilities | str], None],
+        has_key: bool = False,
     ) -> None:
         self._selector = selector
         self._after = after
         self._on_result = on_result
-        self._handshake = examine()
+        self._handshake = examine(has_key)
         self._socket: socket.socket | None = None
         self._step: Step | None = None
         """What the handshake waits for; None until the socket is connected."""

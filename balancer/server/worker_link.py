@@ -58,12 +58,14 @@ class Link:
         beside_older: bool = False,
         max_body_bytes: int,
         capabilities: Capabilities = CURRENT,
+        secret: bytes | None = None,
     ) -> None:
         """Start to connect. Raise ZMQError if no descriptors are left for the sockets. A worker
         that ``is_ours`` runs our runtime on this machine: it shares our clock, and its replies are
         valid msgpack."""
         self.worker = worker
-        self.address = endpoint
+        self.address = self.numeric_address = endpoint
+        """If the address was configured with a host name, ``Links`` puts that into the first."""
         self._is_ours = is_ours
         self._must_ping = must_ping
         self._beside_older = beside_older
@@ -83,7 +85,7 @@ class Link:
         self._exit_cause: str | None = None
         """How the worker's process ended, once the launcher has reported it."""
         self._socket, self._monitor = worker_socket.connect(
-            context, endpoint, capabilities, max_body_bytes
+            context, endpoint, capabilities, max_body_bytes, secret
         )
         self._messages = ZmqSocket(self._socket)
 
@@ -226,10 +228,13 @@ class Link:
         """Read the monitor, so that ``send`` knows if the worker has died. ``read`` returns the
         events."""
         for event, _ in self._monitor.read():
-            if event in worker_socket.LOSS_CAUSES:
-                self._lose(worker_socket.LOSS_CAUSES[event])
-            else:
-                self._is_new = True
+            self._on_monitor_event(event)
+
+    def _on_monitor_event(self, event: int) -> None:
+        if event in worker_socket.LOSS_CAUSES:
+            self._lose(worker_socket.LOSS_CAUSES[event])
+        else:
+            self._is_new = True
 
     def record_exit(self, cause: str) -> None:
         """Record that the worker's process has ended. No further reply will come, and the next

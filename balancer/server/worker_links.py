@@ -4,6 +4,7 @@ import selectors
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
 import zmq
 
@@ -16,6 +17,7 @@ from balancer.core.events import (
     WorkerId,
     WorkerLost,
 )
+from balancer.server.keyed_link import KeyedLink
 from balancer.server.static_workers import Endpoint, Endpoints
 from balancer.server.stream_link import StreamLink
 from balancer.server.worker_link import Link
@@ -88,7 +90,11 @@ class Links:
         for event in link.read():
             if isinstance(event, WorkerLost):
                 self._keep_task_timeouts(link)
+                is_refused = isinstance(link, KeyedLink) and not link.is_accepted
+                has_successor = is_refused and self.endpoints.try_next_secret(link.worker)
                 self._close(link)
+                if has_successor:
+                    return
             yield event
             if not self._is_open(link):
                 return  # lost, or released because of this event
@@ -166,26 +172,22 @@ class Links:
     ) -> None:
         """Open a link. WorkerConnected and WorkerReady follow, or WorkerLost. ``stream_path`` is
         the path of the worker's Unix stream, or empty if it has none."""
-        try:
-            link = self._link_to(
+        self._open(
+            lambda: self._link_to(
                 worker, address, stream_path, is_ours, must_ping, beside_older, capabilities
-            )
+            ),
+            address,
+        )
+
+    def _open(self, new_link: Callable[[], Link], address: str) -> None:
+        try:
+            link = new_link()
         except zmq.ZMQError:
             # No descriptors are left. Try again later, because clients may disconnect.
-            self._after(
-                NO_DESCRIPTORS_PAUSE_S,
-                lambda: self.dial(
-                    worker,
-                    address,
-                    stream_path=stream_path,
-                    is_ours=is_ours,
-                    must_ping=must_ping,
-                    beside_older=beside_older,
-                    capabilities=capabilities,
-                ),
-            )
+            self._after(NO_DESCRIPTORS_PAUSE_S, lambda: self._open(new_link, address))
             return
-        self.open[worker] = link
+        link.address = address
+        self.open[link.worker] = link
         monitor, *replies = link.filenos()
         for descriptor in replies:
             callback = partial(self._readable.append, link)
@@ -231,20 +233,25 @@ class Links:
         link.watch()
         self.needs_check[link] = None
 
-    def _dial_endpoint(
-        self, worker: WorkerId, endpoint: Endpoint, capabilities: Capabilities
-    ) -> None:
-        self.dial(
-            worker,
-            endpoint.address,
-            is_ours=False,
-            must_ping=endpoint.probe,
-            beside_older=endpoint.follows_another,
-            capabilities=capabilities,
-        )
+    def _dial_endpoint(self, worker: WorkerId, endpoint: Endpoint, secret: bytes | None) -> None:
+        arguments = (self._context, worker, endpoint.numeric_address)
+        options: dict[str, Any] = {
+            "must_ping": endpoint.probe,
+            "beside_older": endpoint.follows_another,
+            "max_body_bytes": self._max_body_bytes,
+            "capabilities": endpoint.capabilities,
+        }
+        if secret is None:
+            self._open(partial(Link, *arguments, is_ours=False, **options), endpoint.address)
+        else:
+            assert self.endpoints.key is not None
+            self._open(
+                partial(KeyedLink, *arguments, self.endpoints.key, secret, **options),
+                endpoint.address,
+            )
 
     def _is_linked(self, address: str) -> bool:
-        return any(link.address == address for link in self.open.values())
+        return any(link.numeric_address == address for link in self.open.values())
 
     # --- closing ----------------------------------------------------------------------------------
 

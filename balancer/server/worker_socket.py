@@ -9,6 +9,7 @@ detects a busy loop.
 
 import zmq
 
+from balancer.keys.curve import protect_client
 from balancer.server.worker_diagnosis import NO_LISTENER
 from balancer.wire import size_limits
 from balancer.wire.worker_handshake import Capabilities
@@ -17,6 +18,10 @@ from balancer.zmq_socket import Monitor
 HEARTBEAT_IVL_MS = 500
 HEARTBEAT_TIMEOUT_MS = 1500
 HANDSHAKE_IVL_MS = 1000
+CURVE_HANDSHAKE_IVL_MS = 1500
+"""CURVE needs one more round trip. This is less than the time after which a worker logs a peer."""
+CONNECT_TIMEOUT_MS = 1500
+"""Without it, the kernel repeats a lost SYN with pauses of up to a minute."""
 _NEVER_RECONNECT_MS = 3_600_000
 
 LOSS_CAUSES: dict[int, str] = {
@@ -34,11 +39,14 @@ def connect(
     address: str,
     capabilities: Capabilities,
     max_body_bytes: int,
+    secret: bytes | None = None,
 ) -> tuple[zmq.Socket[bytes], Monitor]:
     """Return a socket that has started to connect, and its monitor. Raise ZMQError if no
     descriptors are left."""
     request = context.socket(zmq.REQ)
     _configure(request, capabilities, max_body_bytes)
+    if secret is not None:
+        _configure_for_network(request, secret)
     usable = zmq.EVENT_HANDSHAKE_SUCCEEDED if capabilities.sends_ready else zmq.EVENT_CONNECTED
     try:
         monitor = Monitor(context, request, usable | sum(LOSS_CAUSES))
@@ -48,6 +56,15 @@ def connect(
     request.ipv6 = "[" in address  # by default, libzmq finds only IPv4 addresses
     request.connect(address)
     return request, monitor
+
+
+def _configure_for_network(request: zmq.Socket[bytes], secret: bytes) -> None:
+    protect_client(request, secret)
+    request.handshake_ivl = CURVE_HANDSHAKE_IVL_MS
+    request.connect_timeout = CONNECT_TIMEOUT_MS
+    # Keepalive detects the vanished host of a worker that answers no heartbeats.
+    request.tcp_keepalive = 1
+    request.tcp_keepalive_idle, request.tcp_keepalive_intvl, request.tcp_keepalive_cnt = 15, 5, 3
 
 
 def _configure(request: zmq.Socket[bytes], capabilities: Capabilities, max_body_bytes: int) -> None:

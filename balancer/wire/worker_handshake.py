@@ -9,6 +9,7 @@ from collections.abc import Generator
 from typing import NamedTuple
 
 from balancer.printable_text import printable_line
+from balancer.wire import curve_handshake
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp_handshake import GREETING, encode_ready
 from balancer.wire.zmtp_heads import COMMAND, FRAMING, encode_command
@@ -53,10 +54,12 @@ class Step(NamedTuple):
     timeout_s: float = TIMEOUT_S
 
 
-def examine() -> Generator[Step, bytes, Capabilities]:
+def examine(has_key: bool = False) -> Generator[Step, bytes, Capabilities]:
     """Return the peer's capabilities. Raise WireError with the reason if it cannot be a worker."""
     try:
         start = yield from _read_start()
+        if has_key:
+            return (yield from _examine_curve(start))
         if start[0] != GREETING[0]:
             return (yield from _examine_1(start))
         if not (yield Step(_SIGNATURE_BYTES - len(start)))[-1] & 1:
@@ -76,6 +79,24 @@ def _read_start() -> Generator[Step, bytes, bytes]:
         # Some web servers send nothing before the end of a request.
         start = yield Step(2, _HTTP_LINE_END)
         raise WireError(_HTTP if start == b"HT" else _SILENT) from None
+
+
+def _examine_curve(start: bytes) -> Generator[Step, bytes, Capabilities]:
+    """Accept a greeting with CURVE. The key is left to the link, so the worker logs no refusal."""
+    if start[0] != GREETING[0]:
+        raise WireError(_HTTP if start == b"HT" else curve_handshake.NOT_CURVE)
+    ours, version_bytes = curve_handshake.GREETING, curve_handshake.FIRST_BYTES
+    start += yield Step(version_bytes - len(start), ours[_SIGNATURE_BYTES:version_bytes])
+    curve_handshake.check_opening(start)
+    rest = ours[version_bytes:]
+    try:
+        # libzmq disconnects at the last byte of a greeting with another mechanism, perhaps before
+        # it has named its own.
+        theirs = yield Step(len(rest), rest[:-1], OPTIONAL_TIMEOUT_S)
+    except TimeoutError:
+        theirs = yield Step(len(rest), rest[-1:])
+    curve_handshake.check_opening(start + theirs)
+    return Capabilities(sends_ready=True, answers_heartbeats=theirs[0] >= 1)
 
 
 def _examine_1(start: bytes) -> Generator[Step, bytes, Capabilities]:
@@ -102,6 +123,8 @@ def _examine_3() -> Generator[Step, bytes, Capabilities]:
     ours = GREETING[_SIGNATURE_BYTES + 1 :]
     greeting, unsent = yield from _read_first(len(ours), ours)
     minor, mechanism = greeting[0], greeting[1:21].rstrip(b"\0")
+    if mechanism == b"CURVE":
+        raise WireError("it requires CURVE security: start the cluster with --key and its key file")
     if mechanism != b"NULL":
         raise WireError(f"it requires {_shown(mechanism)} security: turn that off on its socket")
     yield Step(0, unsent)

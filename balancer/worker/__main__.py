@@ -2,7 +2,7 @@
 
 With ``--check`` in place of ``--bind`` it only imports the handler. Exit codes: 0 stopped by
 a signal or checked, 2 no such handler or bad arguments, 3 the handler or its socket could not be
-set up.
+set up. With ``--key`` the process becomes a supervisor, which starts this program again.
 
 SIGTERM stops it, unless its launcher has named another signal for that. A service manager sends
 SIGTERM to all processes at once, and accepted requests still need their workers.
@@ -25,6 +25,7 @@ import zmq
 from balancer import parent_death
 from balancer.memory_allocator import keep_freed_memory
 from balancer.worker.exception_text import describe, format_traceback
+from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_UNKNOWN_HANDLER
 from balancer.worker.handler import Handler, load
 from balancer.worker.handler_import import UnguardedScript, UnknownHandler, import_handler
 from balancer.worker.inbox import Inbox, Poll
@@ -35,8 +36,6 @@ from balancer.worker.request_loop import serve
 from balancer.worker.stop_signal import StopSignal, set_signal_handler
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
-EXIT_UNKNOWN_HANDLER = 2
-EXIT_BOOT_ERROR = 3
 
 
 class Launcher:
@@ -67,6 +66,8 @@ class Launcher:
 def main() -> int:
     """Run the worker; the result is its exit code."""
     options = _parse_arguments()
+    if options.key is not None and options.bind and options.private_dir is None:
+        _become_supervisor(options)
     # SIGABRT is how a worker that hangs is asked for its stack, even where C code holds the GIL.
     faulthandler.enable(all_threads=True)
     if options.launcher_fd is not None:
@@ -98,7 +99,14 @@ def main() -> int:
     except BaseException as error:
         return _report_boot_error(launcher, error)
     _freeze_what_is_loaded()
-    return _run(handler, options, launcher)
+    return (_run if options.key is None else _run_with_key)(handler, options, launcher)
+
+
+def _become_supervisor(options: argparse.Namespace) -> None:
+    """Replace this process, so that the supervisor keeps neither libzmq nor our modules loaded."""
+    runner = os.path.join(os.path.dirname(parent_death.__file__), "launcher", "run_module.py")
+    supervisor = [sys.executable, "-P", runner, "balancer.remote_worker", json.dumps(vars(options))]
+    os.execv(sys.executable, [*supervisor, sys.executable, *sys.orig_argv[1:]])
 
 
 def _freeze_what_is_loaded() -> None:
@@ -132,21 +140,56 @@ def _run(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> i
         # The context then waits until the last reply has left.
         with closing(rep):
             try:
-                poll = _prepare_for_async(handler) if handler.uses_event_loop else None
-                if handler.has_try_timeout:
-                    # Print the stacks, then do what the signal did before: end the process.
-                    faulthandler.register(signal.SIGALRM, all_threads=True, chain=True)
+                poll = _prepare_for(handler)
                 inbox = Inbox(rep, options.stream, options.max_body, stop, poll)
             except OSError as error:
                 return _report_boot_error(launcher, error)
             with closing(inbox):
-                if options.stop_signal != signal.SIGTERM:
-                    set_signal_handler(signal.SIGTERM, launcher.report_sigterm)
-                text = f"worker {options.name or options.handler} is ready on {rep.endpoint}"
-                routes = {"routes": " ".join(handler.routes)} if handler.routes else {}
-                launcher.report("ready", text, endpoint=rep.endpoint, **routes)
+                _report_ready(handler, options, launcher, rep.endpoint)
                 serve(inbox, handler, options.max_body, _recycle_limits(options, launcher))
     return 0
+
+
+def _run_with_key(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> int:
+    from balancer.keys.key_file import KeyFileError  # Most workers have no key.
+    from balancer.keys.self_test import Unprotected
+    from balancer.worker.keyed_server import KeyedServer
+
+    with (
+        zmq.Context() as context,
+        closing(handler),
+        closing(StopSignal(options.stop_signal)) as stop,
+    ):
+        poll = _prepare_for(handler)
+        server = KeyedServer(context, handler, options.private_dir, options.max_body, poll)
+        with closing(server):
+            try:
+                server.listen(options.key)
+            except (KeyFileError, Unprotected, zmq.ZMQError) as error:
+                launcher.report("boot_error", str(error), error=str(error), traceback=str(error))
+                return EXIT_BOOT_ERROR
+            _report_ready(handler, options, launcher, options.bind)
+            server.serve(stop, _recycle_limits(options, launcher))
+    return 0
+
+
+def _report_ready(
+    handler: Handler, options: argparse.Namespace, launcher: Launcher, address: str
+) -> None:
+    if options.stop_signal != signal.SIGTERM:
+        set_signal_handler(signal.SIGTERM, launcher.report_sigterm)
+    text = f"worker {options.name or options.handler} is ready on {address}"
+    routes = {"routes": " ".join(handler.routes)} if handler.routes else {}
+    launcher.report("ready", text, endpoint=address, **routes)
+
+
+def _prepare_for(handler: Handler) -> Poll | None:
+    """Have the signals that end the worker print its stack. Return the poll of an async handler."""
+    poll = _prepare_for_async(handler) if handler.uses_event_loop else None
+    if handler.has_try_timeout:
+        # Print the stacks, then do what the signal did before: end the process.
+        faulthandler.register(signal.SIGALRM, all_threads=True, chain=True)
+    return poll
 
 
 def _prepare_for_async(handler: Handler) -> Poll:
@@ -193,8 +236,15 @@ def _parse_arguments() -> argparse.Namespace:
     )
     parser.add_argument("handler", metavar="module:attribute", help="for example workers.demo:echo")
     task = parser.add_mutually_exclusive_group(required=True)
-    task.add_argument("--bind", type=_address, metavar="ADDR")
+    task.add_argument("--bind", metavar="ADDR")
     task.add_argument("--check", action="store_true", help="import the handler and end")
+    parser.add_argument(
+        "--key",
+        type=lambda path: os.path.abspath(os.path.expanduser(path)),
+        metavar="FILE",
+        help="the key file of the cluster: encrypt, allow any tcp address, restart after a hang",
+    )
+    parser.add_argument("--private-dir", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--name", help="what this worker is called in its messages")
     parser.add_argument("--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="BYTES")
     parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
@@ -206,15 +256,23 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--import-path", action="append", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--launcher-fd", type=int, metavar="N", help=argparse.SUPPRESS)
     parser.add_argument("--launcher-pid", type=int, metavar="P", help=argparse.SUPPRESS)
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.bind is not None and (problem := _address_problem(options.bind, options.key)):
+        parser.error(f"argument --bind: {options.bind!r} {problem}")
+    return options
 
 
-def _address(text: str) -> str:
-    if not re.fullmatch(r"ipc://.+|tcp://(127\.[0-9.]+|localhost|\[::1\]):([0-9]+|\*)", text):
-        raise argparse.ArgumentTypeError(
-            f"{text!r} is neither ipc://PATH nor tcp://127.0.0.1:PORT (workers listen locally)"
-        )
-    return text
+def _address_problem(text: str, key: str | None) -> str:
+    if key is not None:
+        found = re.fullmatch(r"tcp://(?:\*|[\w.-]+|\[[\w:.%]+\]):(?:([0-9]{1,5})|\*)", text)
+        is_valid = found is not None and int(found[1] or 0) <= 65535
+        return "" if is_valid else "is not tcp://HOST:PORT, which --key needs"
+    if re.fullmatch(r"ipc://.+|tcp://(127\.[0-9.]+|localhost|\[::1\]):([0-9]+|\*)", text):
+        return ""
+    return (
+        "is neither ipc://PATH nor tcp://127.0.0.1:PORT (workers listen locally without a key); "
+        "run 'failover-cluster key > cluster.key' and add --key cluster.key"
+    )
 
 
 def _size_bytes(text: str) -> int:

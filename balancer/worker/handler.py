@@ -119,6 +119,8 @@ class Handler:
         """Returns the next piece of a generator, within the limits of its task."""
         self.stream: OpenStream | None = None
         """The stream that this worker has open."""
+        self.has_key = False
+        """True in a worker with a key. Each balancer with a key knows all kinds of replies."""
 
     def for_route(self, route: str) -> "Handler":
         """Return the handler of this route. Of ``img/resize`` the method is ``resize``."""

@@ -12,7 +12,7 @@ LINGER_MS = 1000
 HANDSHAKE_IVL_MS = 1000
 
 # Plain numbers, because arithmetic with pyzmq's flags costs more than the calls themselves.
-_NOBLOCK, _SNDMORE = int(zmq.NOBLOCK), int(zmq.SNDMORE)
+_NOBLOCK, _SNDMORE, _POLLIN = int(zmq.NOBLOCK), int(zmq.SNDMORE), int(zmq.POLLIN)
 
 
 class RepSocket:
@@ -22,8 +22,14 @@ class RepSocket:
     after each ``send``, call ``receive`` until it returns None.
     """
 
-    def __init__(self, context: zmq.SyncContext, address: str, max_body_bytes: int) -> None:
-        """Bind the socket. Raises ZMQError if that fails."""
+    def __init__(
+        self,
+        context: zmq.SyncContext,
+        address: str,
+        max_body_bytes: int,
+        configure: Callable[[zmq.Socket[bytes]], None] = lambda socket: None,
+    ) -> None:
+        """Call ``configure`` with the socket, and bind it. Raises ZMQError if that fails."""
         self._socket = context.socket(zmq.REP)
         # The last reply must still be sent if the process ends right after it.
         self._socket.setsockopt(zmq.LINGER, LINGER_MS)
@@ -31,6 +37,7 @@ class RepSocket:
         self._socket.setsockopt(zmq.HANDSHAKE_IVL, HANDSHAKE_IVL_MS)
         # By default, libzmq finds only IPv4 addresses.
         self._socket.setsockopt(zmq.IPV6, int("[" in address))
+        configure(self._socket)
         # Set the umask first: if the mode of an ipc path is changed after the bind, another user
         # may already be connected.
         umask = os.umask(0o177)
@@ -51,6 +58,10 @@ class RepSocket:
 
     def fileno(self) -> int:
         return int(self._socket.fileno())
+
+    def has_message(self) -> bool:
+        """Return True if a message waits. This costs less than a ``receive`` that returns None."""
+        return bool(int(self._socket.getsockopt(zmq.EVENTS)) & _POLLIN)
 
     def receive(self) -> list[Blob] | None:
         """Return the next message, or None if there is none."""

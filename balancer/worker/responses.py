@@ -203,7 +203,7 @@ TEXTS = (str, bytes)
 def encode_reply(task: Task, result: Any, handler: Handler, max_body_bytes: int) -> list[bytes]:
     """Return the reply for the handler's result."""
     if result is None or (isinstance(result, TEXTS) and not result):
-        if task.expires_at is None:
+        if task.expires_at is None and (not handler.has_key or task.remaining_s is None):
             return worker_messages.EMPTY_REPLY  # older balancers know no other empty reply
         return (
             worker_messages.DONE_REPLY

@@ -1,0 +1,46 @@
+"""The handler of the workers with a key."""
+
+import asyncio
+import os
+import re
+import time
+from pathlib import Path
+
+from workers import current
+
+
+class Jobs:
+    def echo(self, request):
+        return request
+
+    def pid(self, request):
+        return os.getpid()
+
+    def remaining_s(self, request):
+        return current().remaining_s()
+
+    def sleep(self, seconds):
+        time.sleep(seconds)
+        return os.getpid()
+
+    def wait_for(self, path):
+        Path(f"{path}.begun").touch()
+        while not os.path.exists(path):
+            time.sleep(0.01)
+        return "finished"
+
+    def spin(self, request):
+        return re.match(r"(a+)+$", "a" * 80 + "b")
+
+    def count(self, number):
+        yield from range(number)
+
+    def append(self, path):
+        with open(path, "a") as file:
+            file.write("x")
+
+
+class BatchSizes:
+    async def batch(self, requests):
+        await asyncio.sleep(0.001)
+        return [[request, len(requests)] for request in requests]
