@@ -1,0 +1,1 @@
+"""Damaged input for each decoder that faces the network, and for a running cluster."""

@@ -1,0 +1,61 @@
+"""The target for what the HTTP gateway decodes itself. Its web server parses the protocol."""
+
+from starlette.requests import Request
+
+from balancer.http_gateway.application import _pack
+from balancer.http_gateway.json_responses import Refusal
+from balancer.http_gateway.piece_formats import accepted_format
+from balancer.http_gateway.request_body import BodyMemory, read_payload
+from balancer.http_gateway.request_options import read_options
+from balancer.web.cross_site_guard import Guard
+from tests.fuzz.damage import cut, damage_bytes
+
+HEADERS = [
+    *((b"x-timeout", b"5s"), (b"x-try-timeout", b"0.5ms"), (b"x-priority", b"0")),
+    *((b"x-key", "é".encode()), (b"x-once", b"true"), (b"idempotency-key", b"key")),
+    *((b"x-request-id", b"id"), (b"accept", b"text/event-stream;q=0.5, */*")),
+    (b"content-type", b"application/octet-stream; a=b"),
+    *((b"origin", b"http://localhost"), (b"sec-fetch-site", b"same-origin")),
+]
+BODIES = ['{"a": [1, -2.5e3, null, true], "b": {"c": "\\u00e9 é"}}', "[[1]]", '"text"', "12"]
+WORDS = [
+    *(b"NaN", b"inf", b"-", b"e999", b"9" * 30, b"9" * 5000, b"\\ud800", b"\xed\xa0\x80"),
+    *(b"[" * 5000, b"[" * 600 + b"]" * 600, b"\xff", b"\xef\xbb\xbf", "²".encode(), b";", b","),
+]
+
+
+def http(dice):
+    """Check that headers and body become a request with valid options, or a 4xx response."""
+    headers = [(b"host", b"localhost"), *dice.sample(HEADERS, dice.randrange(5))]
+    body = dice.choice(BODIES).encode(dice.choice(("utf-8", "utf-8", "utf-16", "utf-32-be")))
+    if dice.random() < 0.5:
+        name, value = headers.pop()
+        headers.append((name, damage_bytes(dice, value, WORDS)))
+    else:
+        body = damage_bytes(dice, body, WORDS)
+    pieces, sent = [*cut(dice, body), b""], []
+
+    async def receive():
+        return {"type": "http.request", "body": pieces.pop(0), "more_body": bool(pieces)}
+
+    async def send(message):
+        sent.append(message)
+
+    scope = {"type": "http", "method": "POST", "headers": headers}
+    scope |= {"path": "/", "raw_path": b"/", "query_string": b""}
+    list(Guard(_read_request, ["localhost"])(scope, receive, send).__await__())
+    assert not sent or 400 <= sent[0]["status"] < 500, sent
+    return not sent
+
+
+async def _read_request(scope, receive, send):
+    request, memory = Request(scope, receive), BodyMemory()
+    accepted_format(request.headers.getlist("accept"))
+    try:
+        options = read_options(request, default_timeout_s=30.0, max_s=300.0)
+        with memory.share(body_max=8000, total_max=8000) as share:
+            packed = _pack(await read_payload(request, share), **options)
+        assert 0 < packed.timeout_s <= 300, options
+    except Refusal as refusal:
+        await refusal.response()(scope, receive, send)
+    assert memory.used_bytes == 0
