@@ -2,7 +2,7 @@
 
 import asyncio
 from base64 import b64decode
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -23,9 +23,14 @@ def guarded(
     probes: Collection[str] = (),
 ) -> ASGIApp:
     """Return the application behind all its guards. The paths in ``probes`` need no token."""
-    if access.tokens is not None:
-        app = _TokenGuard(app, access.tokens, access.log, refuse, probes)
-    return Guard(app, access.hosts, refuse)
+    if access.tokens is None:
+        return Guard(app, access.hosts, refuse)
+
+    def refuse_and_close(status: int, error: str, headers: Mapping[str, str] | None) -> ASGIApp:
+        return refuse(status, error, {**(headers or {}), "connection": "close"})
+
+    app = _TokenGuard(app, access.tokens, access.log, refuse_and_close, probes)
+    return Guard(app, access.hosts, refuse_and_close)
 
 
 class _TokenRemoved(Exception):
@@ -49,7 +54,7 @@ class _TokenGuard:
             self.log.refused((scope["client"] or ["an unknown address"])[0], cause)
             if "expect" not in headers:
                 await _skip_body(receive)
-            await self.refuse(401, cause, _CHALLENGE)(scope, receive, _closing(send))
+            await self.refuse(401, cause, _CHALLENGE)(scope, receive, send)
         elif scope["method"] == "GET":
             await self._serve_while_valid(token, scope, receive, send)
         else:

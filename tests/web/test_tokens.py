@@ -16,7 +16,8 @@ def test_the_token_is_a_bearer_token_or_a_password_for_any_host_name(cluster):
     assert cluster.ask("http", body="7", host="jobs.example").text.strip() == "7"
     basic = f"Basic {b64encode(f'ann:{TOKEN}'.encode()).decode()}"
     assert "failover_up" in cluster.ask("dashboard", "/metrics", None, authorization=basic).text
-    assert cluster.ask("http", body="7", origin="https://other.example").status == 403
+    foreign = cluster.ask("http", origin="https://other.example")
+    assert (foreign.status, foreign.will_close) == (403, True)
     assert "https://127.0.0.1" in cluster.ask("http").text
 
 
@@ -79,4 +80,4 @@ def test_a_browser_shows_the_page_and_its_buttons_work(cluster, tmp_path):
         wait_until(lambda: page.count(".tile") == 1, 20, "a tile")
         page.find(".tile").click()
         page.find('[data-action="drain"]').click()
-        page.wait_for_text("#worker-result", "takes nothing new", 20)
+        page.wait_for_text("#worker-result", "then stops", 20)
