@@ -37,6 +37,12 @@ def test_a_proxy_may_replace_the_host_name(dashboard, origin, site, status):
     assert answer.status == status
 
 
+def test_a_read_from_another_origin_needs_the_confirmation_of_the_browser(dashboard):
+    origin = "https://proxy.example"
+    assert dashboard.get("/", origin=origin, sec_fetch_site="same-origin").status == 200
+    assert dashboard.get("/", origin=origin).status == 403
+
+
 def is_listening(port):
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
