@@ -91,9 +91,11 @@ def play_tape(tape: Tape, core: type[Dispatcher] = Dispatcher) -> Result:
 class Simulation:
     """The loop of the balancer, with a world around it that can be played only once."""
 
-    def __init__(self, tape: Tape, core: type[Dispatcher]) -> None:
+    def __init__(
+        self, tape: Tape, core: type[Dispatcher], scenario: Scenario | None = None
+    ) -> None:
         self._tape = tape
-        self._scenario = scenario = draw(tape.lane("scenario"))
+        self._scenario = scenario = scenario or draw(tape.lane("scenario"))
         self._world = world = World(tape, scenario.grid_s)
         self._launcher = Launcher(world, scenario)
         self._links = Links(world, self._launcher)
