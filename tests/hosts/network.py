@@ -99,15 +99,20 @@ class Namespace:
         """Kill all processes of the namespace, which removes it."""
         if self._holder.poll() is not None:
             return
-        for child in self._children:
-            child.kill()
-        wait_until(lambda: not self._kill_processes(), 60, "the processes of a host have ended")
-        for child in self._children:
-            child.wait()
+        self.kill_processes()
         self._holder.kill()
         self._holder.communicate()
 
-    def _kill_processes(self):
+    def kill_processes(self):
+        """Kill all processes of the namespace, and wait for their end."""
+        self._send_kill()
+        for child in self._children:  # it may not have entered the namespace yet
+            child.kill()
+        wait_until(lambda: not self._send_kill(), 60, "the processes of a host have ended")
+        for child in self._children:
+            child.wait()
+
+    def _send_kill(self):
         for pid in (pids := self.pids()):
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
