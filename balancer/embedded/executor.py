@@ -11,7 +11,7 @@ from multiprocessing import get_context
 from multiprocessing.context import BaseContext
 from threading import TIMEOUT_MAX
 from types import TracebackType
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, Never, ParamSpec, TypeVar
 
 from balancer.client.calls import checked_seconds
 from balancer.client.guarded_callbacks import GuardedFuture
@@ -45,6 +45,7 @@ class Executor(futures.Executor):
         max_tasks_per_child: int | None = None,
         retries: int = 0,
         timeout: float | None = None,
+        **unknown: Never,
     ) -> None:
         """Take the arguments of ``ProcessPoolExecutor``, and two more. Workers start when
         there are more open calls than workers.
@@ -55,6 +56,9 @@ class Executor(futures.Executor):
           with ``CallTimedOut``.
         - ``mp_context`` has no effect: workers are new processes, as with ``spawn``.
         """
+        if unknown:
+            known = "max_workers, initializer, initargs, max_tasks_per_child, retries and timeout"
+            raise TypeError(f"an Executor has no argument {min(unknown)!r}; it takes {known}")
         _check(max_workers, mp_context, initializer, max_tasks_per_child)
         if not isinstance(retries, int) or retries < 0:
             raise ValueError("retries must be a whole number, 0 or more")

@@ -5,6 +5,7 @@ A handler is a callable that takes one request, a class with such instances, a c
 """
 
 import importlib
+import sys
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
@@ -44,6 +45,8 @@ def import_handler(spec: str) -> Any:
         _check_call(attribute_of_class(target, "__call__"), spec, 2)
     elif not isinstance(target, type):
         _check_call(target, spec, 1)
+    else:
+        _explain_missing_routes(target)
     return target
 
 
@@ -61,14 +64,24 @@ def routes_of(target: type) -> list[str]:
     """
     if takes_batches(target) or attribute_of_class(target, "__call__") is not None:
         return []
+    return [name for name, method in _public_methods(target).items() if _may_take(method, 2)]
+
+
+def _explain_missing_routes(target: type) -> None:
+    """Say in the log which public methods need too many arguments for a route."""
+    for name, method in _public_methods(target).items():
+        if method.__code__.co_argcount > 2 and not _may_take(method, 2):
+            fix = "take several values as one list or dict, or begin its name with _"
+            print(f"{target.__name__}.{name} serves no route: {fix}", file=sys.stderr)
+
+
+def _public_methods(target: type) -> dict[str, FunctionType]:
     functions = {name: attribute_of_class(target, name) for name in dir(target) if name[0] != "_"}
-    return [
-        name
+    return {
+        name: function
         for name, function in functions.items()
-        if isinstance(function, FunctionType)
-        and name not in ("setup", "close")
-        and _may_take(function, 2)
-    ]
+        if isinstance(function, FunctionType) and name not in ("setup", "close")
+    }
 
 
 def attribute_of_class(target: type, name: str) -> object:

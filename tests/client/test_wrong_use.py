@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from balancer import AsyncClient, Client
+from balancer import AsyncClient, Client, Cluster, Executor
 from tests.client.fake_balancer import balancing
 
 
@@ -55,3 +55,35 @@ def test_so_it_is_on_an_event_loop(address: str) -> None:
 
     with pytest.raises(RuntimeError, match=r"read the results of map\(\) and stream\(\) before"):
         asyncio.run(read_too_late())
+
+
+def test_the_wrong_kind_of_with_names_the_right_one(address):
+    async def confuse():
+        async with AsyncClient(address) as client:
+            with pytest.raises(TypeError, match="write 'async with AsyncClient"), client:
+                pass
+        with Client(address) as client, pytest.raises(TypeError, match="write 'with Client"):
+            async with client:
+                pass
+
+    asyncio.run(confuse())
+
+
+class Calculator:
+    def double(self, number):
+        return 2 * number
+
+    def add(self, first, second):
+        return first + second
+
+
+def test_what_cannot_be_called_says_how_it_can(capsys):
+    with Cluster(Calculator, workers=0) as cluster:
+        assert "Calculator.add serves no route: take several" in capsys.readouterr().err
+        with pytest.raises(AttributeError, match=r"write cluster\.call\.double"):
+            cluster.double(1)
+
+
+def test_an_executor_names_its_arguments():
+    with pytest.raises(TypeError, match="'workers'; it takes max_workers"):
+        Executor(workers=1)
