@@ -68,6 +68,7 @@ class Supervisor:
             self.exit_code = 0
         else:
             self._worker.process.terminate()
+            self._log(f"worker {self._name} stops")
 
     def _interrupt(self) -> None:
         """Stop the worker, or kill it if it is stopping already."""
