@@ -69,8 +69,11 @@ class Handshake:
 
     def _is_accepted_by(self, worker: socket.socket) -> bool:
         """Copy the handshake in both directions. Return False if the socket has another secret."""
+        # After the worker's first bytes, a disconnect means a refusal and not that it has ended.
+        self._wait(worker)
+        if not (answer := _read(worker)):
+            raise ConnectionResetError
         worker.sendall(self._received)
-        answer = b""
         while b"READY" not in (names := command_names(answer)):
             if b"ERROR" in names:
                 raise WireError(WRONG_KEY)
@@ -81,8 +84,6 @@ class Handshake:
                 self._send_up_to(answer)
             elif names:
                 raise WireError(INVALID)
-            elif not answer:
-                raise ConnectionResetError  # the worker has ended
             else:  # libzmq disconnects if it cannot decrypt the HELLO
                 return False
         return True

@@ -110,6 +110,8 @@ class Endpoints:
         endpoint = self._endpoints.get(loss.worker.slot)
         if endpoint is None or endpoint.worker != loss.worker or endpoint.problem == loss.cause:
             return False
+        if loss.undelivered and endpoint.problem:
+            return False  # a task that was not sent reports the same loss a second time
         endpoint.problem = loss.cause
         if monotonic() < endpoint.logged_at.get(loss.cause, -math.inf) + LOG_INTERVAL_S:
             return False

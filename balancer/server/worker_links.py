@@ -17,7 +17,7 @@ from balancer.core.events import (
     WorkerId,
     WorkerLost,
 )
-from balancer.server.keyed_link import KeyedLink
+from balancer.server.keyed_link import KEY_REMOVED, KeyedLink
 from balancer.server.static_workers import Endpoint, Endpoints
 from balancer.server.stream_link import StreamLink
 from balancer.server.worker_link import Link
@@ -147,7 +147,9 @@ class Links:
     def _report_undelivered(self, worker: WorkerId, link: Link | None) -> None:
         """Report that a task certainly did not reach the worker. ``link`` is None if there is no
         link."""
-        self._emit(WorkerLost(worker, "it had already disconnected", undelivered=True))
+        is_key_removed = isinstance(link, KeyedLink) and link.is_key_removed
+        cause = KEY_REMOVED if is_key_removed else "it had already disconnected"
+        self._emit(WorkerLost(worker, cause, undelivered=True))
         if link is not None:
             self.needs_check[link] = None
 

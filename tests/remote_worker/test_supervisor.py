@@ -1,0 +1,72 @@
+"""The supervisor ends a worker that hangs, restarts it, and stops it gracefully."""
+
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from tests.chaos.processes import children_of
+from tests.cluster.running import PROJECT, is_alive, wait_until
+from tests.keys.files import write_keys
+from tests.remote_worker.running import SECRET, TIMEOUT_S, Worker, linked, wait_for_links
+
+
+@pytest.mark.parametrize(
+    ("options", "timeout_s"),
+    [((), 1), (("--try-timeout", "1s", "--deadline", "100s"), 100)],
+    ids=["at the deadline", "without overtime"],
+)
+def test_a_request_that_spins_in_c_code_costs_a_restart(tmp_path, options, timeout_s):
+    with linked(tmp_path, *options) as (worker, cluster):
+        before = cluster.client.call.pid(0)
+        assert cluster.client.send(0, route="spin", timeout=timeout_s, once=True).status >= 500
+        worker.wait_for_log(" in spin\n")
+        wait_for_links(cluster, 2)
+        assert cluster.client.call.pid(0) != before
+        assert not is_alive(before)
+
+
+def test_a_long_job_finishes_in_overtime(tmp_path):
+    with linked(tmp_path, "--try-timeout", "200ms", "--overtime") as (worker, cluster):
+        assert is_alive(cluster.client.call.sleep(1.8))
+        assert "hangs" not in worker.log()
+
+
+def test_a_killed_worker_returns_and_sigterm_lets_its_request_finish(tmp_path):
+    with linked(tmp_path) as (worker, cluster):
+        os.kill(cluster.client.call.pid(0), signal.SIGKILL)
+        wait_for_links(cluster, 2)
+        call = cluster.client.submit(str(tmp_path / "go"), route="wait_for", once=True)
+        wait_until((tmp_path / "go.begun").exists, TIMEOUT_S)
+        worker.process.terminate()
+        worker.wait_for_log("stops")
+        (tmp_path / "go").touch()
+        assert call.result() == "finished"
+        assert worker.process.wait(TIMEOUT_S) == 0
+
+
+def test_the_worker_ends_with_its_supervisor(tmp_path):
+    with Worker(tmp_path) as worker:
+        [pid] = children_of(worker.process.pid, "workers")
+        worker.process.kill()
+        wait_until(lambda: not is_alive(pid))
+
+
+@pytest.mark.parametrize(
+    ("arguments", "text"),
+    [
+        ("workers.demo:ecko --bind tcp://127.0.0.1:* --key {key}", "did you mean 'echo'"),
+        ("workers.demo:echo --bind tcp://127.0.0.1:* --key {key}.gone", "cannot read the key file"),
+        ("workers.demo:echo --bind tcp://127.0.0.1:70000 --key {key}", "is not tcp://HOST:PORT"),
+    ],
+)
+def test_a_mistake_ends_the_program_with_its_cause(tmp_path, arguments, text):
+    arguments = arguments.format(key=write_keys(tmp_path / "key", SECRET)).split()
+    command = [sys.executable, "-m", "workers", *arguments]
+    done = subprocess.run(
+        command, cwd=PROJECT, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
+    assert done.returncode == 2
+    assert text in done.stderr
