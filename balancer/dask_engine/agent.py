@@ -17,21 +17,22 @@ from balancer.dask_engine.agent_process import AgentProcess
 from balancer.launcher.child_process import NoProcess
 
 PROTOCOL = 1
+"""The version of the messages between the engine and the agent."""
 POLL_S = 0.05
 PULSE_S = 1.0
 SILENCE_MAX_S = 30.0
 """Both ends send a message every second. Each gives the other up after this time."""
 
 
-def install(operation: str, protocol: int, dask_worker: Any) -> None:
+def install(operation: str, dask_worker: Any) -> None:
     """Have the Dask worker accept one connection that asks for this operation. Dask may log the
     arguments of this call, so the secret is none of them."""
-    if protocol != PROTOCOL:
-        raise ImportError("it has another version of failover-cluster")
 
     async def serve(comm: Any) -> None:
         del dask_worker.handlers[operation]
-        place = tempfile.TemporaryDirectory("", "failover-", dask_worker.local_directory, True)
+        place = tempfile.TemporaryDirectory(
+            prefix="failover-", dir=dask_worker.local_directory, ignore_cleanup_errors=True
+        )
         with place as directory:
             await Agent(comm, Path(directory), dask_worker.ip).run()
         comm.abort()
@@ -103,7 +104,7 @@ class Agent:
         listening = ["--bind", self._bind, "--key", str(self._key)]
         try:
             process = AgentProcess(command, folder, listening, self._selector, report)
-        except NoProcess as error:
+        except (NoProcess, OSError) as error:
             report({"event": "exited", "cause": str(error)})
         else:
             self._processes[command["id"]] = process

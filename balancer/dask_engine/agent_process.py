@@ -6,6 +6,7 @@ import math
 import os
 import selectors
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -33,12 +34,14 @@ class AgentProcess:
         """Start the process in the folder with its code. Raise NoProcess if the system refuses."""
         arguments = [*command["arguments"], *listening, f"--stop-signal={int(STOP_SIGNAL)}"]
         arguments += [f"--import-path={folder / one}" for one in command["import_path"]]
+        # A killed worker cannot remove its sockets. Their paths would be too long in Dask's folder.
+        self._temporary = tempfile.TemporaryDirectory(prefix="fc-", ignore_cleanup_errors=True)
         self._process = Process(
             "balancer.worker",
             arguments,
             selector,
             lambda line: report({"event": "output", "text": line}),
-            environment={**os.environ, **command["variables"]},
+            environment={**os.environ, "TMPDIR": self._temporary.name, **command["variables"]},
             release=Release(str(folder), sys.executable),
         )
         self._process.connection.setblocking(False)
@@ -71,6 +74,7 @@ class AgentProcess:
         self._read_reports()
         if has_ended:
             self._process.connection.close()
+            self._temporary.cleanup()
             self._report({"event": "exited", "cause": self._reason or self._process.exit_cause})
         return not has_ended
 

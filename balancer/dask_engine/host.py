@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import pkgutil
 from collections.abc import Callable, Set
 from typing import Any
 
@@ -50,7 +51,8 @@ class Host:
         ImportError if the Dask worker lacks this package."""
         operation = f"failover-cluster-{os.urandom(8).hex()}"
         async with asyncio.timeout(agent.SILENCE_MAX_S):
-            await client.run(agent.install, operation, agent.PROTOCOL, workers=[self.address])
+            await self._check_package(client)
+            await client.run(agent.install, operation, workers=[self.address])
             comm = await connect(self.address, **client.connection_args)
             await comm.write({"op": operation, "reply": False})
         writing = asyncio.create_task(self._write(comm))
@@ -63,6 +65,13 @@ class Host:
         finally:
             writing.cancel()
             comm.abort()
+
+    async def _check_package(self, client: Any) -> None:
+        # Dask hides the error if it cannot import a function, so use one of the standard library.
+        name = f"{agent.__name__}:PROTOCOL"
+        found = await client.run(pkgutil.resolve_name, name, workers=[self.address])
+        if found[self.address] != agent.PROTOCOL:
+            raise ImportError("it has another version")
 
     async def _write(self, comm: Any) -> None:
         with contextlib.suppress(OSError):  # ``serve`` notices a closed connection, too

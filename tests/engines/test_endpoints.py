@@ -1,0 +1,112 @@
+"""The command ``endpoints``, and pools that begin without a worker."""
+
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from balancer.control.queries import ask
+from tests.cluster.asking import asker
+from tests.cluster.running import PROJECT, Cluster, command_here, free_address, wait_until
+
+EMPTY_POOL = '[[pool]]\nname = "jobs"\nendpoints = []\nprobe = true\n'
+
+
+@pytest.fixture(scope="module")
+def addresses():
+    addresses = [free_address() for _ in range(3)]
+    command = [sys.executable, "-m", "workers", "tests.cluster.jobs:work", "--bind"]
+    processes = [subprocess.Popen([*command, address], cwd=PROJECT) for address in addresses]
+    yield addresses
+    for process in processes:
+        process.kill()
+        process.wait()
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    (tmp_path / "cluster.toml").write_text(EMPTY_POOL)
+    with Cluster("--config", "cluster.toml", cwd=tmp_path) as cluster:
+        yield cluster
+
+
+def set_endpoints(cluster, *addresses, pool="jobs"):
+    return command_here("endpoints", pool, "--name", cluster.name, *addresses)
+
+
+def slots(cluster):
+    return {worker["name"]: worker["endpoint"] for worker in cluster.look()["workers"]}
+
+
+def test_requests_wait_for_the_first_worker_and_after_the_last(cluster, addresses):
+    with asker(cluster.address) as client:
+        for address in addresses[:2]:
+            waiting = client.send({})
+            assert client.ask({}, timeout_ms=1200).status == 504
+            set_endpoints(cluster, address)
+            assert client.reply(waiting).status == 200
+            set_endpoints(cluster)
+            assert slots(cluster) == {}
+
+
+def test_a_request_that_every_worker_has_failed_waits_for_no_other(cluster, addresses):
+    set_endpoints(cluster, addresses[0])
+    with asker(cluster.address) as client:
+        assert client.ask({"sleep_s": 1}, try_timeout_ms=100).reason == "exhausted"
+
+
+def test_a_removed_worker_finishes_and_the_others_keep_their_slots(cluster, addresses, tmp_path):
+    first, second, third = addresses
+    set_endpoints(cluster, first)
+    with asker(cluster.address) as client:
+        held = client.send({"until": str(tmp_path / "go")})
+        cluster.wait_for_holder(timeout_s=30)
+        set_endpoints(cluster, second, first)
+        done = set_endpoints(cluster, third, second)
+        assert done.stdout == "pool jobs: 1 added, 1 removed, 1 kept\n"
+        assert slots(cluster) == {"jobs-2": second, "jobs-3": third}
+        (tmp_path / "go").touch()
+        reply = client.reply(held)
+        assert (reply.status, reply.worker, reply.tried) == (200, "jobs-1", [])
+        assert {one.worker for one in client.ask_at_once(9, {})} <= {"jobs-2", "jobs-3"}
+    assert "already" in set_endpoints(cluster, second, third).stdout
+
+
+def test_the_list_lasts_until_the_file_has_another(cluster, addresses, tmp_path):
+    set_endpoints(cluster, *addresses[:2])
+    set_endpoints(cluster, addresses[1])
+    cluster.launcher.send_signal(signal.SIGHUP)
+    cluster.wait_for_log("reload requested")
+    os.kill(cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
+    cluster.wait_for_log("back (pid", 30)
+    with asker(cluster.address) as client:
+        assert client.ask({}).worker == "jobs-2"
+    (tmp_path / "cluster.toml").write_text(EMPTY_POOL.replace("[]", str(addresses[2:])))
+    cluster.launcher.send_signal(signal.SIGHUP)
+    wait_until(lambda: slots(cluster) == {"jobs-1": addresses[2]})
+
+
+def test_a_wrong_list_changes_nothing(cluster, addresses):
+    set_endpoints(cluster, addresses[0])
+    refused = {
+        "is not an address": ["6001"],
+        "needs a name and a port": ["dns://localhost"],
+        "named twice": [addresses[1]] * 2,
+        "the cluster's own": [cluster.address],
+        "use dns://": [addresses[1]] * 4000,
+    }
+    for error, wrong in refused.items():
+        done = set_endpoints(cluster, *wrong)
+        assert (done.returncode, error in done.stderr) == (1, True), done.stderr
+    assert "here, but jobs" in set_endpoints(cluster, pool="other").stderr
+    assert "list of texts" in ask(cluster.name, "endpoints", pool="jobs", endpoints=[1])["error"]
+    assert slots(cluster) == {"jobs-1": addresses[0]}
+
+
+def test_the_command_takes_a_name(cluster, addresses):
+    set_endpoints(cluster, addresses[0].replace("tcp://127.0.0.1", "dns://localhost"))
+    with asker(cluster.address) as client:
+        assert client.ask({}).status == 200
+    assert slots(cluster) == {"jobs-1": addresses[0]}
