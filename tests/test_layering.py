@@ -81,7 +81,8 @@ USED_BY = {
         balancer.server.transport balancer.server.worker_links balancer.server.worker_link
         balancer.server.stream_link balancer.server.worker_socket balancer.zmq_socket
         balancer.client.dealer balancer.client.dialer balancer.client.sockets
-        balancer.worker.__main__ balancer.worker.rep_socket balancer.worker.keyed_server
+        balancer.worker.__main__ balancer.worker.rep_socket
+        balancer.worker.router_socket balancer.worker.keyed_server
         balancer.server.keyed_link""",
     "_socket": "balancer.unix_stream balancer.worker.inbox",
     "asyncio": """

@@ -1,4 +1,4 @@
-"""The main loop of a worker with a key: one REP socket with CURVE for each secret of the file.
+"""The main loop of a worker with a key: one socket with CURVE for each secret of the file.
 
 Handshakes are completed only between requests. So a balancer that reconnects sends no request to a
 worker that is still busy with an earlier one.
@@ -23,8 +23,8 @@ from balancer.worker import fork_guard
 from balancer.worker.handler import Handler
 from balancer.worker.inbox import Poll
 from balancer.worker.recycling import RecycleLimits
-from balancer.worker.rep_socket import RepSocket
 from balancer.worker.responses import answer
+from balancer.worker.router_socket import RouterSocket
 from balancer.worker.stop_signal import StopSignal
 from balancer.worker.supervisor_files import SharedDeadline, socket_path
 
@@ -53,7 +53,7 @@ class KeyedServer:
         self._poll: Poll = select.poll() if poll is None else poll
         self._deadline = SharedDeadline(directory)
         self._secrets: Sequence[bytes] = ()
-        self._sockets: dict[bytes, RepSocket] = {}
+        self._sockets: dict[bytes, RouterSocket] = {}
         self._removed_at: dict[bytes, float] = {}
         self._authenticator = Authenticator(context, lambda: self._secrets)
         for one in (handler, *handler.methods.values()):
@@ -102,7 +102,9 @@ class KeyedServer:
         self._check_keys_at: float = now + KEY_CHECK_MS / 1000
         for secret in self._secrets - self._sockets.keys():
             address = f"ipc://{socket_path(self._directory, secret)}"
-            rep = RepSocket(self._context, address, self._max_body_bytes, partial(_protect, secret))
+            rep = RouterSocket(
+                self._context, address, self._max_body_bytes, partial(_protect, secret)
+            )
             self._sockets[secret] = rep
             self._poll.register(rep, select.POLLIN)
         removed = self._sockets.keys() - self._secrets

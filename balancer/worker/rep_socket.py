@@ -22,6 +22,8 @@ class RepSocket:
     after each ``send``, call ``receive`` until it returns None.
     """
 
+    _TYPE: int = zmq.REP
+
     def __init__(
         self,
         context: zmq.SyncContext,
@@ -30,7 +32,7 @@ class RepSocket:
         configure: Callable[[zmq.Socket[bytes]], None] = lambda socket: None,
     ) -> None:
         """Call ``configure`` with the socket, and bind it. Raises ZMQError if that fails."""
-        self._socket = context.socket(zmq.REP)
+        self._socket = context.socket(self._TYPE)
         # The last reply must still be sent if the process ends right after it.
         self._socket.setsockopt(zmq.LINGER, LINGER_MS)
         self._socket.setsockopt(zmq.MAXMSGSIZE, worker_frame_bytes_max(max_body_bytes))
