@@ -88,7 +88,7 @@ def _check_curve_opening(dice):
 
 
 def _examine_worker(dice, stream):
-    steps = examine()
+    steps = examine(has_key=dice.random() < 0.3)
     step = next(steps)
     with suppress(StopIteration):
         while True:

@@ -43,7 +43,7 @@ def http(dice):
 
     scope = {"type": "http", "method": "POST", "headers": headers}
     scope |= {"path": "/", "raw_path": b"/", "query_string": b""}
-    list(Guard(_read_request, ["localhost"])(scope, receive, send).__await__())
+    list(Guard(_read_request, frozenset({"localhost"}))(scope, receive, send).__await__())
     assert not sent or 400 <= sent[0]["status"] < 500, sent
     return not sent
 

@@ -10,6 +10,7 @@ from balancer.wire.client_request import Unreadable, decode_request, is_cancella
 from balancer.wire.encoding import WireError
 from balancer.wire.reply import decode_reply, read_welcome
 from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
+from balancer.wire.worker_supervision import continues_stream, time_limit_s
 from tests.fuzz import samples
 from tests.fuzz.damage import damage_frame, damage_message
 
@@ -41,6 +42,8 @@ def workers(dice):
 
 def _read_task(dice):
     frames = damage_message(dice, samples.task(dice))
+    continues_stream(frames)
+    time_limit_s(frames)
     try:
         if len(frames) > worker_messages.LONE_FRAMES_MAX:
             tasks = worker_messages.decode_batch(frames)
