@@ -1,0 +1,62 @@
+"""The script of the manual starts a worker through a real ssh server, which has no port."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.cluster.running import PROJECT, free_port, is_alive, wait_until
+from tests.keys.files import write_keys
+from tests.pages import page
+from tests.remote_worker.running import SECRET, TIMEOUT_S, cluster_for, wait_for_links
+
+SSH, SSHD = shutil.which("ssh"), shutil.which("sshd")
+
+
+def write_program(path, command):
+    path.parent.mkdir(parents=True)
+    path.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+    path.chmod(0o700)
+
+
+def write_ssh(folder):
+    """Write an ``ssh`` that starts its own server, with keys of its own."""
+    for name in ("host", "user"):
+        command = ["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / name]
+        subprocess.run(command, check=True)
+    (folder / "known").write_text(f"other {(folder / 'host.pub').read_text()}")
+    (folder / "config").write_text(
+        f"ProxyCommand {SSHD} -i -f /dev/null -h {folder}/host -o StrictModes=no "
+        f"-o AuthorizedKeysFile={folder}/user.pub\nIdentityFile {folder}/user\n"
+        f"UserKnownHostsFile {folder}/known\nBatchMode yes\nIdentityAgent none\n"
+    )
+    write_program(folder / "bin/ssh", f"{SSH} -F {folder}/config")
+
+
+@pytest.mark.skipif(
+    not (SSH and SSHD and os.geteuid() == 0 and os.path.isdir("/run/sshd")),
+    reason="needs root, ssh, sshd and its directory /run/sshd",
+)
+def test_the_worker_answers_and_ends_with_ssh(tmp_path):
+    [block] = [one for one in page("balancer/docs/machines.md").blocks if "ssh -tt" in one.text]
+    subprocess.run(["sh", "-c", block.text], cwd=tmp_path, check=True)
+    write_ssh(tmp_path)
+    write_program(tmp_path / ".venv/bin/python", f"env PYTHONPATH={PROJECT} {sys.executable}")
+    write_keys(tmp_path / "cluster.key", SECRET)
+    port = free_port()
+    ssh = subprocess.Popen(
+        ["sh", "ssh-worker.sh", "other", tmp_path, "tests.remote_worker.jobs:Jobs", str(port)],
+        cwd=tmp_path,
+        env={"PATH": f"{tmp_path}/bin:{os.defpath}"},
+        stdin=subprocess.DEVNULL,
+    )
+    try:
+        with cluster_for(tmp_path, f"tcp://127.0.0.1:{port}") as cluster:
+            wait_for_links(cluster, 1)
+            pid = cluster.client.call.pid(0)
+    finally:
+        ssh.kill()
+        ssh.wait()
+    wait_until(lambda: not is_alive(pid), TIMEOUT_S)
