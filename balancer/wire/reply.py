@@ -61,6 +61,8 @@ def decode_reply(frame: bytes, read_typed: ReadTyped | None = None) -> Reply:
             known = {name: fields[name] for name in _FIELDS if name in fields}
         if type(known["status"]) is not int or type(known.get("reason", "")) is not str:
             raise WireError("not a reply of a balancer")
+        if "error" in known and type(known["error"]) is not str:
+            raise WireError("not a reply of a balancer")
         return Reply(**known, tried=tried)
     except (AttributeError, KeyError, TypeError) as error:
         raise WireError("not a reply of a balancer") from error
@@ -74,7 +76,7 @@ def _decode_body_apart(frame: bytes, read_typed: ReadTyped | None) -> dict[str, 
     try:
         fields["body"] = read_typed(types, body) if read_typed and types else decode_result(body)
     except WireError as error:
-        if fields.get("status") not in (200, 206):
+        if fields.get("status") not in (200, 206) or type(fields.get("worker", "")) is not str:
             raise
         text = f"{_GARBLED} The answer of {fields.get('worker')} cannot be read: {error}"
         fields |= {"status": 502, "error": text, "reason": "garbled", "may_have_run": True}

@@ -8,6 +8,7 @@ from balancer.http_gateway.piece_formats import accepted_format
 from balancer.http_gateway.request_body import BodyMemory, read_payload
 from balancer.http_gateway.request_options import read_options
 from balancer.web.cross_site_guard import Guard
+from balancer.web.token_guard import _read_token
 from tests.fuzz.damage import cut, damage_bytes
 
 HEADERS = [
@@ -15,6 +16,7 @@ HEADERS = [
     *((b"x-key", "é".encode()), (b"x-once", b"true"), (b"idempotency-key", b"key")),
     *((b"x-request-id", b"id"), (b"accept", b"text/event-stream;q=0.5, */*")),
     (b"content-type", b"application/octet-stream; a=b"),
+    *((b"authorization", b"Bearer token"), (b"authorization", b"Basic dXNlcjp0b2tlbg==")),
     *((b"origin", b"http://localhost"), (b"sec-fetch-site", b"same-origin")),
 ]
 BODIES = ['{"a": [1, -2.5e3, null, true], "b": {"c": "\\u00e9 é"}}', "[[1]]", '"text"', "12"]
@@ -50,6 +52,7 @@ def http(dice):
 
 async def _read_request(scope, receive, send):
     request, memory = Request(scope, receive), BodyMemory()
+    _read_token(request.headers.get("authorization", ""))
     accepted_format(request.headers.getlist("accept"))
     try:
         options = read_options(request, default_timeout_s=30.0, max_s=300.0)
