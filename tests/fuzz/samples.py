@@ -23,6 +23,7 @@ CLIENT_OPENINGS = [
 _READY = zmtp_handshake.encode_ready(b"REP")
 SERVER_OPENINGS = [
     zmtp_handshake.GREETING + _READY,
+    zmtp_handshake.GREETING + b"\x06" + bytes(7) + _READY[1:],  # its size in 8 bytes
     zmtp_handshake.GREETING.replace(b"\x03\x01", b"\x03\x00") + _READY + encode_command(b"PONG"),
     zmtp_handshake.GREETING + curve_handshake.REFUSAL,
     curve_handshake.GREETING + encode_command(b"WELCOME", bytes(160)) + _READY,
