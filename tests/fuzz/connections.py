@@ -121,8 +121,10 @@ def run(folder, count, seed=0):
         with suppress(AssertionError):
             wait_until(lambda: not changes(before, usage(roots)), 40)
         after, logs = usage(roots), f"{cluster.log()}\n{log.read_text()}"
+    # Requests come from peers with the key, so the limit for refused peers does not apply to them.
+    logs = re.sub(r".* request \S+ answered .*\n", "", logs)
     print(f"{count:,} connections of {len(KINDS)} kinds to each of 2 ports in {took_s:.0f} s")
-    print(f"good client: {dict(outcomes)}; lines in the logs: {len(logs.splitlines())}")
+    print(f"good client: {dict(outcomes)}; log lines, without requests: {len(logs.splitlines())}")
     _print_usage(before, after)
     failed = [f"a good request ended as {one}" for one in outcomes if one != "answered"]
     return changes(before, after) + failed + _log_problems(logs, took_s)
