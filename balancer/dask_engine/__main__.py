@@ -26,7 +26,7 @@ def main() -> None:
     arguments = parser.parse_args()
     die_with_parent(arguments.launcher_pid)
     # The engine reports lost connections itself, and sends nothing that needs equal versions.
-    logging.getLogger("distributed").setLevel(logging.CRITICAL)
+    logging.disable(logging.ERROR)
     warnings.filterwarnings("ignore", "Mismatched versions")
     asyncio.run(_run(socket.socket(fileno=arguments.launcher_fd)))
 

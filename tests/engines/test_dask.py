@@ -132,6 +132,19 @@ def test_a_dask_worker_without_the_package_is_named(project):
     assert "install this version of failover-cluster" in log.splitlines()[-1]
 
 
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ('on = "head:8786"', "write dask://HOST:8786"),
+        ('on = "dask://head:8786"\nrestart = false', "always restarted"),
+        ('on = "dask://head:8786"\n[[pool]]\nendpoints = []', "a handler in every pool"),
+    ],
+)
+def test_what_an_engine_cannot_do_is_refused(project, text, error):
+    (file := project / "cluster.toml").write_text(text)
+    assert error in command_here("--config", str(file), "--print-config").stderr
+
+
 def test_a_missing_scheduler_is_named(project):
     exit_code, log = failure(project, "jobs:work", "--on", f"dask://127.0.0.1:{free_port()}")
     assert exit_code == 1
