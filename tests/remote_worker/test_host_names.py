@@ -6,6 +6,14 @@ import threading
 
 from balancer.server import host_names
 from balancer.server.host_names import HostNames
+from tests.remote_worker.running import Worker, cluster_for, wait_for_links
+
+
+def test_a_worker_is_reached_through_a_lookup(tmp_path):
+    # getaddrinfo resolves this short form without a name server.
+    with Worker(tmp_path) as worker, cluster_for(tmp_path, f"tcp://127.1:{worker.port}") as cluster:
+        wait_for_links(cluster, 1)
+        assert cluster.client.call.echo(1) == 1
 
 
 def test_a_slow_lookup_runs_once_and_blocks_no_other_address(monkeypatch):
