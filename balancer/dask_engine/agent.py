@@ -64,7 +64,6 @@ class Agent:
             reporting.cancel()
             for process in self._processes.values():
                 process.kill("the cluster has ended")
-                process.remove_files()  # a Dask worker that is ending does not wait for this task
             while self._processes:
                 await asyncio.sleep(POLL_S)
                 self._poll()

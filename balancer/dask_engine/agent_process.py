@@ -66,9 +66,6 @@ class AgentProcess:
         self._reason = reason
         self._process.kill_group()
 
-    def remove_files(self) -> None:
-        self._temporary.cleanup()
-
     def poll(self) -> bool:
         """Report what has happened. Return False once the process has ended."""
         if time.monotonic() >= self._kill_at:
@@ -77,7 +74,7 @@ class AgentProcess:
         self._read_reports()
         if has_ended:
             self._process.connection.close()
-            self.remove_files()
+            self._temporary.cleanup()
             self._report({"event": "exited", "cause": self._reason or self._process.exit_cause})
         return not has_ended
 

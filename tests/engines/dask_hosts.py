@@ -40,6 +40,7 @@ class DaskHosts:
     def add(self):
         host = self._network.add_host()
         command = worker_command(host.address, self.scheduler, self._folder / host.address)
+        command = ["env", f"TMPDIR={self._folder}", *command]  # a vanished host leaves files
         self.pids[host] = host.start(command, cwd=self._folder, stderr=subprocess.DEVNULL).pid
 
     def remove(self, host):
