@@ -67,7 +67,8 @@ def failure(project, *arguments):
 
 
 def test_scale_and_restart_disturb_no_request_and_the_end_leaves_nothing(dask, project):
-    with Cluster("jobs:work", "--on", dask.on, "-w", "1", cwd=project) as cluster:
+    options = ("-w", "1", "--stop-grace", "10ms")  # a worker that is stopped too early is killed
+    with Cluster("jobs:work", "--on", dask.on, *options, cwd=project) as cluster:
         with (
             stream(cluster.address, project / "runs", 20) as load,
             asker(cluster.address) as client,
@@ -75,7 +76,8 @@ def test_scale_and_restart_disturb_no_request_and_the_end_leaves_nothing(dask, p
             command_here("scale", "work", "2", "--name", cluster.name)
             cluster.wait_for_workers(2, TIMEOUT_S)
             old = processes(dask)
-            held = client.send({"until": str(project / "go"), "record": str(project / "held")})
+            job = {"until": str(project / "go"), "record": str(project / "held")}
+            held = client.send(job, timeout_ms=100_000, try_timeout_ms=90_000)
             wait_until((project / "held").exists)
             command_here("restart", "--name", cluster.name)
             wait_until(lambda: cluster.log().count("ready after") >= 4, TIMEOUT_S)
