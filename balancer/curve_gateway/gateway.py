@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from time import monotonic
 
+from balancer.curve_gateway.balancer_pulse import BalancerPulse
 from balancer.curve_gateway.byte_stream import ByteStream
 from balancer.curve_gateway.curve_router import CurveRouter, GatewayContext
 from balancer.curve_gateway.handshake import NO_DESCRIPTORS, Handshake
@@ -16,12 +17,15 @@ from balancer.server.listener import Acceptor, Listener
 HANDSHAKE_TIMEOUT_S = 2.0
 HANDSHAKES_MAX = 256
 CHECK_INTERVAL_S = 0.25
+FROZEN_AFTER_S = 3.0
+"""The heartbeat timeout of ``Client``."""
 REMOVED_KEY_GRACE_S = 30.0
 """Time that a client with a removed key gets for its open requests."""
 LOG_INTERVAL_S = 60.0
 
 TOO_SLOW = f"it did not complete its handshake within {HANDSHAKE_TIMEOUT_S:g} s"
 TOO_MANY = "too many handshakes are open, most of them from its host"
+FROZEN = "the balancer does not respond"
 KEY_REMOVED = "its key was removed from the key file"
 
 
@@ -46,6 +50,7 @@ class Gateway:
         self._log = log
         self._logged_at: dict[str, float] = {}
         self._removed_at: dict[Tunnel, float] = {}
+        self._pulse = BalancerPulse(context, round(FROZEN_AFTER_S / CHECK_INTERVAL_S))
         self._acceptor = Acceptor(
             listener,
             context.selector,
@@ -74,6 +79,9 @@ class Gateway:
         next(one for one, host in self._handshakes.items() if host == busiest).refuse(TOO_MANY)
 
     def _on_accepted(self, handshake: Handshake, router: CurveRouter, ready: bytes) -> None:
+        if self._pulse.is_frozen:
+            handshake.refuse(FROZEN)
+            return
         try:
             tunnel = Tunnel(self._context, handshake.client, router, self._after, self._on_closed)
         except OSError:  # the balancer is down; the client has sent no request yet
@@ -97,7 +105,7 @@ class Gateway:
             self._log(f"a client at {host} was {action}: {cause}")
 
     def _check(self) -> None:
-        """End slow handshakes, and the tunnels of removed keys."""
+        """End slow handshakes, and the tunnels of removed keys or of a frozen balancer."""
         now, secrets = monotonic(), self._keys.secrets()
         for handshake in list(self._handshakes):
             if now >= handshake.started_at + HANDSHAKE_TIMEOUT_S:
@@ -106,4 +114,8 @@ class Gateway:
             removed_at = self._removed_at.setdefault(tunnel, now)
             if not tunnel.open_requests or now >= removed_at + REMOVED_KEY_GRACE_S:
                 tunnel.close(KEY_REMOVED)
+        self._pulse.ping()
+        if self._pulse.is_frozen:
+            for tunnel in list(self.tunnels):
+                tunnel.close(FROZEN)
         self._after(CHECK_INTERVAL_S, self._check)

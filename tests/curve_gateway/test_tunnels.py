@@ -7,10 +7,12 @@ import msgpack
 import pytest
 import zmq
 
+from balancer import Client
 from tests.benchmarks.processes import pss_bytes
 from tests.chaos.processes import children_of
 from tests.cluster.running import wait_until
 from tests.curve_gateway.jobs import is_served, receive, send
+from tests.keys.files import write_keys
 
 MB = 1_000_000
 
@@ -104,4 +106,19 @@ def test_a_failed_process_is_replaced(own_cluster, connect, module, number):
     assert is_served(connect(own_cluster))
     os.kill(pid_of(own_cluster, module), number)
     own_cluster.wait_for_log("restarting", 20)
+    assert is_served(connect(own_cluster))
+
+
+def test_a_client_leaves_a_frozen_balancer_for_another(own_cluster, cluster, connect, tmp_path):
+    key = write_keys(tmp_path / "both.key", cluster.secret, own_cluster.secret)
+    frozen = [own_cluster.launcher.pid, pid_of(own_cluster, "balancer.server")]
+    with Client([own_cluster.address, cluster.address], key=key, timeout=20) as client:
+        assert client.call(1) == own_cluster.look()["totals"]["requests"]
+        try:
+            for pid in frozen:
+                os.kill(pid, signal.SIGSTOP)
+            assert client.call(2) == 2
+        finally:
+            for pid in frozen:
+                os.kill(pid, signal.SIGCONT)
     assert is_served(connect(own_cluster))
