@@ -18,6 +18,7 @@ from tests.chaos.processes import children_of
 from tests.cluster.running import (
     PROJECT,
     Cluster,
+    free_address,
     free_port,
     processes_of_session_tree,
     run_cluster_command,
@@ -142,6 +143,27 @@ def open_with_key(setting: Setting) -> Iterator[Running]:
             yield running
 
 
+def with_endpoints(*, has_key: bool) -> Open:
+    """Our own with workers on tcp. The client uses ipc, so only the workers need the key."""
+
+    @contextmanager
+    def open_cluster(setting: Setting) -> Iterator[Running]:
+        with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
+            key = ["--key", write_keys(Path(folder, "key"), new_secret())] if has_key else []
+            addresses = [free_address() for _ in range(setting.workers)]
+            workers = [peer("workers", setting.job, "--bind", one, *key) for one in addresses]
+            roots = [stack.enter_context(worker).pid for worker in workers]
+            config = Path(folder, "cluster.toml")
+            config.write_text(f"[[pool]]\nendpoints = {addresses}")
+            cluster = Cluster("--config", str(config), *key, bind=f"ipc://{folder}/clients")
+            roots.append(stack.enter_context(cluster).launcher.pid)
+            cluster.wait_for_workers(setting.workers, START_TIMEOUT_S)
+            pids = [pid for root in roots for pid in processes_of_session_tree(root)]
+            yield Running(stack.enter_context(dealer(cluster.address)), pids, cluster.address)
+
+    return open_cluster
+
+
 @contextmanager
 def _cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
     cluster = Cluster(setting.job, "-w", str(setting.workers), *options)
@@ -212,4 +234,6 @@ CONTESTANTS: dict[str, Open] = {
     "batch": ours(*BATCH_OPTIONS),
     "watched": open_watched,
     "key": open_with_key,
+    "tcp": with_endpoints(has_key=False),
+    "tcp+key": with_endpoints(has_key=True),
 }

@@ -80,7 +80,7 @@ ROWS = [
         "echo of 100 bytes, 4 workers, without and with CURVE",
         (RATE, *LATENCIES, CPU),
         measure_echo,
-        ("strict", "key"),
+        ("strict", "key", "tcp", "tcp+key"),
         rounds=7,
         is_default=False,
     ),
