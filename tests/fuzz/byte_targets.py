@@ -48,7 +48,13 @@ def _read_messages(pieces, most):
         end = [WireError]
     else:
         end = []
-    return [(decode_request(one), _split(envelope, peer.framing)) for one, envelope in found] + end
+    return [_meaning(frames, envelope, peer.framing) for frames, envelope in found] + end
+
+
+def _meaning(frames, envelope, framing):
+    # Such a message is refused. Some of its frames are dropped, so its envelope is a guess.
+    is_ambiguous = len(frames) > FRAMES_MAX
+    return decode_request(frames), None if is_ambiguous else _split(envelope, framing)
 
 
 def _split(envelope, framing):
