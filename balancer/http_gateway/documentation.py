@@ -14,10 +14,13 @@ from balancer.http_gateway.overview import STYLE, as_html, as_text
 class Documentation:
     """The pages about the cluster ``name``."""
 
-    def __init__(self, name: str, paths: ClusterPaths, import_path: Sequence[str]) -> None:
+    def __init__(
+        self, name: str, paths: ClusterPaths, import_path: Sequence[str], *, needs_token: bool
+    ) -> None:
         self._name = name
         self._paths = paths
         self._import_path = import_path
+        self._needs_token = needs_token
 
     def respond(self, request: Request) -> Response:
         """Return the page at the path of a GET request. Raise Refusal if there is none."""
@@ -25,7 +28,7 @@ class Documentation:
         if path in ("/", "/docs"):
             return self._overview(request)
         if path == "/openapi.json":
-            return json_response(openapi(self._name, self._operations()))
+            return json_response(openapi(self._name, self._operations(), self._needs_token))
         if path == "/docs.css":
             return Response(STYLE, media_type="text/css")
         if self._paths.has(path):
@@ -35,8 +38,8 @@ class Documentation:
     def _overview(self, request: Request) -> Response:
         url = f"{request.scope['scheme']}://{request.headers.get('host', 'localhost')}"
         if "text/html" in request.headers.get("accept", ""):
-            return HTMLResponse(as_html(self._name, url, self._operations()))
-        return PlainTextResponse(as_text(url, self._operations()))
+            return HTMLResponse(as_html(self._name, url, self._operations(), self._needs_token))
+        return PlainTextResponse(as_text(url, self._operations(), self._needs_token))
 
     def _operations(self) -> Iterator[Operation]:
         return operations(self._paths, self._import_path)

@@ -55,7 +55,12 @@ async def serve(
     """Serve until the launcher says stop or is gone."""
     paths = ClusterPaths(configuration["cluster"])
     clients = ClusterClients(configuration["bind"])
-    documentation = Documentation(configuration["name"], paths, configuration["import_path"])
+    documentation = Documentation(
+        configuration["name"],
+        paths,
+        configuration["import_path"],
+        needs_token=access.tokens is not None,
+    )
     application = Application(clients, paths, documentation)
     application.is_draining = configuration["is_draining"]
     server = Server(

@@ -20,6 +20,7 @@ _ERRORS = {
     "503": "No worker can answer now.",
     "504": "The time of the request is over.",
 }
+_TOKEN_ERRORS = {"401": "The token is missing, wrong or old."}
 
 
 class Operation(NamedTuple):
@@ -40,16 +41,22 @@ def operations(paths: ClusterPaths, import_path: Sequence[str]) -> Iterator[Oper
         yield Operation(path, ", ".join(pool.name for pool in pools), described)
 
 
-def openapi(name: str, described: Iterator[Operation]) -> dict[str, Any]:
+def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dict[str, Any]:
     """Return the document for a cluster of this name."""
-    return {
+    errors = (_ERRORS | _TOKEN_ERRORS) if needs_token else _ERRORS
+    document: dict[str, Any] = {
         "openapi": "3.1.0",
         "info": {"title": name, "version": "1"},
         "paths": {
-            one.path.replace("*", f"{{{ANY_TEXT}}}"): {"post": _operation(one)} for one in described
+            one.path.replace("*", f"{{{ANY_TEXT}}}"): {"post": _operation(one, errors)}
+            for one in described
         },
         "components": {"schemas": {"Error": _ERROR_SCHEMA}},
     }
+    if needs_token:
+        document["components"]["securitySchemes"] = {"token": {"type": "http", "scheme": "bearer"}}
+        document["security"] = [{"token": []}]
+    return document
 
 
 _PIECES = {
@@ -73,12 +80,12 @@ _ERROR_SCHEMA = {
 }
 
 
-def _operation(operation: Operation) -> dict[str, Any]:
+def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]:
     text, request, answer, has_pieces = operation.handler
     pieces = _PIECES if has_pieces else {}
     errors = {
         status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
-        for status, meaning in _ERRORS.items()
+        for status, meaning in sorted(meanings.items())
     }
     described = {"summary": text.partition("\n")[0], "description": text} if text else {}
     return {

@@ -12,6 +12,8 @@ from balancer.http_gateway.request_options import HEADERS
 
 STYLE = (Path(__file__).parent / "overview.css").read_bytes()
 
+_TOKEN_HEADER = {"Authorization": "Required: 'Bearer' and a token of the cluster's token file."}
+
 _EXAMPLES = {
     "string": "text",
     "integer": 1,
@@ -23,21 +25,22 @@ _EXAMPLES = {
 """A value for each type of a JSON schema."""
 
 
-def as_text(url: str, operations: Iterable[Operation]) -> str:
+def as_text(url: str, operations: Iterable[Operation], needs_token: bool) -> str:
     """Return a few lines for each path: a command, and the handler's docstring."""
-    return "\n".join(f"{_command(url, one)}\n{_indented(one)}" for one in operations)
+    return "\n".join(f"{_command(url, one, needs_token)}\n{_indented(one)}" for one in operations)
 
 
-def as_html(name: str, url: str, operations: Iterable[Operation]) -> str:
+def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: bool) -> str:
     """Return the page. All text of users is escaped."""
     sections = "".join(
         f"<section><h2>{escape(one.path)}</h2><p class=text>{escape(one.handler.text)}</p>"
-        f"<pre>{escape(_command(url, one))}</pre></section>"
+        f"<pre>{escape(_command(url, one, needs_token))}</pre></section>"
         for one in operations
     )
+    headers = {**_TOKEN_HEADER, **HEADERS} if needs_token else HEADERS
     rows = "".join(
         f"<tr><td><code>{escape(header)}</code><td>{escape(meaning)}"
-        for header, meaning in HEADERS.items()
+        for header, meaning in headers.items()
     )
     return (
         "<!doctype html><html lang=en><meta charset=utf-8>"
@@ -49,9 +52,10 @@ def as_html(name: str, url: str, operations: Iterable[Operation]) -> str:
     )
 
 
-def _command(url: str, operation: Operation) -> str:
+def _command(url: str, operation: Operation, needs_token: bool) -> str:
     example = json.dumps(_example(operation.handler.request))
-    return f"curl -d '{example}' {url}{quote(operation.path, safe='/*')}"
+    token = ' -H "Authorization: Bearer $TOKEN"' if needs_token else ""
+    return f"curl{token} -d '{example}' {url}{quote(operation.path, safe='/*')}"
 
 
 def _indented(operation: Operation) -> str:

@@ -1,5 +1,9 @@
 """Requests with the right token, a wrong one, an old one and none."""
 
+import json
+import os
+import shutil
+import subprocess
 from base64 import b64encode
 from pathlib import Path
 
@@ -44,6 +48,27 @@ def test_a_refused_token_is_named_and_logged_once(cluster, server):
 @pytest.mark.parametrize("header", ["Bearer", "Bearer é", "Basic é", "Basic a", TOKEN])
 def test_a_malformed_header_is_refused(cluster, header):
     assert cluster.ask("http", token=None, body=bytes(300_000), authorization=header).status == 401
+
+
+@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
+def test_the_command_in_the_overview_sends_the_token(cluster):
+    command = cluster.ask("http").text.splitlines()[0]
+    assert TOKEN not in command
+    headers = subprocess.check_output(
+        ["sh", "-c", f"{command} --silent --include --cacert tls_cert"],
+        cwd=cluster.folder,
+        env={"PATH": os.environ["PATH"], "TOKEN": TOKEN},
+        timeout=60,
+    )
+    assert b"x-attempts" in headers.lower()
+
+
+def test_the_page_and_the_openapi_document_describe_the_token(cluster):
+    assert "<code>Authorization</code>" in cluster.ask("http", accept="text/html").text
+    document = json.loads(cluster.ask("http", "/openapi.json").text)
+    [[name]] = document["security"]
+    assert document["components"]["securitySchemes"][name] == {"type": "http", "scheme": "bearer"}
+    assert "401" in document["paths"]["/"]["post"]["responses"]
 
 
 def test_only_the_probes_need_no_token(cluster):
