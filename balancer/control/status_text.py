@@ -18,9 +18,10 @@ _COLUMNS = (
     ("restarts", "RESTARTS"),
     ("busy_ms", "BUSY"),
     ("request_age_ms", "HOLDS"),
+    ("endpoint", "ADDRESS"),
     ("why", "WHY"),
 )
-_TEXTS = {"name", "state", "why"}
+_TEXTS = {"name", "state", "endpoint", "why"}
 _DURATIONS_MS = {"busy_ms", "request_age_ms"}
 """The total time that a worker was busy, and the age of its current request."""
 
@@ -86,11 +87,18 @@ def _ms(duration_ms: float | None) -> str | None:
 def _worker_lines(workers: Sequence[Mapping[str, Any]]) -> list[str]:
     if not workers:
         return ["no workers"]
-    rows = [[title for _, title in _COLUMNS]]
-    rows += [[_field(worker, key) for key, _ in _COLUMNS] for worker in workers]
+    has_addresses = any(map(_tcp_address, workers))
+    columns = [(key, title) for key, title in _COLUMNS if key != "endpoint" or has_addresses]
+    rows = [[title for _, title in columns]]
+    rows += [[_field(worker, key) for key, _ in columns] for worker in workers]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    texts = {place for place, (key, _) in enumerate(_COLUMNS) if key in _TEXTS}
+    texts = {place for place, (key, _) in enumerate(columns) if key in _TEXTS}
     return [_aligned(row, widths, texts) for row in rows]
+
+
+def _tcp_address(worker: Mapping[str, Any]) -> str | None:
+    address = str(worker.get("endpoint"))
+    return address if address.startswith("tcp://") else None
 
 
 def _stack_lines(worker: Mapping[str, Any]) -> list[str]:
@@ -99,6 +107,8 @@ def _stack_lines(worker: Mapping[str, Any]) -> list[str]:
 
 
 def _field(worker: Mapping[str, Any], key: str) -> str:
+    if key == "endpoint":
+        return _cell(_tcp_address(worker))
     value = worker[key]
     if key in _DURATIONS_MS and value is not None:
         return f"{value / 1000:.1f}s"

@@ -76,6 +76,9 @@ class Operations:
                 return CommandResult(f"{worker} is about to be replaced already", False)
             return CommandResult(f"{worker} is replaced once its successor is ready")
         self._refuse_in_reload()
+        if not any(pool.handler for pool in self._context.config.pools):
+            text = "there are only endpoints here: restart each worker where it was started"
+            return CommandResult(text, False)
         names = [
             slot.name for slot in self._supervisor if not slot.is_given_up and not slot.is_retired
         ]
@@ -158,7 +161,10 @@ class Operations:
         lists.set_entries(pool_name, entries)
         self._supervisor.reconfigure_balancer()
         added, removed, kept = len(after - before), len(before - after), len(before & after)
-        return CommandResult(f"pool {pool_name}: {added} added, {removed} removed, {kept} kept")
+        text = f"pool {pool_name}: {added} added, {removed} removed, {kept} kept"
+        if not after:  # A user who expected to see the list needs it to undo the command.
+            text += f"; it is now empty, and had {' '.join(sorted(before))}"
+        return CommandResult(text)
 
     def _read_endpoints(self, pool_name: str, texts: list[object]) -> tuple[str, ...]:
         """Return the pool's new list if a configuration file could have it, too."""
@@ -181,15 +187,21 @@ class Operations:
             return slot
         if self._context.config.on is not None:
             raise CommandRefused("workers on an engine cannot be drained: use scale or restart")
-        if any(name in pool.slots for pool in self._supervisor.config_with_routes().pools):
+        known = [one for pool in self._supervisor.config_with_routes().pools for one in pool.slots]
+        if name in known:
             raise CommandRefused(f"{name} is an endpoint: stop it where it was started")
-        known = ", ".join(slot.name for slot in self._supervisor)
-        raise CommandRefused(f"there is no worker '{name}' here, but {known}")
+        others = f", but {', '.join(known)}" if known else ""
+        raise CommandRefused(f"there is no worker '{name}' here{others}")
 
     def _pool(self, name: str) -> Pool:
-        pools = {pool.name: pool for pool in self._context.config.pools if pool.handler}
+        pools = {pool.name: pool for pool in self._context.config.pools}
         if name not in pools:
             raise CommandRefused(f"there is no pool '{name}' of ours here, but {', '.join(pools)}")
+        if not pools[name].handler:
+            raise CommandRefused(
+                f"{name} is a pool of endpoints: start or stop workers on their machines, "
+                f"and list them with 'endpoints {name} ADDRESS ...'"
+            )
         return pools[name]
 
     def _handler(self, slot: WorkerSlot) -> str:

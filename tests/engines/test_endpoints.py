@@ -110,3 +110,20 @@ def test_the_command_takes_a_name(cluster, addresses):
     with asker(cluster.address) as client:
         assert client.ask({}).status == 200
     assert slots(cluster) == {"jobs-1": addresses[0]}
+
+
+def test_status_and_an_emptied_pool_show_the_addresses(cluster, addresses):
+    set_endpoints(cluster, addresses[0])
+    titles, row = command_here("status", "--name", cluster.name).stdout.splitlines()[3:5]
+    assert row.index(addresses[0]) == titles.index("ADDRESS")
+    assert set_endpoints(cluster).stdout.endswith(f"is now empty, and had {addresses[0]}\n")
+
+
+def test_commands_for_local_workers_say_what_to_do_with_endpoints(cluster, addresses):
+    def run(*words):
+        return command_here(*words, "--name", cluster.name)
+
+    set_endpoints(cluster, addresses[0])
+    assert "'endpoints jobs ADDRESS ...'" in run("scale", "jobs", "2").stderr
+    assert "here, but jobs-1" in run("drain", "job-1").stderr
+    assert "where it was started" in run("restart").stdout
