@@ -64,7 +64,7 @@ def check_is_local(text: str) -> None:
     if scheme != "ipc" and not is_loopback(rest.rpartition(":")[0]):
         raise ValueError(
             f"refused: {text!r} would open the cluster to the network without encryption; "
-            f"run '{KEY_COMMAND}' and add --key cluster.key"
+            f"add --key FILE (if the cluster has no key file yet, run '{KEY_COMMAND}')"
         )
 
 

@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable
 from contextlib import suppress
 from errno import (
+    EADDRNOTAVAIL,
     ECONNABORTED,
     ECONNRESET,
     EHOSTDOWN,
@@ -120,10 +121,10 @@ class Listener:
         try:
             self._socket = self._bind_ipc(place, ipc_mode) if scheme == "ipc" else _bind_tcp(place)
         except OSError as error:
-            raise CannotBind(
-                f"cannot bind {address}: {error.strerror or error}; stop what uses it, "
-                "or give --bind another address"
-            ) from error
+            fix = "stop what uses it, or give --bind another address"
+            if error.errno == EADDRNOTAVAIL:
+                fix = "give --bind an address of this machine"
+            raise CannotBind(f"cannot bind {address}: {error.strerror or error}; {fix}") from error
         self._socket.setblocking(False)
 
     def _bind_ipc(self, path: str, mode: int) -> socket.socket:

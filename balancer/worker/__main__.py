@@ -271,7 +271,8 @@ def _address_problem(text: str, key: str | None) -> str:
         return ""
     return (
         "is neither ipc://PATH nor tcp://127.0.0.1:PORT (workers listen locally without a key); "
-        "run 'failover-cluster key > cluster.key' and add --key cluster.key"
+        "add --key with a copy of the cluster's key file (if it has none yet, run "
+        "'failover-cluster key > cluster.key')"
     )
 
 

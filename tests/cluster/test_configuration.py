@@ -60,7 +60,7 @@ def test_a_try_that_may_outlast_its_request_is_refused(here: Path) -> None:
 
 def test_an_address_that_others_can_reach_is_refused(here: Path) -> None:
     text = complaint(here, "--bind", "tcp://0.0.0.0:5555")
-    assert "key > cluster.key' and add --key cluster.key" in text
+    assert "add --key FILE (if the cluster has no key file yet, run " in text
 
 
 def test_an_unknown_option_in_the_file_is_named_with_its_neighbour(here: Path) -> None:

@@ -384,7 +384,8 @@ def test_a_senseless_share_is_refused(text: str) -> None:
 def test_an_address_that_others_can_reach_is_refused(address: str, tmp_path: Path) -> None:
     reason = (
         f"refused: {address!r} would open the cluster to the network without encryption; "
-        "run 'python run_cluster.py key > cluster.key' and add --key cluster.key"
+        "add --key FILE (if the cluster has no key file yet, "
+        "run 'python run_cluster.py key > cluster.key')"
     )
     assert refusal(bind=address) == reason
     text = f'[[pool]]\nendpoints = ["{address}"]'

@@ -1,5 +1,6 @@
 """Where clients find us: all addresses that can be given, and one connection after another."""
 
+import errno
 import os
 import resource
 import socket
@@ -141,6 +142,15 @@ def test_what_cannot_be_bound_is_said_with_the_fix(tmp_path: Path, place: str) -
         Listener(address)
     assert str(refused.value).startswith(f"cannot bind {address}: ")
     assert str(refused.value).endswith("; stop what uses it, or give --bind another address")
+
+
+def test_the_address_of_another_machine_is_not_reported_as_used(monkeypatch) -> None:
+    def refuse(*_):  # Some systems allow every address, so a real one would not always fail.
+        raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
+
+    monkeypatch.setattr(socket.socket, "bind", refuse)
+    with pytest.raises(CannotBind, match="address; give --bind an address of this machine"):
+        Listener("tcp://127.0.0.1:6001")
 
 
 # --- connections --------------------------------------------------------------------------------

@@ -203,6 +203,7 @@ def test_by_hand_an_address_that_others_can_reach_is_refused(address: str, tmp_p
     done = run_by_hand("workers.demo:echo", "--bind", address, cwd=tmp_path)
     assert done.returncode == 2
     assert "workers listen locally" in done.stderr
+    assert "a copy of the cluster's key file" in done.stderr
 
 
 def test_by_hand_the_worker_says_where_it_is() -> None:
