@@ -430,4 +430,4 @@ def test_an_endpoint_is_not_ours_to_steer(tmp_path: Path) -> None:
             error = ask(cluster.name, op, worker="far-1")["error"]
             assert error == "far-1 is an endpoint: stop it where it was started"
         assert cluster.worker("far-1")["why"] == "no process listens at its address"
-        assert "no pool 'far' of ours" in ask(cluster.name, "scale", pool="far", workers=2)["error"]
+        assert "a pool of endpoints" in ask(cluster.name, "scale", pool="far", workers=2)["error"]
