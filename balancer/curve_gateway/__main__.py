@@ -66,6 +66,7 @@ class GatewayProgram:
         bytes_max = max(MESSAGE_BYTES_MAX_LEAST, 4 * settings["max_body_bytes"])
         context = GatewayContext(zmq_context, self._loop.selector, settings["balancer"], bytes_max)
         listener = Listener(settings["bind"])
+        keys.watch(self._loop.after, self._log)
         return Gateway(context, listener, keys, connections_max, self._loop.after, self._log)
 
     def _send_pulse(self) -> None:

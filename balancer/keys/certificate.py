@@ -13,7 +13,8 @@ class Certificate:
         self._paths = chain_path, key_path
         for flag, path in zip(("--tls-cert", "--tls-key"), self._paths, strict=True):
             if not os.path.isfile(path) or not os.access(path, os.R_OK):
-                raise ValueError(f"cannot read {path}: give {flag} the path of a PEM file")
+                shown = "PEM text" if "-----BEGIN" in path else path  # it may be the private key
+                raise ValueError(f"cannot read {shown}: give {flag} the path of a PEM file")
         self._version = self._read_version()
         self.context = self._load()
 

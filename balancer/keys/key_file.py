@@ -1,8 +1,9 @@
 """Read the key file. Each line has the version of the format and one CURVE secret key in Z85."""
 
 import os
+import re
 import stat
-from contextlib import suppress
+from collections.abc import Callable
 
 from balancer.command_name import TO_TYPE
 
@@ -10,6 +11,8 @@ FORMAT = "curve1"
 SECRETS_MAX = 2
 FILE_BYTES_MAX = 4096
 KEY_COMMAND = f"{TO_TYPE} key > cluster.key"
+_CHECK_INTERVAL_S = 0.5
+_CHECKS_PER_LOG = 120
 _Z85 = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
 """The digits of https://rfc.zeromq.org/spec/32/."""
 
@@ -25,13 +28,27 @@ class KeyFile:
         """Read the file. Raise KeyFileError if it cannot be used."""
         self.path = os.path.abspath(os.path.expanduser(path))
         self._secrets = read_secrets(self.path)
+        self._problem = ""
+        self._failed_checks = 0
 
     def secrets(self) -> tuple[bytes, ...]:
         """Return the secrets that the file has now, in its order. While it is missing or half
         written, return those that it had last."""
-        with suppress(KeyFileError):
-            self._secrets = read_secrets(self.path)
+        try:
+            self._secrets, self._problem = read_secrets(self.path), ""
+        except KeyFileError as error:
+            self._problem = str(error)
         return self._secrets
+
+    def watch(
+        self, after: Callable[[float, Callable[[], None]], object], log: Callable[[str], None]
+    ) -> None:
+        """Log once a minute while the file cannot be used. ``after`` schedules a delayed call."""
+        self.secrets()
+        self._failed_checks = self._failed_checks + 1 if self._problem else 0
+        if self._failed_checks % _CHECKS_PER_LOG == 2:  # at the first, a copy may be under way
+            log(f"the previous keys stay valid: {self._problem}")
+        after(_CHECK_INTERVAL_S, lambda: self.watch(after, log))
 
 
 def format_line(secret: bytes) -> str:
@@ -66,6 +83,10 @@ def _read_text(path: str) -> str:
         with open(path, "rb") as file:
             data = file.read(FILE_BYTES_MAX)
     except OSError as error:
+        if _may_show_secret(path):
+            raise KeyFileError(
+                f"cannot read the key file ({error.strerror}): give its path, not its content"
+            ) from None
         raise KeyFileError(
             f"cannot read the key file {path} ({error.strerror}): copy the file of the cluster "
             f"there, or create one with '{KEY_COMMAND}'"
@@ -74,6 +95,12 @@ def _read_text(path: str) -> str:
         raise KeyFileError(f"other users can open the key file: run 'chmod 600 {path}'")
     is_utf16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))
     return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+
+
+def _may_show_secret(path: str) -> bool:
+    """Return True if the path has a line of a key file, or ends in signs of Z85 that are rare in
+    paths."""
+    return f"{FORMAT} " in path or re.search(r"[]:+=^!*?&<>()[{}@%$#]", path[-40:]) is not None
 
 
 def _is_key(text: str) -> bool:

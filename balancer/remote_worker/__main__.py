@@ -39,6 +39,7 @@ def main() -> int:
     supervisor.start()
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])  # a launcher has blocked it
     connections = Connections(loop, listener, lambda: supervisor.paths(keys.secrets()), _log)
+    keys.watch(loop.after, _log)
     while supervisor.exit_code is None:
         loop.turn()
     connections.finish()

@@ -52,9 +52,17 @@ def test_an_error_names_the_fix_and_no_secret(path, text, fix):
     assert "abcde" not in str(raised.value)
 
 
-def test_a_file_that_all_users_can_read_is_refused(path):
+@pytest.mark.parametrize("text", [VERSION_1, VERSION_1[-40:]], ids=["line", "secret"])
+def test_a_key_in_place_of_its_file_is_not_shown(text):
+    with pytest.raises(KeyFileError, match="not its content") as raised:
+        KeyFile(text)
+    assert "abcde" not in str(raised.value)
+
+
+@pytest.mark.parametrize("mode", [0o644, 0o660])
+def test_a_file_that_all_can_read_or_a_group_can_write_is_refused(path, mode):
     path.write_text(VERSION_1)
-    path.chmod(0o644)
+    path.chmod(mode)
     with pytest.raises(KeyFileError, match="chmod 600"):
         KeyFile(path)
 

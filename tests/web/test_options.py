@@ -54,3 +54,9 @@ def test_a_token_in_place_of_its_file_is_not_shown():
     with pytest.raises(ConfigError, match="path of a file") as caught:
         load({"token": TOKEN}, (), {})
     assert TOKEN not in str(caught.value)
+
+
+def test_a_private_key_in_place_of_its_file_is_not_shown(files, tmp_path):
+    with pytest.raises(ConfigError, match="path of a PEM file") as caught:
+        load(files | {"tls_key": (tmp_path / "tls_key").read_text()}, (), {})
+    assert "PRIVATE KEY" not in str(caught.value)
