@@ -13,18 +13,15 @@ from balancer.curve_gateway.handshake import NO_DESCRIPTORS, Handshake
 from balancer.curve_gateway.tunnel import Tunnel
 from balancer.keys.key_file import KeyFile
 from balancer.server.listener import Acceptor, Listener
+from balancer.wire.curve_handshake import LOG_INTERVAL_S, TIMEOUT_S, TOO_MANY, TOO_SLOW
 
-HANDSHAKE_TIMEOUT_S = 2.0
 HANDSHAKES_MAX = 256
 CHECK_INTERVAL_S = 0.25
 FROZEN_AFTER_S = 3.0
 """The heartbeat timeout of ``Client``."""
 REMOVED_KEY_GRACE_S = 30.0
 """Time that a client with a removed key gets for its open requests."""
-LOG_INTERVAL_S = 60.0
 
-TOO_SLOW = f"it did not complete its handshake within {HANDSHAKE_TIMEOUT_S:g} s"
-TOO_MANY = "too many handshakes are open, most of them from its host"
 FROZEN = "the balancer does not respond"
 KEY_REMOVED = "its key was removed from the key file"
 
@@ -95,7 +92,6 @@ class Gateway:
         self._report(self._handshakes.pop(handshake), "refused", cause)
 
     def _on_closed(self, tunnel: Tunnel, cause: str) -> None:
-        self._removed_at.pop(tunnel, None)
         self._report(self.tunnels.pop(tunnel), "disconnected", cause)
 
     def _report(self, host: str, action: str, cause: str) -> None:
@@ -108,12 +104,14 @@ class Gateway:
         """End slow handshakes, and the tunnels of removed keys or of a frozen balancer."""
         now, secrets = monotonic(), self._keys.secrets()
         for handshake in list(self._handshakes):
-            if now >= handshake.started_at + HANDSHAKE_TIMEOUT_S:
+            if now >= handshake.started_at + TIMEOUT_S:
                 handshake.refuse(TOO_SLOW)
-        for tunnel in [one for one in self.tunnels if one.secret not in secrets]:
-            removed_at = self._removed_at.setdefault(tunnel, now)
-            if not tunnel.open_requests or now >= removed_at + REMOVED_KEY_GRACE_S:
-                tunnel.close(KEY_REMOVED)
+        removed = [one for one in self.tunnels if one.secret not in secrets]
+        self._removed_at = {one: self._removed_at.get(one, now) for one in removed}
+        for tunnel in removed:
+            if tunnel.is_idle or now >= self._removed_at[tunnel] + REMOVED_KEY_GRACE_S:
+                self._report(self.tunnels[tunnel], "disconnected", KEY_REMOVED)
+                tunnel.finish()
         self._pulse.ping()
         if self._pulse.is_frozen:
             for tunnel in list(self.tunnels):

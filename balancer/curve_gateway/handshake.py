@@ -8,20 +8,19 @@ import zmq
 from balancer.curve_gateway.byte_stream import ByteStream
 from balancer.curve_gateway.curve_router import CurveRouter, GatewayContext
 from balancer.wire.curve_handshake import (
+    BYTES_MAX,
     FIRST_BYTES,
     GREETING,
+    INVALID,
     OPENING_BYTES,
     REFUSAL,
+    TOO_LONG,
     WRONG_KEY,
     check_opening,
     command_names,
 )
 from balancer.wire.encoding import WireError
 
-BYTES_MAX = 4096
-"""A handshake needs some 600 bytes, and more for an identity and other metadata."""
-TOO_LONG = f"it sent more than {BYTES_MAX} bytes before the end of its handshake"
-INVALID = "its handshake is invalid: it needs a REQ or DEALER socket and both halves of the key"
 NO_DESCRIPTORS = "no file descriptors are left: raise `ulimit -n`"
 
 

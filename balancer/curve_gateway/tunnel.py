@@ -34,7 +34,7 @@ class Tunnel:
     ) -> None:
         """Connect to the balancer. Raise OSError if it does not listen."""
         self.secret = router.secret
-        self.open_requests = 0
+        self._open_requests = 0
         """An upper bound, because a cancelled request gets no reply."""
         self._context = context
         self._client = client
@@ -50,6 +50,11 @@ class Tunnel:
         client.on_sent = router.encrypted.on_sent = self._limit_flow
         context.selector.register(router.socket.fileno(), EVENT_READ, self._send_to_balancer)
         after(0.0, self._send_to_balancer)  # the descriptor signals only after an empty read
+
+    @property
+    def is_idle(self) -> bool:
+        """Return True if all requests are answered, and the answers have left this process."""
+        return not (self._open_requests or self._encrypting_bytes or self._client.unsent)
 
     def _connect(self, identity: bytes) -> None:
         self._balancer = ByteStream.connect(self._context.balancer_path, self._context.selector)
@@ -83,7 +88,7 @@ class Tunnel:
         if not messages or (not self._routing_id and not self._adopt(messages[0][0])):
             return
         self._incomplete_bytes = 0
-        self.open_requests += len(messages)
+        self._open_requests += len(messages)
         self._balancer.send(b"".join([encode_message(frames[1:]) for frames in messages]))
         self._limit_flow()
 
@@ -109,13 +114,13 @@ class Tunnel:
 
     def _encrypt(self, data: bytes) -> None:
         if not data:
-            self._finish()
+            self.finish()
             return
         self._replies.feed(data)
         for *envelope, body in self._replies.take():
             self._messages.send([self._routing_id, *envelope], body)
             self._encrypting_bytes += len(body)
-            self.open_requests -= 1
+            self._open_requests -= 1
         self._limit_flow()
         self._send_to_balancer()  # a send may have consumed the signal of the descriptor
 
@@ -131,8 +136,9 @@ class Tunnel:
 
     # --- the end ----------------------------------------------------------------------------------
 
-    def _finish(self) -> None:
-        """Let libzmq send the last replies and disconnect, because the balancer has done so."""
+    def finish(self) -> None:
+        """Pass on no further request. Let libzmq send the last replies and disconnect."""
+        self._balancer.close()
         self._close_router(LINGER_S)
         self._after(LINGER_S, self.close)
 

@@ -15,13 +15,12 @@ from balancer.launcher.event_loop import Loop
 from balancer.remote_worker.handshake import Handshake
 from balancer.remote_worker.relay import LINGER_S, relay, shut_down
 from balancer.server.listener import Acceptor, Listener
+from balancer.wire.curve_handshake import LOG_INTERVAL_S, TOO_MANY
 from balancer.wire.encoding import WireError
 
 HANDSHAKES_MAX = 64
 CONNECTIONS_MAX = 120
 """Each has two descriptors, and macOS allows a process 256 by default."""
-LOG_INTERVAL_S = 60.0
-TOO_MANY = "too many handshakes are open, most of them from its host"
 NO_THREADS = "no thread can be started: raise `ulimit -u`"
 
 

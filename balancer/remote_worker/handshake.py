@@ -7,23 +7,23 @@ from contextlib import suppress
 from time import monotonic
 
 from balancer.wire.curve_handshake import (
+    BYTES_MAX,
     FIRST_BYTES,
     GREETING,
+    INVALID,
     OPENING_BYTES,
     REFUSAL,
+    TIMEOUT_S,
+    TOO_LONG,
+    TOO_SLOW,
     WRONG_KEY,
     check_opening,
     command_names,
 )
 from balancer.wire.encoding import WireError
 
-TIMEOUT_S = 2.0
-BYTES_MAX = 4096
 _MECHANISM_END = 32
 """The first bytes of a greeting name the mechanism. The rest is padding."""
-TOO_SLOW = f"it did not complete its handshake within {TIMEOUT_S:g} s"
-TOO_LONG = f"it sent more than {BYTES_MAX} bytes before the end of its handshake"
-INVALID = "its handshake is invalid: it needs a REQ or DEALER socket and both halves of the key"
 
 
 class Handshake:

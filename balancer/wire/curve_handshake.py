@@ -16,6 +16,16 @@ OPENING_BYTES = len(GREETING) + 2 + 200
 REFUSAL = encode_command(b"ERROR", b"\x03400")
 """libzmq reports this to its user as HANDSHAKE_FAILED_AUTH."""
 
+TIMEOUT_S = 2.0
+BYTES_MAX = 4096
+"""A handshake needs some 600 bytes, and more for an identity and other metadata."""
+LOG_INTERVAL_S = 60.0
+"""Each of the following causes is logged at most this often."""
+
+TOO_SLOW = f"it did not complete its handshake within {TIMEOUT_S:g} s"
+TOO_LONG = f"it sent more than {BYTES_MAX} bytes before the end of its handshake"
+TOO_MANY = "too many handshakes are open, most of them from its host"
+INVALID = "its handshake is invalid: it needs a REQ or DEALER socket and both halves of the key"
 NO_KEY = "it has no key: give it the key file of this cluster"
 WRONG_KEY = "it has a wrong or an old key: give it the key file of this cluster"
 PLAIN = "it uses PLAIN, not CURVE: give it the key file of this cluster"

@@ -13,8 +13,9 @@ from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys
 
 
-def raw(cluster):
-    return socket.create_connection(("127.0.0.1", int(cluster.address.split(":")[2])), timeout=20)
+def raw(cluster, host="127.0.0.1"):
+    port = int(cluster.address.split(":")[2])
+    return socket.create_connection(("127.0.0.1", port), timeout=20, source_address=(host, 0))
 
 
 def read_to_end(connection):
@@ -66,9 +67,10 @@ def test_other_peers_are_disconnected(cluster, data, cause):
 
 def test_open_handshakes_keep_no_client_out(cluster, connect):
     with ExitStack() as stack:
+        stack.enter_context(raw(cluster, "127.0.0.2"))  # the oldest, but alone on its host
         for _ in range(HANDSHAKES_MAX + 50):
             stack.enter_context(raw(cluster))
-        cluster.wait_for_log("too many handshakes")
+        assert "at 127.0.0.1" in cluster.wait_for_log("too many handshakes")
         assert is_served(connect(cluster))
 
 

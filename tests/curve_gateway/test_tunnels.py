@@ -29,6 +29,13 @@ def test_a_req_socket_gets_its_answer(cluster, connect, size):
     assert receive(client)["body"] == request
 
 
+def test_the_limit_of_a_message_does_not_count_earlier_ones(cluster, connect):
+    client = connect(cluster)
+    for _ in range(7):
+        send(client, {"padding": bytes(10 * MB)})
+        assert receive(client)["status"] == 200
+
+
 def test_envelopes_come_back(cluster, connect):
     client, envelope = connect(cluster), [b"a", b"b", b"", b"c", b""]
     client.send_multipart([*envelope, msgpack.packb(1)])
@@ -57,12 +64,13 @@ def test_limits_hold_for_each_client_and_its_requests_end_with_it(cluster, conne
     assert receive(polite)["body"] == "polite"
 
 
-def test_unread_answers_stay_within_the_limits_of_the_balancer(cluster, connect):
+def test_unread_answers_stay_within_the_limits_of_the_balancer(own_cluster, connect):
+    cluster = own_cluster  # a used gateway would keep the answers in memory that it has freed
     client, gateway = connect(cluster, rcvhwm=1), pid_of(cluster, "balancer.curve_gateway")
     before = pss_bytes(gateway)
     for _ in range(100):
         send(client, {"size": MB})
-    client.poll(30_000)
+    wait_until(lambda: cluster.look()["totals"]["requests"] == 100, 30)
     wait_until(lambda: all(one["state"] == "idle" for one in cluster.look()["workers"]), 30)
     assert is_served(connect(cluster))
     assert pss_bytes(gateway) - before < 20 * MB
