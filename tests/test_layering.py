@@ -36,7 +36,8 @@ MAY_USE = {
         supported_systems""",
     "server": """config, control, core, wire, unix_stream, zmq_socket, histogram, memory_allocator,
         parent_death, descriptor_limit, keys""",
-    "worker": "keys, values, wire, unix_stream, handler_exceptions, memory_allocator, parent_death",
+    "worker": """keys, values, wire, unix_stream, handler_exceptions, memory_allocator,
+        parent_death, zmq_socket""",
     "dashboard": "web, control, core, chart_points, histogram, printable_text, parent_death",
     "launcher": """keys, web, config, control, command_name, printable_text, parent_death,
         descriptor_limit""",
@@ -81,7 +82,7 @@ USED_BY = {
         balancer.server.transport balancer.server.worker_links balancer.server.worker_link
         balancer.server.stream_link balancer.server.worker_socket balancer.zmq_socket
         balancer.client.dealer balancer.client.dialer balancer.client.sockets
-        balancer.worker.__main__ balancer.worker.rep_socket
+        balancer.worker.__main__ balancer.worker.rep_socket balancer.worker.refusal_log
         balancer.worker.router_socket balancer.worker.keyed_server
         balancer.server.keyed_link""",
     "_socket": "balancer.unix_stream balancer.worker.inbox",

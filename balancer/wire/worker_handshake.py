@@ -93,6 +93,7 @@ def _examine_curve(start: bytes) -> Generator[Step, bytes, Capabilities]:
         # libzmq disconnects at the last byte of a greeting with another mechanism, perhaps before
         # it has named its own.
         theirs = yield Step(len(rest), rest[:-1], OPTIONAL_TIMEOUT_S)
+        yield Step(0, rest[-1:])  # so that a worker without a key can log the cause
     except TimeoutError:
         theirs = yield Step(len(rest), rest[-1:])
     curve_handshake.check_opening(start + theirs)

@@ -57,7 +57,7 @@ class Inbox:
         self._only_stream_ready: list[tuple[int, int]] | None = None
         """What polling returns if only the stream is readable, which is almost always the case."""
         self._poll: Poll = select.poll() if poll is None else poll
-        for source in (stop, rep, self._listener):
+        for source in (stop, rep, rep.refusals, self._listener):
             if source is not None:
                 self._poll.register(source, POLLIN)
 
@@ -86,6 +86,8 @@ class Inbox:
                 return frames
             if self._stop.fileno() in ready:
                 self._stop.clear()
+            if ready and self._rep.refusals is not None:
+                self._rep.refusals.write()
             if self._listener is not None and self._listener.fileno() in ready:
                 self._accept(self._listener)
         return None

@@ -40,13 +40,18 @@ class RepSocket:
         # By default, libzmq finds only IPv4 addresses.
         self._socket.setsockopt(zmq.IPV6, int("[" in address))
         configure(self._socket)
+        self.refusals = None
+        if address.startswith("tcp:"):  # only tcp has keys, and most workers use ipc
+            from balancer.worker.refusal_log import RefusalLog
+
+            self.refusals = RefusalLog(self._socket)
         # Set the umask first: if the mode of an ipc path is changed after the bind, another user
         # may already be connected.
         umask = os.umask(0o177)
         try:
             self._socket.bind(address)
         except zmq.ZMQError:
-            self._socket.close()
+            self.close()
             raise
         finally:
             os.umask(umask)
@@ -99,4 +104,6 @@ class RepSocket:
         self._send(last)
 
     def close(self) -> None:
+        if self.refusals is not None:
+            self.refusals.close()
         self._socket.close()

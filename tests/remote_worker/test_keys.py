@@ -68,3 +68,15 @@ def test_an_idle_connection_with_a_removed_key_is_closed(tmp_path):
     with linked(tmp_path) as (worker, cluster):
         write_keys(worker.key, OTHER)
         cluster.wait_for_log("it has a wrong or an old key", TIMEOUT_S)
+
+
+def test_a_worker_without_a_key_is_named_at_both_ends(tmp_path):
+    with Worker(tmp_path, secrets=()) as worker, cluster_for(tmp_path, worker.address) as cluster:
+        cluster.wait_for_log("cannot be used: it has no key", TIMEOUT_S)
+        worker.wait_for_log("start this worker with --key")
+
+
+def test_the_log_says_that_a_refused_file_removes_no_key(tmp_path):
+    with Worker(tmp_path) as worker:
+        worker.key.chmod(0o644)
+        worker.wait_for_log("the previous keys stay valid: other users can open")
