@@ -51,6 +51,7 @@ class Connection(Generic[Owner]):
         self._dialer = Dialer(address, key, now)
         self._reconnect, self._sockets = self._dialer.policy, self._dialer.sockets
         self._pid = getpid()
+        self._check_silence_at = None if key is None else now
         self._ids = itertools.count(1)
         self._calls: dict[bytes, Call[Owner]] = {}
         self._queue: CallQueue[Owner] = CallQueue()
@@ -89,6 +90,8 @@ class Connection(Generic[Owner]):
     def next_deadline(self) -> float:
         """Return when ``advance`` must be called even if nothing arrives; it may be infinite."""
         end_at = self._deadlines.next_at()
+        if self._check_silence_at is not None and self._calls:
+            end_at = min(end_at, self._check_silence_at)
         if self._dealer is None and self._queue:
             return min(end_at, self._reconnect.next_at)
         if self._dealer is not None and not self._dealer.is_ready and self._calls:
@@ -138,6 +141,8 @@ class Connection(Generic[Owner]):
         """Read, reconnect, send and expire calls, without blocking. Then look into ``ended``."""
         if self.is_closed:
             return
+        if self._check_silence_at is not None and now >= self._check_silence_at:
+            self._check_silence(now)
         if self._retired:
             for dealer in list(self._retired):
                 self._read_retired(dealer)
@@ -240,6 +245,13 @@ class Connection(Generic[Owner]):
         return unreachable_reply(call, self._reconnect.addresses, self._dialer.refusals)
 
     # --- connecting -----------------------------------------------------------------------------
+
+    def _check_silence(self, now: float) -> None:
+        from balancer.keys.silence import CHECK_INTERVAL_S  # a client without a key starts faster
+
+        self._check_silence_at = now + CHECK_INTERVAL_S
+        for dealer in filter(None, [self._dealer, *self._retired]):
+            dealer.check_silence()
 
     def _retire(self, dealer: Dealer) -> None:
         """Stop sending on this socket, but keep it open for the answers to accepted calls."""

@@ -18,6 +18,8 @@ REPLY_BYTES_MAX = 1024 * 1024 * 1024
 """Far above any sensible max_body: no reply that the balancer accepts may end the connection."""
 _NEVER_RECONNECT_MS = 3_600_000
 _MESSAGES_PER_TURN = 1000
+_HEARTBEAT_IVL_MS = 1000
+_HEARTBEAT_TIMEOUT_MS = 3000
 
 # Plain numbers, because arithmetic with pyzmq's enumerations costs more than the calls themselves.
 _CAN_READ = int(zmq.POLLIN)
@@ -58,6 +60,7 @@ class Dealer:
         """The reason, if the handshake has failed because of a key."""
         self.is_ready = False
         self._is_lost = False
+        self._is_silent: Callable[[], bool] | None = None
         # The following attributes are for signal handlers that raise an exception, as for Ctrl-C.
         # Each is set before a step and cleared after it, so that an interrupted step is noticed
         # later.
@@ -75,7 +78,8 @@ class Dealer:
         self._set_options(self._socket)
         self._socket.ipv6 = "[" in address  # by default, libzmq finds only IPv4 addresses
         try:
-            self._monitor = _Monitor(context, self._socket, _EVENTS)
+            events = _EVENTS if secret is None else _EVENTS | zmq.EVENT_CONNECTED
+            self._monitor = _Monitor(context, self._socket, events)
         except BaseException:  # such as too many open files
             self._socket.close(0)
             raise
@@ -95,15 +99,33 @@ class Dealer:
         dealer.reconnect_ivl = _NEVER_RECONNECT_MS
         dealer.connect_timeout = 1000
         dealer.handshake_ivl = 1000
-        dealer.heartbeat_ivl = 1000
-        dealer.heartbeat_timeout = 3000
+        dealer.heartbeat_ivl = _HEARTBEAT_IVL_MS
+        dealer.heartbeat_timeout = _HEARTBEAT_TIMEOUT_MS
         dealer.maxmsgsize = REPLY_BYTES_MAX
 
     def _protect(self, secret: bytes) -> None:
         from balancer.keys.curve import protect_client  # a client without a key starts faster
+        from balancer.keys.silence import FRAME_TIMEOUT_MS, has_counters
 
         protect_client(self._socket, secret)
         self._socket.handshake_ivl = 2000  # CURVE needs more round trips
+        if has_counters():
+            self._socket.heartbeat_timeout = FRAME_TIMEOUT_MS
+            # An idle client makes no checks. The kernel then detects a host that is cut off.
+            self._socket.tcp_maxrt = _HEARTBEAT_TIMEOUT_MS
+
+    def _watch_silence(self, descriptor: int) -> None:
+        from balancer.keys.silence import Silence, has_counters
+
+        if has_counters():
+            limit_s = (_HEARTBEAT_IVL_MS + _HEARTBEAT_TIMEOUT_MS) / 1000
+            self._is_silent = Silence(descriptor, limit_s).check
+
+    def check_silence(self) -> None:
+        """Set ``is_broken`` if a connection with a key has been silent for too many checks."""
+        self.read_events()
+        if self._is_silent is not None and not self.is_broken:
+            self._is_lost = self._is_silent()
 
     @property
     def is_broken(self) -> bool:
@@ -135,6 +157,8 @@ class Dealer:
         for event, detail in self._monitor.read():
             if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
                 self.is_ready = True
+            elif event == zmq.EVENT_CONNECTED:
+                self._watch_silence(detail)
             else:
                 self.refusal = self.refusal or self._read_refusal(event, detail)
                 self._is_lost = True

@@ -195,6 +195,8 @@ class Links:
             callback = partial(self._readable.append, link)
             self._selector.register(descriptor, selectors.EVENT_READ, callback)
         self._selector.register(monitor, selectors.EVENT_READ, lambda: self._on_monitor_event(link))
+        if isinstance(link, KeyedLink):
+            link.watch_silence(self._after, self._on_monitor_event)
         self.needs_check[link] = None
 
     def _link_to(

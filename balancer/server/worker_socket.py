@@ -9,6 +9,7 @@ detects a busy loop.
 
 import zmq
 
+from balancer.keys import silence
 from balancer.keys.curve import protect_client
 from balancer.server.worker_diagnosis import NO_LISTENER
 from balancer.wire import size_limits
@@ -17,6 +18,7 @@ from balancer.zmq_socket import Monitor
 
 HEARTBEAT_IVL_MS = 500
 HEARTBEAT_TIMEOUT_MS = 1500
+SILENCE_MAX_S = (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000
 HANDSHAKE_IVL_MS = 1000
 CURVE_HANDSHAKE_IVL_MS = 1500
 """CURVE needs one more round trip. This is less than the time after which a worker logs a peer."""
@@ -48,8 +50,12 @@ def connect(
     if secret is not None:
         _configure_for_network(request, secret)
     usable = zmq.EVENT_HANDSHAKE_SUCCEEDED if capabilities.sends_ready else zmq.EVENT_CONNECTED
+    events = int(usable) | sum(LOSS_CAUSES)
+    if secret is not None and capabilities.answers_heartbeats and silence.has_counters():
+        request.heartbeat_timeout = silence.FRAME_TIMEOUT_MS
+        events |= int(zmq.EVENT_CONNECTED)  # it tells KeyedLink the descriptor to watch
     try:
-        monitor = Monitor(context, request, usable | sum(LOSS_CAUSES))
+        monitor = Monitor(context, request, events)
     except zmq.ZMQError:
         request.close(0)
         raise
