@@ -114,7 +114,7 @@ def test_the_options_are_those_of_an_executor(tmp_path: Path) -> None:
     with joblib.parallel_config(backend="balancer", n_jobs=2, retries=1):
         results = Parallel()(delayed(calls.crash_once)(marker) for marker in markers)
     assert results == ["survived"] * 3
-    with pytest.raises(TypeError, match="unexpected keyword argument 'retry'"):
+    with pytest.raises(TypeError, match="no argument 'retry'"):
         Parallel(backend="balancer", n_jobs=2, retry=1)([delayed(os.getpid)()])
 
 

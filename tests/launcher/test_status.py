@@ -39,7 +39,7 @@ def test_one_that_is_overdue_says_since_when_and_on_what() -> None:
 def test_an_endpoint_says_what_is_done_about_it() -> None:
     assert why_not_endpoint({}) == "not reached; still trying to connect"
     assert why_not_endpoint({"state": "down"}) == why_not_endpoint({})
-    assert why_not_endpoint({"state": "connecting"}) == "connecting"
+    assert "has not answered the probe" in why_not_endpoint({"state": "connecting"})
     assert [why_not_endpoint({"state": state}) for state in ("idle", "busy")] == ["", ""]
 
 
