@@ -12,6 +12,8 @@ from balancer.core.pool import Member, Pool
 from balancer.core.queue import Queue
 from balancer.core.request_lifecycle import Request
 
+# Used for every batch. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_NONE, _EACH, _WHOLE = Batching.NONE, Batching.EACH, Batching.WHOLE
 _GROUP_MIN = 3
 """Only groups of this size share a worker while another is idle. Two requests are done sooner by
 two workers, with a processor each: measured, a fifth more requests."""
@@ -39,9 +41,9 @@ def rest_of_batch(
     The queue is not searched. The batch ends before the first request that cannot join it, so no
     request overtakes another.
     """
-    if limits.batch_max == 1 or member.batching is Batching.NONE or first.must_run_alone:
+    if limits.batch_max == 1 or member.batching is _NONE or first.must_run_alone:
         return []
-    if member.batching is Batching.EACH and not member.pool.service.fits_two(limits.batch_budget_s):
+    if member.batching is _EACH and not member.pool.service.fits_two(limits.batch_budget_s):
         return []
     try_start_min_s = limits.try_start_min_s
     if first.deadline - now < try_start_min_s:
@@ -82,7 +84,7 @@ def _requests_max(member: Member, waiting: int, limits: Limits) -> int:
     in order to share a batch.
     """
     pool = member.pool
-    if member.batching is Batching.WHOLE:
+    if member.batching is _WHOLE:
         most = limits.batch_max if limits.batch_wait_s else _share(waiting, len(pool.idle))
     else:
         share = max(_share(waiting, pool.serving), pool.service.requests_per_dispatch())

@@ -24,7 +24,7 @@ from balancer.core.once_ids import OnceIds
 from balancer.core.pool import Pools
 from balancer.core.queue import Queue
 from balancer.core.request_lifecycle import Request
-from balancer.core.request_phases import Phase, Signal
+from balancer.core.request_phases import TRANSITIONS, Phase, Signal
 from balancer.core.retry_after import retry_after_s
 from balancer.core.routes import Routes
 from balancer.core.session_affinity import Affinity, rate_answer
@@ -243,7 +243,7 @@ class Requests:
                 self.deadlines.cancel(request.affinity.alarm)
         if request.overdue:
             self.recall_overdue(request)
-        request.move(signal)
+        request.phase = TRANSITIONS[request.phase, signal]  # an inlined ``move``
         if request.once and not (signal is _ANSWERED or request.may_have_run or was_trying):
             self.once_ids.forget(request)
         del self._open[request.id]

@@ -81,9 +81,12 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
 
 def _respond(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
     try:
-        request = unpack_value(task.payload)
-    except encoding.WireError as unreadable:  # compiled code wants each name to be of one type
-        return worker_messages.encode_error(400, str(unreadable))
+        request = encoding.unpack(task.payload, strict_map_key=False)
+    except Exception:  # rare; the line above saves plain values two calls
+        try:
+            request = unpack_value(task.payload)
+        except encoding.WireError as unreadable:  # compiled code wants one type for each name
+            return worker_messages.encode_error(400, str(unreadable))
     now, expires_at = time.monotonic(), task.expires_at
     if expires_at is not None and now >= expires_at:
         return worker_messages.EXPIRED_REPLY

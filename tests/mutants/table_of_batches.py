@@ -13,7 +13,7 @@ BATCHES: dict[str, Slips] = {
             ":\n",
         ),
         "whoever is there gets a batch": (
-            " or member.batching is Batching.NONE",
+            " or member.batching is _NONE",
             "",
         ),
         "a batch may hold one more": (
