@@ -652,6 +652,10 @@ def test_interrupts_at_any_moment_never_mix_up_answers() -> None:
                     signal.setitimer(signal.ITIMER_REAL, 0)
                 except Interrupted:
                     interrupts += 1
+                    # On a slow machine, every further attempt to connect would be interrupted. Each
+                    # leaves a context behind, until select() fails in other tests.
+                    if interrupts % 2 == 0:
+                        assert client.call("between") == "between"
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
             signal.signal(signal.SIGALRM, before)
