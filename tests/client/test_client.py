@@ -654,7 +654,7 @@ def test_interrupts_at_any_moment_never_mix_up_answers() -> None:
                     interrupts += 1
                     # On a slow machine, every further attempt to connect would be interrupted. Each
                     # leaves a context behind, until select() fails in other tests.
-                    if interrupts % 2 == 0:
+                    if interrupts % 10:
                         assert client.call("between") == "between"
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
