@@ -170,7 +170,8 @@ class Faults:
         kinds = self._to_blame(operation, outcome.at)
         is_fragile = operation.once or operation.shell in ("req", "dealer")
         if operation.kind == "empty" and outcome.label == EXHAUSTED:
-            return _has_lacked_one(operation, outcome, kinds)
+            is_lost = operation.once and _has_lost_its_worker(outcome, kinds)
+            return is_lost or _has_lacked_one(operation, outcome, kinds)
         if outcome.label == POISONED:
             return self._has_met_one_each_time(operation, outcome)
         return any(
@@ -239,6 +240,12 @@ def _is_given_up_early(operation: Operation, outcome: Outcome) -> bool:
     """Whether somebody was left to ask: whatever may be run again goes to a second worker."""
     tried = {worker for worker, _ in outcome.tried}
     return outcome.label == EXHAUSTED and not operation.once and len(tried) < 2
+
+
+def _has_lost_its_worker(outcome: Outcome, kinds: Sequence[str]) -> bool:
+    """Return True if a fault ended the last attempt. A ``once`` request gets no further one."""
+    has_failed = any(why in STRIKES for _, why in outcome.tried[-1:])
+    return has_failed and not TAKE_WORKERS_AWAY.isdisjoint(kinds)
 
 
 def _has_lacked_one(operation: Operation, outcome: Outcome, kinds: Sequence[str]) -> bool:

@@ -401,6 +401,23 @@ def test_what_most_workers_decline_may_find_nobody_who_is_back_in_time(tale: Tal
     assert tale.found() == ["C9", "C9"]  # it did not wait; nobody was killed
 
 
+@pytest.mark.parametrize(
+    ("once", "last_attempt", "fault", "found"),
+    [
+        (True, "died", "kill", []),
+        (False, "died", "kill", ["C9"]),
+        (True, "empty", "kill", ["C9"]),
+        (True, "died", "stop-balancer", ["C9"]),
+    ],
+)
+def test_a_declined_once_request_ends_with_its_worker(tale, once, last_attempt, fault, found):
+    tale.asked(kind="empty", once=once)
+    tried = (("w1", "empty"), ("w2", last_attempt))
+    tale.replied("a", 503, "exhausted", may_have_run=True, tried=tried)
+    tale.broke(fault, 0.2, 0.2)
+    assert tale.found() == found
+
+
 @pytest.mark.parametrize("fault", ["descriptors", "stop-balancer"])
 def test_who_is_in_a_hurry_may_not_be_let_in(tale: Tale, fault: str) -> None:
     for op, kind, at in (
