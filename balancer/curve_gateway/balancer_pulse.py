@@ -23,14 +23,17 @@ class BalancerPulse:
     def is_frozen(self) -> bool:
         return self._missed > self._missed_max
 
-    def ping(self) -> None:
-        """Send the next PING, or connect if the balancer is new."""
+    def connect(self) -> None:
+        """Begin to watch the balancer if it is new."""
         if self._stream is None:
             with suppress(OSError):  # it is down, which each tunnel notices itself
                 stream = ByteStream.connect(self._context.balancer_path, self._context.selector)
                 self._stream, stream.on_data = stream, self._on_data
                 stream.send(OPENING)
-        elif not self.is_frozen:
+
+    def ping(self) -> None:
+        """Send the next PING."""
+        if self._stream is not None and not self.is_frozen:
             self._missed += 1
             self._stream.send(_PING)
 

@@ -79,6 +79,7 @@ class Gateway:
         if self._pulse.is_frozen:
             handshake.refuse(FROZEN)
             return
+        self._pulse.connect()
         try:
             tunnel = Tunnel(self._context, handshake.client, router, self._after, self._on_closed)
         except OSError:  # the balancer is down; the client has sent no request yet
@@ -113,6 +114,7 @@ class Gateway:
                 self._report(self.tunnels[tunnel], "disconnected", KEY_REMOVED)
                 tunnel.finish()
         self._pulse.ping()
+        self._pulse.connect()
         if self._pulse.is_frozen:
             for tunnel in list(self.tunnels):
                 tunnel.close(FROZEN)
