@@ -17,6 +17,8 @@ ENCRYPTING_BYTES_MAX = 1024 * 1024
 """No further replies are read while libzmq has this much to encrypt."""
 LINGER_S = 2.0
 """Time that a client gets for its last replies after the balancer has disconnected."""
+_TTL_BYTES = 2
+"""A PING is this much longer than its PONG (RFC 37)."""
 _FRAMES_MAX = RETURNED_FRAMES_MAX + 4
 """The balancer refuses a message with fewer frames already, so further ones can be dropped."""
 
@@ -126,6 +128,8 @@ class Tunnel:
 
     def _send_to_client(self, data: bytes) -> None:
         if data:
+            if not self._encrypting_bytes:  # a PONG, so libzmq no longer holds the PING
+                self._incomplete_bytes = max(0, self._incomplete_bytes - len(data) - _TTL_BYTES)
             self._encrypting_bytes = max(0, self._encrypting_bytes - len(data))
             self._client.send(data)
             self._limit_flow()

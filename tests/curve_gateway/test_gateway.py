@@ -1,0 +1,76 @@
+"""A gateway in this process, with small limits, in front of a real cluster."""
+
+import time
+from contextlib import closing
+from selectors import EVENT_READ
+from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+
+import pytest
+import zmq
+
+from balancer.curve_gateway.curve_router import GatewayContext
+from balancer.curve_gateway.gateway import Gateway
+from balancer.keys.curve import Authenticator, new_secret
+from balancer.keys.key_file import KeyFile
+from balancer.launcher.event_loop import Loop
+from balancer.server.listener import Listener
+from tests.cluster.running import Cluster, free_address
+from tests.curve_gateway.jobs import send
+from tests.keys.files import write_keys
+from tests.slow_relay import SlowRelay
+
+MESSAGE_BYTES_MAX = 4000
+
+
+@pytest.fixture(scope="module")
+def balancer_path():
+    with (
+        TemporaryDirectory(dir="/tmp") as folder,
+        Cluster("tests.curve_gateway.jobs:work", "-w", "2", bind=f"ipc://{folder}/balancer"),
+    ):
+        yield f"{folder}/balancer"
+
+
+@pytest.fixture
+def gateway(balancer_path, tmp_path):
+    def run_until(condition):
+        deadline = time.monotonic() + 60
+        while not condition():
+            assert time.monotonic() < deadline, log
+            loop.turn()
+
+    secret, address, log, zmq_context = new_secret(), free_address(), [], zmq.Context()
+    keys = KeyFile(write_keys(tmp_path / "key", secret))
+    with closing(Loop()) as loop, closing(Listener(address)) as listener:
+        authenticator = Authenticator(zmq_context, keys.secrets)
+        loop.selector.register(authenticator, EVENT_READ, authenticator.answer)
+        context = GatewayContext(zmq_context, loop.selector, balancer_path, MESSAGE_BYTES_MAX)
+        tunnels = Gateway(context, listener, keys, 10, loop.after, log.append).tunnels
+        yield SimpleNamespace(
+            address=address, secret=secret, log=log, tunnels=tunnels, run_until=run_until
+        )
+        for tunnel in list(tunnels):
+            tunnel.close()
+        for key in list(loop.selector.get_map().values()):
+            key.fileobj.close()
+    zmq_context.destroy(0)
+
+
+def test_heartbeats_do_not_count_toward_the_limit_of_a_message(gateway, connect):
+    with SlowRelay(gateway.address, bytes_per_s=1e9) as relay:
+        connect(relay, gateway.secret, heartbeat_ivl=10, heartbeat_timeout=60_000)
+        gateway.run_until(lambda: relay.copied_bytes > 3 * MESSAGE_BYTES_MAX)
+        assert (gateway.log, len(gateway.tunnels)) == ([], 1)
+
+
+def test_an_open_request_does_not_keep_a_removed_key_valid(gateway, connect, tmp_path, monkeypatch):
+    monkeypatch.setattr("balancer.curve_gateway.gateway.REMOVED_KEY_GRACE_S", 0.3)
+    client = connect(gateway)
+    send(client, {"after": str(tmp_path / "end")})
+    gateway.run_until(lambda: any(not tunnel.is_idle for tunnel in gateway.tunnels))
+    write_keys(tmp_path / "key", new_secret())
+    gateway.run_until(lambda: not gateway.tunnels)
+    assert "its key was removed" in gateway.log[0]
+    assert not client.poll(0)
+    (tmp_path / "end").touch()
