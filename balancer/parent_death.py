@@ -13,6 +13,7 @@ import select
 import signal
 import sys
 import threading
+from argparse import ArgumentParser, Namespace
 
 CLONE_FILES = 0x400
 PR_SET_PDEATHSIG = 1
@@ -33,6 +34,16 @@ def die_with_parent(parent_pid: int) -> None:
     # If the parent died before the call above, no signal will be sent.
     if os.getppid() != parent_pid:
         os._exit(1)
+
+
+def attach_to_launcher(parser: ArgumentParser) -> Namespace:
+    """Parse the command line, with the two arguments that the launcher adds. Have this process die
+    with the launcher."""
+    parser.add_argument("--launcher-fd", type=int, required=True)
+    parser.add_argument("--launcher-pid", type=int, required=True)
+    arguments = parser.parse_args()
+    die_with_parent(arguments.launcher_pid)
+    return arguments
 
 
 def watch(fd: int) -> None:

@@ -18,7 +18,7 @@ from balancer.keys.curve import Authenticator
 from balancer.keys.key_file import KeyFile, KeyFileError
 from balancer.keys.self_test import Unprotected, prove_protection
 from balancer.launcher.event_loop import Loop
-from balancer.parent_death import die_with_parent
+from balancer.parent_death import attach_to_launcher
 from balancer.server.listener import CannotBind, Listener
 
 CONNECTIONS_MAX = 10_000
@@ -90,10 +90,7 @@ def _avoid_preemption() -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m balancer.curve_gateway")
-    parser.add_argument("--launcher-fd", type=int, required=True)
-    parser.add_argument("--launcher-pid", type=int, required=True)
-    arguments = parser.parse_args()
-    die_with_parent(arguments.launcher_pid)
+    arguments = attach_to_launcher(parser)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # the launcher stops this process last
     _avoid_preemption()

@@ -9,7 +9,7 @@ import warnings
 
 from balancer.dask_engine.engine import Engine
 from balancer.dask_engine.launcher_link import LauncherLink
-from balancer.parent_death import die_with_parent
+from balancer.parent_death import attach_to_launcher
 
 
 async def _run(connection: socket.socket) -> None:
@@ -21,10 +21,7 @@ async def _run(connection: socket.socket) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m balancer.dask_engine")
-    parser.add_argument("--launcher-fd", type=int, required=True)
-    parser.add_argument("--launcher-pid", type=int, required=True)
-    arguments = parser.parse_args()
-    die_with_parent(arguments.launcher_pid)
+    arguments = attach_to_launcher(parser)
     # The engine reports lost connections itself, and sends nothing that needs equal versions.
     logging.disable(logging.ERROR)
     warnings.filterwarnings("ignore", "Mismatched versions")

@@ -59,10 +59,7 @@ def serve(launcher: socket.socket) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser()
-    parser.add_argument("--launcher-fd", type=int, required=True)
-    parser.add_argument("--launcher-pid", type=int, required=True)
-    arguments = parser.parse_args()
-    parent_death.die_with_parent(arguments.launcher_pid)
+    arguments = parent_death.attach_to_launcher(parser)
     serve(socket.socket(fileno=arguments.launcher_fd))
 
 

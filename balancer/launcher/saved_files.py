@@ -84,10 +84,7 @@ def main() -> None:
     """Watch until the launcher ends."""
     parser = argparse.ArgumentParser(prog="python -m balancer.launcher.saved_files")
     parser.add_argument("--import-path", action="append", default=[])
-    parser.add_argument("--launcher-fd", type=int, required=True)
-    parser.add_argument("--launcher-pid", type=int, required=True)
-    arguments = parser.parse_args()
-    parent_death.die_with_parent(arguments.launcher_pid)
+    arguments = parent_death.attach_to_launcher(parser)
     parent_death.watch(arguments.launcher_fd)
     launcher = socket.socket(fileno=arguments.launcher_fd)
     try:

@@ -9,7 +9,7 @@ import sys
 
 from balancer.config.cluster import from_json
 from balancer.memory_allocator import keep_freed_memory
-from balancer.parent_death import die_with_parent
+from balancer.parent_death import attach_to_launcher
 from balancer.server.listener import CannotBind
 from balancer.server.loop import LauncherGone, Server
 
@@ -18,10 +18,7 @@ EXIT_CANNOT_BIND = 3
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m balancer", description=__doc__)
-    parser.add_argument("--launcher-fd", type=int, required=True)
-    parser.add_argument("--launcher-pid", type=int, required=True)
-    arguments = parser.parse_args()
-    die_with_parent(arguments.launcher_pid)
+    arguments = attach_to_launcher(parser)
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the launcher handles Ctrl-C
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # the launcher also stops the balancer
     launcher = socket.socket(fileno=arguments.launcher_fd)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from balancer.control.channel import Message, encode_message
-from balancer.parent_death import die_with_parent
+from balancer.parent_death import attach_to_launcher
 from balancer.web.access import Access
 from balancer.web.address import Address, known_hosts, receive_listener
 
@@ -32,10 +32,7 @@ def run(module: str, flag: str, load: Callable[[], Serve]) -> int:
     reported in one line instead of a traceback. ``flag`` is the option that sets the address.
     """
     parser = argparse.ArgumentParser(prog=f"python -m {module}")
-    parser.add_argument("--launcher-fd", type=int, required=True)
-    parser.add_argument("--launcher-pid", type=int, required=True)
-    arguments = parser.parse_args()
-    die_with_parent(arguments.launcher_pid)
+    arguments = attach_to_launcher(parser)
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the launcher handles Ctrl-C
     launcher = socket.socket(fileno=arguments.launcher_fd)
     listener = receive_listener(launcher)
