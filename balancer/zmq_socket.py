@@ -9,14 +9,13 @@ and its reply cost on the socket of a worker that has no Unix stream.
 
 import struct
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from functools import partial
 from itertools import count
 from types import MethodType
 from typing import Any
 
 import zmq
-from zmq.backend import Socket
+from zmq.backend import Socket, zmq_poll
 
 from balancer.wire.encoding import LARGE_BYTES
 
@@ -47,13 +46,14 @@ class ZmqSocket:
     left (zmq_getsockopt(3), ZMQ_FD).
     """
 
-    __slots__ = ("_receive_frame", "_send")
+    __slots__ = ("_poll_items", "_receive_frame", "_send")
 
     def __init__(self, socket: zmq.Socket[bytes]) -> None:
         self._receive_frame: Callable[[], zmq.Frame] = partial(
             MethodType(Socket.recv, socket), _NOBLOCK, False
         )
         self._send: Callable[[Any, int], None] = MethodType(Socket.send, socket)
+        self._poll_items = [(socket, _POLLIN)]
 
     def receive(self, frames_max: int) -> list[Part] | None:
         """Return the next message, or None. Keep only its first ``frames_max`` frames."""
@@ -74,14 +74,14 @@ class ZmqSocket:
     def receive_all(self, frames_max: int) -> list[list[bytes]]:
         """Return all messages that have arrived. Keep only their first ``frames_max`` frames."""
         receive, messages, parts = self._receive_frame, [], list[bytes]()
-        with suppress(zmq.Again):  # a message arrives whole, so this comes only between two
-            while True:
-                frame = receive()
-                if len(parts) < frames_max:
-                    parts.append(frame.bytes)
-                if not frame.more:
-                    messages.append(parts)
-                    parts = []
+        # A message arrives whole. Polling for the next one costs less than the exception ``Again``.
+        while parts or zmq_poll(self._poll_items, 0):
+            frame = receive()
+            if len(parts) < frames_max:
+                parts.append(frame.bytes)
+            if not frame.more:
+                messages.append(parts)
+                parts = []
         return messages
 
     def send(self, parts: Sequence[Any], last: Any) -> None:

@@ -7,16 +7,20 @@ not read stay in the balancer, which has limits for them.
 from collections.abc import Callable
 from selectors import EVENT_READ
 
-from balancer.curve_gateway.byte_stream import ByteStream
+from balancer.curve_gateway.byte_stream import READ_BYTES, ByteStream
 from balancer.curve_gateway.curve_router import CurveRouter, GatewayContext
 from balancer.wire.envelope import RETURNED_FRAMES_MAX
 from balancer.wire.zmtp_client import ReplyDecoder, encode_message, encode_opening
-from balancer.zmq_socket import ZmqSocket, has_message
+from balancer.zmq_socket import ZmqSocket
 
 ENCRYPTING_BYTES_MAX = 1024 * 1024
 """No further replies are read while libzmq has this much to encrypt."""
 LINGER_S = 2.0
 """Time that a client gets for its last replies after the balancer has disconnected."""
+COLLECT_S = 0.001
+"""Time for which the replies to a busy client collect. They then share system calls."""
+BUSY_REQUESTS_MIN = 32
+"""With fewer open requests, the workers could run out of work in that time."""
 _TTL_BYTES = 2
 """A PING is this much longer than its PONG (RFC 37)."""
 _FRAMES_MAX = RETURNED_FRAMES_MAX + 4
@@ -46,7 +50,7 @@ class Tunnel:
         self._messages = ZmqSocket(router.socket)
         self._routing_id = b""
         self._incomplete_bytes = self._encrypting_bytes = 0
-        self._is_closed = False
+        self._is_closed = self._is_collecting = False
         self._connect(b"")
         client.on_data, router.encrypted.on_data = self._decrypt, self._send_to_client
         client.on_sent = router.encrypted.on_sent = self._limit_flow
@@ -68,7 +72,8 @@ class Tunnel:
         client, encrypted, balancer = self._client, self._router.encrypted, self._balancer
         client.pause(bool(encrypted.unsent or balancer.unsent))
         encrypted.pause(bool(client.unsent))
-        balancer.pause(bool(client.unsent) or self._encrypting_bytes > ENCRYPTING_BYTES_MAX)
+        is_full = bool(client.unsent) or self._encrypting_bytes > ENCRYPTING_BYTES_MAX
+        balancer.pause(is_full or self._is_collecting)
 
     # --- requests ---------------------------------------------------------------------------------
 
@@ -84,7 +89,7 @@ class Tunnel:
             self._limit_flow()
 
     def _send_to_balancer(self) -> None:
-        if self._router.socket.closed or not has_message(self._router.socket):
+        if self._router.socket.closed:
             return
         messages = self._messages.receive_all(_FRAMES_MAX)
         if not messages or (not self._routing_id and not self._adopt(messages[0][0])):
@@ -119,12 +124,21 @@ class Tunnel:
             self.finish()
             return
         self._replies.feed(data)
-        for *envelope, body in self._replies.take():
+        replies = self._replies.take()
+        for *envelope, body in replies:
             self._messages.send([self._routing_id, *envelope], body)
             self._encrypting_bytes += len(body)
             self._open_requests -= 1
+        are_small_and_frequent = len(replies) > 1 and len(data) < READ_BYTES // 4
+        if are_small_and_frequent and self._open_requests >= BUSY_REQUESTS_MIN:
+            self._is_collecting = True
+            self._after(COLLECT_S, self._stop_collecting)
         self._limit_flow()
         self._send_to_balancer()  # a send may have consumed the signal of the descriptor
+
+    def _stop_collecting(self) -> None:
+        self._is_collecting = False
+        self._limit_flow()
 
     def _send_to_client(self, data: bytes) -> None:
         if data:

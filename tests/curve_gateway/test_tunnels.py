@@ -36,6 +36,15 @@ def test_the_limit_of_a_message_does_not_count_earlier_ones(cluster, connect):
         assert receive(client)["status"] == 200
 
 
+def test_a_busy_client_gets_every_reply(own_cluster, connect):
+    client, bodies = connect(own_cluster), []
+    for first in range(0, 2000, 200):
+        for number in range(first, first + 200):
+            send(client, number)
+        bodies += [receive(client)["body"] for _ in range(200)]
+    assert sorted(bodies) == list(range(2000))
+
+
 def test_envelopes_come_back(cluster, connect):
     client, envelope = connect(cluster), [b"a", b"b", b"", b"c", b""]
     client.send_multipart([*envelope, msgpack.packb(1)])
