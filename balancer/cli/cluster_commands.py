@@ -3,6 +3,7 @@
 import argparse
 import json
 import sys
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -27,6 +28,7 @@ STOP_MARGIN_S = 15.0
 """Time that a launcher may need after its drain_timeout to end every process."""
 ENDPOINTS_BYTES_MAX = 65_000
 """The launcher closes a connection whose command is much longer."""
+POLL_INTERVAL_S = 0.1
 
 Ask = Callable[[str, str], dict[str, Any]]
 WaitUntilGone = Callable[[str, float], bool]
@@ -36,6 +38,7 @@ def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> i
     """Run the command with its arguments. Raise ConfigError if those are wrong."""
     asked = parse_command(argv, word, _OPTIONS.get(word))
     as_json, must_check = asked.pop("json", False), asked.pop("check", False)
+    send = _restart_and_wait if asked.pop("wait", False) else ask
     words = {key: asked.pop(key) for key in _WORDS if key in asked}
     name = select_cluster(asked, environ)
     try:
@@ -47,7 +50,7 @@ def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> i
             return show_events(name, words, as_json)
         if word == "trace":
             return show_traces(name, words, as_json)
-        return _change_workers(word, name, words, as_json)
+        return _change_workers(word, name, words, as_json, send)
     except NotRunning as error:
         return fail_without_cluster(name, error)
     except KeyboardInterrupt:
@@ -106,10 +109,30 @@ def not_running(name: str) -> str:
             f"no cluster named {name!r} is running; choose another with --name: {', '.join(others)}"
         )
     option = "" if name == Config().name else f" --name {name}"
-    return f"no cluster named {name!r} is running; start one with: {TO_TYPE}{option}"
+    return f"no cluster named {name!r} is running; start one with: {TO_TYPE} [HANDLER]{option}"
 
 
-def _change_workers(word: str, name: str, words: Mapping[str, Any], as_json: bool) -> int:
+def _restart_and_wait(name: str, word: str, **words: Any) -> dict[str, Any]:
+    """Return when the old workers have ended, or with an error if a new one cannot start."""
+    if "error" in (progress := ask(name, "restarts")):
+        return progress
+    reply = ask(name, word, **words)
+    if "error" in reply or not (reply["changed"] or progress["under_way"]):
+        return reply
+    while (progress := ask(name, "restarts")).get("under_way"):
+        time.sleep(POLL_INTERVAL_S)
+    if error := progress.get("error") or progress["failure"]:
+        return {"error": error}
+    return reply | {"did": "the restart is complete"}
+
+
+def _change_workers(
+    word: str,
+    name: str,
+    words: Mapping[str, Any],
+    as_json: bool,
+    ask: Callable[..., dict[str, Any]],
+) -> int:
     if len(json.dumps(words.get("endpoints"))) > ENDPOINTS_BYTES_MAX:
         return fail(f"the list has more than {ENDPOINTS_BYTES_MAX} bytes: use dns://", FAILED)
     reply = ask(name, word, **words)
@@ -133,10 +156,12 @@ def _add_worker(parser: argparse.ArgumentParser) -> None:
     add_json(parser)
 
 
-def _add_worker_or_all(parser: argparse.ArgumentParser) -> None:
+def _add_restart(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "worker", metavar="WORKER", nargs="?", help="its name; without it, all workers"
     )
+    help = "return when the restart is complete; exit with 1 if a new worker cannot start"
+    parser.add_argument("--wait", action="store_true", help=help)
     add_json(parser)
 
 
@@ -158,7 +183,7 @@ _OPTIONS = {
     "drain": _add_worker,
     "ready": _add_worker,
     "kill": _add_worker,
-    "restart": _add_worker_or_all,
+    "restart": _add_restart,
     "scale": _add_scale,
     "events": add_events_options,
     "trace": add_trace_options,

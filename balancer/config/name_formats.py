@@ -16,6 +16,9 @@ def read_handler(text: str) -> str:
     parts = [*module.split("."), *attribute.split(".")]
     if colon and all(part.isidentifier() for part in parts):
         return text
+    if "," in text:
+        fix = "give each as an argument or list item of its own, without commas"
+        raise ValueError(f"{text!r} is not a handler; {fix}")
     example = "workers.demo:server1"
     if colon and ("/" in module or module.endswith(".py")):
         dotted = module.removesuffix(".py").removeprefix("./").strip("/").replace("/", ".")

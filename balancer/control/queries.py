@@ -10,6 +10,7 @@ request                                       reply
 ``stop``                                      ``drain_timeout_s``: limit until the cluster ends
 ``drain``, ``ready``, ``kill``: ``worker``    ``did``: what was done; ``changed``: false if nothing
 ``restart``: ``worker``, or all without       the same
+``restarts``                                  ``under_way``; ``failure``: a text, or empty
 ``scale``: ``pool``, ``workers``              the same
 ``trace``: ``request``, or ``last`` and       ``requests``: see ``balancer.server.traces``
 ``troubled``

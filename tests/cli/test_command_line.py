@@ -147,6 +147,7 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
         (["atop"], "(module:attribute), for example"),
         (["a:b", "status"], "'status' must be the first word: run_cluster.py status [options]"),
         (["a:"], "HANDLER: 'a:' is not a handler"),
+        (["a:b,a:c"], "HANDLER: 'a:b,a:c' is not a handler; give each as an argument"),
         (["--try-timout", "3s"], "unknown option '--try-timout'; did you mean '--try-timeout'?"),
         (["--try-timout=3s"], "unknown option '--try-timout'; did you mean '--try-timeout'?"),
         (["--dead", "3s"], "unknown option '--dead'"),
@@ -253,7 +254,7 @@ def test_without_a_cluster_a_command_says_how_to_start_one(command: str) -> None
     name = f"nobody-{os.getpid()}"
     exit_code, output, error = run(command, CLUSTER_NAME=name)
     assert (exit_code, output) == (1, "")
-    how = f"; start one with: python run_cluster.py --name {name}"
+    how = f"; start one with: python run_cluster.py [HANDLER] --name {name}"
     # Other tests may have some at the same time.
     assert re.fullmatch(
         f"no cluster named {name!r} is running({how}|; choose another with --name: .+)\n", error
