@@ -5,6 +5,7 @@ Python. A call of an Executor fails with ``WorkerDied`` or ``CallTimedOut`` if i
 Handlers import ``Decline`` to say *not mine*, ``Retry`` to say *not now*, ``BadRequest`` to say
 *your request is wrong*, and ``current``, which returns the ``Current`` request. ``task`` marks
 functions that clients call by their names. ``register_type`` lets objects of a class be sent.
+A failed call of a client raises a subclass of ``ClusterError``.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -14,6 +15,19 @@ if TYPE_CHECKING:
     from balancer.embedded.cluster import Cluster
     from balancer.embedded.executor import Executor
     from balancer.embedded.executor_errors import CallTimedOut, WorkerDied
+    from balancer.errors import (
+        ClusterError,
+        ClusterFailed,
+        DeadlineExceeded,
+        Duplicate,
+        HandlerError,
+        KeyRefused,
+        NoRoute,
+        Overloaded,
+        Poisoned,
+        TooLarge,
+        Unavailable,
+    )
     from balancer.values.registry import register_type
     from balancer.worker.handler import BadRequest, Current, Decline, Retry, current
     from balancer.worker.task import task
@@ -24,10 +38,21 @@ __all__ = [
     "CallTimedOut",
     "Client",
     "Cluster",
+    "ClusterError",
+    "ClusterFailed",
     "Current",
+    "DeadlineExceeded",
     "Decline",
+    "Duplicate",
     "Executor",
+    "HandlerError",
+    "KeyRefused",
+    "NoRoute",
+    "Overloaded",
+    "Poisoned",
     "Retry",
+    "TooLarge",
+    "Unavailable",
     "WorkerDied",
     "current",
     "register_type",
@@ -65,6 +90,10 @@ def __getattr__(name: str) -> Any:
         from balancer.worker.task import task
 
         return task
+    if name not in ("BadRequest", "Current", "Decline", "Retry", "current"):
+        from balancer import errors
+
+        return getattr(errors, name)
     from balancer.worker import handler
 
     # The next use finds it without this function: ``current`` is called for every request.

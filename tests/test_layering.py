@@ -28,7 +28,7 @@ MAY_USE = {
     "dask_engine": "launcher, config, control, parent_death",
     "http_gateway": "client, errors, control, core, wire, units, web",
     "bench": "client, config, control, wire, printable_text, histogram, units",
-    "balancer": "values, client, embedded, worker",
+    "balancer": "values, client, embedded, errors, worker",
     "joblib_backend": "embedded",
     "embedded": """values, client, launcher, worker, config, control, core, errors, wire,
         supported_systems""",
