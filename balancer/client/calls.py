@@ -93,7 +93,10 @@ class Request:
         msgpack cannot carry the payload.
         """
         for name in unknown:
-            raise TypeError(f"unknown option {name!r}; a call has {', '.join(_OPTIONS)}")
+            fix = "put values for the handler into the payload, as a dict"
+            if name == "chunksize":
+                fix = "the cluster's option batch_max groups requests"
+            raise TypeError(f"unknown option {name!r}; a call has {', '.join(_OPTIONS)}; {fix}")
         if id is not None:
             _check_id(id)
         elif once:

@@ -57,6 +57,8 @@ def unreachable_reply(
     no_answer = f"No balancer answers at {' or '.join(addresses)}."
     if any(map(_is_forbidden, addresses)):
         no_answer = f"{no_answer[:-1]} (permission denied: see its option ipc_access)."
+    elif not refusals:
+        no_answer += " Start the cluster, or correct the address."
     if refusals:
         no_answer += f" {describe_refusals(refusals)}"
     if call.may_have_run:

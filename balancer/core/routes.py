@@ -76,9 +76,12 @@ class Routes:
         return match.sharing + match.others
 
     def explain(self, route: str | None) -> str:
-        """Return why no pool serves the request."""
+        """Return why no pool serves the request, and the fix."""
         named = "it names no route" if route is None else f"its route is {route[:NAMED_MAX]!r}"
-        return f"{named}; the pools have {', '.join(self.patterns)[:NAMED_MAX]}"
+        fix = "name one with route= or call.NAME()"
+        if route is not None:
+            fix = "use one of these, or add it with routes or @task"
+        return f"{named}; the pools have {', '.join(self.patterns)[:NAMED_MAX]}: {fix}"
 
     def _match(self, route: str | None) -> Match:
         if not self.patterns:

@@ -18,6 +18,7 @@ from balancer.dashboard.worker_actions import Admin
 
 _PAGE = Path(__file__).parent / "page"
 _METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+_NOT_FOUND = "Not Found. The dashboard has /, /healthz, /readyz, /metrics and /status.json.\n"
 _TYPES = {
     ".html": "text/html",
     ".css": "text/css",
@@ -45,6 +46,7 @@ class Application:
                 *(Admin(token, state.watcher.ask).routes if token else ()),
             ],
             redirect_slashes=False,
+            default=PlainTextResponse(_NOT_FOUND, 404),
         )
 
     async def _metrics(self, _: Request) -> Response:

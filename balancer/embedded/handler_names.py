@@ -57,6 +57,7 @@ def refuse_during_import() -> None:
     handler_import = sys.modules.get("balancer.worker.handler_import")
     if handler_import is not None and handler_import.is_importing:
         raise handler_import.UnguardedScript(
-            "each worker process imports this script, which would start another cluster: put what "
+            "each worker process imports this script, which would start another cluster: in a web "
+            "application, start the cluster in its lifespan function; otherwise put what "
             "the script does under  if __name__ == '__main__':"
         )

@@ -75,6 +75,8 @@ class ClusterPaths:
         """Return the error for a path that does not exist."""
         paths = [*self.all()]
         error = f"there is no {path}; this cluster has {', '.join(paths)}"
+        if path.startswith(("/health", "/ready", "/live", "/metrics")):
+            error += "; /healthz, /readyz and /metrics are at the address of --dashboard"
         return Refusal(404, error, "no_route", paths=paths)
 
     def _name_of_only_pool(self) -> list[str]:

@@ -47,6 +47,7 @@ def import_handler(spec: str) -> Any:
         _check_call(target, spec, 1)
     else:
         _explain_missing_routes(target)
+    _check_constructor(target)
     return target
 
 
@@ -98,7 +99,10 @@ def _import(name: str) -> ModuleType:
     except ModuleNotFoundError as error:
         if error.name is None or not f"{name}.".startswith(f"{error.name}."):
             raise  # The module exists, but one of its own imports does not.
-        fix = "looked in the current directory and the installed packages"
+        fix = (
+            f"looked in the current directory and the installed packages of {sys.executable}: "
+            "install it there, or change to its directory"
+        )
         if name.endswith(".py"):
             fix = f"write {name.removesuffix('.py')}:attribute, without .py"
         raise UnknownHandler(f"there is no module {error.name!r} ({fix})") from error
@@ -112,7 +116,7 @@ def _attribute(module: ModuleType, path: str, spec: str) -> Any:
         try:
             found = getattr(found, name)
         except AttributeError as error:
-            hint = _similar(name, dir(found)) or _guard_hint(module)
+            hint = _similar(name, dir(found)) or _guard_hint(module) or _choices(found, module)
             raise UnknownHandler(f"{spec}: there is no attribute {name!r}{hint}") from error
     return found
 
@@ -124,6 +128,17 @@ def _similar(name: str, names: list[str]) -> str:
     return f", did you mean {close[0]!r}?" if close else ""
 
 
+def _choices(owner: object, module: ModuleType) -> str:
+    """Return a hint with the public functions and classes that the module itself defines."""
+    names = [
+        name
+        for name, value in getattr(owner, "__dict__", {}).items()
+        if isinstance(value, FunctionType | type) and value.__module__ == module.__name__
+        if name[0] != "_"
+    ]
+    return f"; choose from {', '.join(names[:_CHOICES_MAX])}" if names else "; define it there"
+
+
 def _guard_hint(module: ModuleType) -> str:
     """Return the hint if the module is a script, which may define the name for itself only."""
     import inspect
@@ -133,6 +148,19 @@ def _guard_hint(module: ModuleType) -> str:
     except (OSError, TypeError):  # there is no source
         is_script = False
     return f"; {GUARDED_NAME_HINT}" if is_script else ""
+
+
+def _check_constructor(target: object) -> None:
+    """Raise TypeError, as the call would, for a class that needs arguments."""
+    # A metaclass or __new__ may supply the arguments.
+    if type(target) is not type or attribute_of_class(target, "__new__") is not object.__new__:
+        return
+    init = attribute_of_class(target, "__init__")
+    if isinstance(init, FunctionType) and _count_required(init) > 1:
+        raise TypeError(
+            f"a worker calls {target.__name__}() without arguments: give "
+            f"{init.__code__.co_varnames[1]!r} a default, or read it from an environment variable"
+        )
 
 
 def _check_batch(target: Any, spec: str) -> None:
@@ -150,7 +178,7 @@ def _check_call(call: object, spec: str, arguments: int, what: str = "the reques
     if not callable(call):
         raise UnknownHandler(
             f"{spec} cannot be called: name a function, or a class with __call__, batch or "
-            "public methods that return a result"
+            "public methods that return a result; for an object, write module:object.method"
         )
     may_yield = what != _REQUESTS
     if isinstance(call, FunctionType) and _takes(call.__code__, arguments, may_yield=may_yield):
@@ -173,6 +201,8 @@ def _check_call(call: object, spec: str, arguments: int, what: str = "the reques
     except TypeError as error:
         takes_more = len(signature.parameters) > arguments
         fix = "; take several values as one list or dict" if takes_more else ""
+        if arguments == 1 and "." in spec.partition(":")[2] and "self" in signature.parameters:
+            fix = f"; name the class instead: {spec.rpartition('.')[0]}"
         raise UnknownHandler(f"{spec} must take one argument, {what}: {error}{fix}") from error
 
 
@@ -185,10 +215,14 @@ def _takes(code: CodeType, arguments: int, *, may_yield: bool) -> bool:
 
 def _may_take(function: FunctionType, arguments: int) -> bool:
     """Return True if the function can be called with this number of arguments."""
-    least = function.__code__.co_argcount - len(function.__defaults__ or ())
-    return least <= arguments <= function.__code__.co_argcount
+    return _count_required(function) <= arguments <= function.__code__.co_argcount
 
 
+def _count_required(function: FunctionType) -> int:
+    return function.__code__.co_argcount - len(function.__defaults__ or ())
+
+
+_CHOICES_MAX = 10
 _CO_ASYNC_GENERATOR = 0x200
 """The flag inspect.CO_ASYNC_GENERATOR, without the slow import."""
 _REQUESTS = "the list of requests"

@@ -109,9 +109,15 @@ def test_a_request_goes_to_the_pool_of_its_route_and_no_other():
 def test_a_request_without_a_pool_is_refused_at_once():
     story = routed(images=("img/*",), texts=("text",))
     assert story.at(1000.0, request(1, route="sound")) == ["1 <- 404 no_route"]
-    assert story.actions[0].detail == "its route is 'sound'; the pools have img/*, text"
+    assert story.actions[0].detail == (
+        "its route is 'sound'; the pools have img/*, text"
+        ": use one of these, or add it with routes or @task"
+    )
     assert story.at(1000.0, request(2)) == ["2 <- 404 no_route"]
-    assert story.actions[0].detail == "it names no route; the pools have img/*, text"
+    assert (
+        story.actions[0].detail
+        == "it names no route; the pools have img/*, text: name one with route= or call.NAME()"
+    )
 
 
 def test_waiting_requests_follow_the_routes_of_a_new_configuration():

@@ -105,6 +105,19 @@ def test_a_worker_has_a_history(cluster: FakeCluster, dashboard: Dashboard) -> N
     assert dashboard.get("/worker/nobody.json").status == 404
 
 
+def test_an_unknown_path_names_the_probes(dashboard):
+    response = dashboard.get("/health")
+    assert response.status == 404
+    assert "/healthz, /readyz" in response.text
+
+
+def test_a_stopping_cluster_is_not_ready(cluster, dashboard):
+    for is_draining, expected in ((True, 503), (False, 200)):
+        changed = cluster.status["cluster"] | {"draining": is_draining}
+        cluster.change(lambda status, changed=changed: status.update(cluster=changed))
+        wait_until(lambda expected=expected: dashboard.get("/readyz").status == expected, 30)
+
+
 def test_ready_means_that_somebody_is_in_rotation(
     cluster: FakeCluster, dashboard: Dashboard
 ) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 import workers
 from balancer.worker.handler import Current, Decline, Handler, load
-from balancer.worker.handler_import import UnknownHandler, routes_of
+from balancer.worker.handler_import import UnknownHandler, import_handler, routes_of
 from tests.cluster.jobs import Pictures, Together
 from tests.worker.jobs import Diary
 
@@ -98,6 +98,7 @@ def test_a_wrong_spelling_is_told_the_right_one(spec: str) -> None:
 
 def test_a_module_that_is_not_there_is_named() -> None:
     fix = "looked in the current directory and the installed packages"
+    fix += f" of {sys.executable}: install it there, or change to its directory"
     assert refusal("nowhere:f") == f"there is no module 'nowhere' ({fix})"
     assert refusal("nowhere.deep:f") == f"there is no module 'nowhere' ({fix})"
     assert refusal("workers.nowhere:f") == f"there is no module 'workers.nowhere' ({fix})"
@@ -110,7 +111,26 @@ def test_a_file_name_is_told_to_be_a_module_name(module: Path) -> None:
 
 def test_an_attribute_that_is_not_there_has_a_neighbour() -> None:
     assert refusal("workers.demo:ecko").endswith("no attribute 'ecko', did you mean 'echo'?")
-    assert refusal("workers.demo:xyzxyz").endswith("no attribute 'xyzxyz'")
+
+
+def test_an_unknown_attribute_gets_the_list_of_functions(module):
+    module.write_text("from os.path import join\ndef a(x): ...\ndef _b(x): ...\nclass C: ...")
+    assert refusal("a_module:xyz").endswith("no attribute 'xyz'; choose from a, C")
+
+
+def test_a_method_without_an_instance_is_told_to_name_its_class(module):
+    module.write_text("class Model:\n def predict(self, x): return x")
+    assert refusal("a_module:Model.predict").endswith("name the class instead: a_module:Model")
+
+
+def test_a_constructor_with_arguments_is_found_without_a_call(module):
+    module.write_text(
+        "class Bad:\n def __init__(self, path): ...\n def __call__(self, x): return x\n"
+        "class Good(Bad):\n def __init__(self, path=''): ..."
+    )
+    assert import_handler("a_module:Good").__name__ == "Good"
+    with pytest.raises(TypeError, match="give 'path' a default"):
+        import_handler("a_module:Bad")
 
 
 @pytest.mark.parametrize("name", ["NOT_CALLABLE", "NotCallable"])
