@@ -5,6 +5,8 @@ import pytest
 from balancer import Client
 from tests.cluster.running import Cluster, command_here, is_alive
 
+SLOW_IMPORT = "import time; time.sleep(0.5)\n"
+
 
 @pytest.fixture
 def cluster(tmp_path):
@@ -26,7 +28,7 @@ def test_the_exit_code_says_whether_the_new_code_runs(cluster, tmp_path):
         assert (failed.returncode, failed.stdout, client.call(1)) == (1, "", "old")
         assert "(ValueError: broken); running workers keep serving: correct" in failed.stderr
 
-        (tmp_path / "release.py").write_text("def handle(request): return 'newer'")
+        (tmp_path / "release.py").write_text(f"{SLOW_IMPORT}def handle(request): return 'newer'")
         done = restart(cluster, "--wait")
         assert not any(map(is_alive, old_pids))
         assert (done.returncode, client.call(1)) == (0, "newer")
