@@ -90,8 +90,6 @@ class ControlServer:
     def _run_operation(self, op: str, command: Message) -> dict[str, Any]:
         """Run a command. The reply says what was done, or why it was refused."""
         try:
-            if op == "restarts":
-                return self._operations.restart_progress()
             result = self._call_operation(command)
         except CommandRefused as error:
             return {"error": str(error)}

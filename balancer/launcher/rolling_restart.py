@@ -6,8 +6,6 @@ from collections.abc import Callable, Iterable, Iterator
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.worker_slot import WorkerSlot
 
-_OLD_ONES_STAY = "running workers keep serving: correct the error, then restart again"
-
 
 class RollingRestart:
     """Start successors, one slot at a time in each pool.
@@ -26,8 +24,6 @@ class RollingRestart:
     ) -> None:
         self.is_reloading = False
         """True until every slot follows the new configuration, or the reload has stopped."""
-        self.failure = ""
-        """Why a new process could not start since the latest request for a restart."""
         self._context = context
         self._slots = slots
         self._add = add
@@ -43,11 +39,6 @@ class RollingRestart:
         self._is_new_config = False
         """True if the latest reload changed the configuration, not only the code."""
         self._is_stopped = False
-
-    @property
-    def is_restarting(self) -> bool:
-        """Return True until each requested restart has ended or was cancelled."""
-        return bool(self._requested or self._by_request)
 
     def stop(self) -> None:
         """Begin no further replacement."""
@@ -81,7 +72,6 @@ class RollingRestart:
         slots were not about to be replaced already."""
         added = [name for name in names if name not in self._requested | self._by_request]
         for name in added:
-            self.failure = ""
             self._requested.add(name)
             self._queue.add(self._slots[name].pool, name)
         self._begin_next()
@@ -111,7 +101,6 @@ class RollingRestart:
         has requested, or try again later."""
         if self._is_stopped:
             return
-        self.failure = f"{slot.name} cannot be restarted ({trouble}); {_OLD_ONES_STAY}"
         if slot.name in self._by_reload:
             self._by_reload.discard(slot.name)
             # Another slot may have stopped the reload, or a newer one replaces this process, too.
@@ -120,8 +109,9 @@ class RollingRestart:
             return
         if slot.name in self._by_request or slot.is_drained or slot.has_failed:
             self._requested.clear()
-            outcome = f"the remaining restarts are cancelled, and {_OLD_ONES_STAY}"
-            slot.log.write(f"cannot be restarted ({trouble}); {outcome}", "error")
+            slot.log.write(
+                f"cannot be restarted ({trouble}); the remaining restarts are cancelled", "error"
+            )
             return
         delay_s = slot.death_record.successor_delay_s()
         again = f"next attempt in {delay_s:.1f} s"
@@ -183,8 +173,6 @@ class RollingRestart:
         if slot is not None and slot.processes.successor is not None:
             # A successor that is starting is as good as a restart. A slot of the reload is queued
             # again after that.
-            if was_requested:
-                self._by_request.add(name)
             return False
         handler = self._pending_handlers.pop(name, None)
         if slot is None:
@@ -213,7 +201,6 @@ class RollingRestart:
             name: handler for name, handler in self._pending_handlers.items() if name in leaving
         }
         self._queue.clear()
-        self._requested.clear()
         for other in self._slots.values():
             if other.is_given_up and other.processes.is_settled and not other.is_drained:
                 other.has_failed = True
@@ -240,7 +227,6 @@ class RollingRestart:
         done = f"the new code runs in {workers}"
         if self._is_new_config:
             done = f"{len(wanted)} workers follow the new configuration"
-            done = done if wanted else "the new configuration applies"
         self._log(f"reloaded: {done}{retired}")
 
     def _log(self, text: str, level: str = "info") -> None:

@@ -87,14 +87,6 @@ class Operations:
             return CommandResult("all workers are about to be replaced already", False)
         return CommandResult(f"{_workers(number)} to be replaced, one at a time in each pool")
 
-    def restart_progress(self) -> dict[str, object]:
-        """Return the reply to ``restarts``, which ``restart --wait`` asks repeatedly."""
-        self._refuse_at_the_end()
-        if self._context.config.on is not None:
-            raise CommandRefused("--wait does not work with --on: omit it, and read 'events'")
-        is_under_way, failure = self._supervisor.restart_progress()
-        return {"under_way": is_under_way, "failure": failure}
-
     def _restart_on_engine(self, worker: str | None) -> CommandResult:
         config = self._context.config
         if worker is not None:

@@ -109,10 +109,6 @@ class WorkerSupervisor:
         to be replaced already."""
         return self._rolling_restart.restart(names)
 
-    def restart_progress(self) -> tuple[bool, str]:
-        """Return whether requested restarts are under way, and why one has failed, if any."""
-        return self._rolling_restart.is_restarting, self._rolling_restart.failure
-
     @property
     def is_reloading(self) -> bool:
         return self._rolling_restart.is_reloading

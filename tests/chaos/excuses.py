@@ -243,9 +243,9 @@ def _is_given_up_early(operation: Operation, outcome: Outcome) -> bool:
 
 
 def _has_lost_its_worker(outcome: Outcome, kinds: Sequence[str]) -> bool:
-    """Return True if a fault ended the last attempt. A ``once`` request gets no further one."""
-    has_failed = any(why in STRIKES for _, why in outcome.tried[-1:])
-    return has_failed and not TAKE_WORKERS_AWAY.isdisjoint(kinds)
+    """Return True if a fault ended the last attempt, and no earlier one."""
+    strikes = [number for number, (_, why) in enumerate(outcome.tried, 1) if why in STRIKES]
+    return strikes == [len(outcome.tried)] and not TAKE_WORKERS_AWAY.isdisjoint(kinds)
 
 
 def _has_lacked_one(operation: Operation, outcome: Outcome, kinds: Sequence[str]) -> bool:

@@ -402,17 +402,18 @@ def test_what_most_workers_decline_may_find_nobody_who_is_back_in_time(tale: Tal
 
 
 @pytest.mark.parametrize(
-    ("once", "last_attempt", "fault", "found"),
+    ("once", "attempts", "fault", "found"),
     [
-        (True, "died", "kill", []),
+        (True, "empty died", "kill", []),
+        (True, "died died", "kill", ["C9"]),
         (False, "died", "kill", ["C9"]),
         (True, "empty", "kill", ["C9"]),
         (True, "died", "stop-balancer", ["C9"]),
     ],
 )
-def test_a_declined_once_request_ends_with_its_worker(tale, once, last_attempt, fault, found):
+def test_a_declined_once_request_ends_with_its_worker(tale, once, attempts, fault, found):
     tale.asked(kind="empty", once=once)
-    tried = (("w1", "empty"), ("w2", last_attempt))
+    tried = tuple(zip(("w1", "w2"), attempts.split(), strict=False))
     tale.replied("a", 503, "exhausted", may_have_run=True, tried=tried)
     tale.broke(fault, 0.2, 0.2)
     assert tale.found() == found
