@@ -152,11 +152,11 @@ def _guard_hint(module: ModuleType) -> str:
 
 def _check_constructor(target: object) -> None:
     """Raise TypeError, as the call would, for a class that needs arguments."""
-    # A metaclass or __new__ may supply the arguments.
+    # A metaclass, __new__ or a proxy of the function may supply the arguments.
     if type(target) is not type or attribute_of_class(target, "__new__") is not object.__new__:
         return
     init = attribute_of_class(target, "__init__")
-    if isinstance(init, FunctionType) and _count_required(init) > 1:
+    if type(init) is FunctionType and _count_required(init) > 1:
         raise TypeError(
             f"a worker calls {target.__name__}() without arguments: give "
             f"{init.__code__.co_varnames[1]!r} a default, or read it from an environment variable"
