@@ -38,7 +38,7 @@ def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> i
     """Run the command with its arguments. Raise ConfigError if those are wrong."""
     asked = parse_command(argv, word, _OPTIONS.get(word))
     as_json, must_check = asked.pop("json", False), asked.pop("check", False)
-    send = _restart_and_wait if asked.pop("wait", False) else ask
+    must_wait = asked.pop("wait", False)
     words = {key: asked.pop(key) for key in _WORDS if key in asked}
     name = select_cluster(asked, environ)
     try:
@@ -50,7 +50,9 @@ def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> i
             return show_events(name, words, as_json)
         if word == "trace":
             return show_traces(name, words, as_json)
-        return _change_workers(word, name, words, as_json, send)
+        if must_wait:
+            return _print_reply(_restart_and_wait(name, words.get("worker")), as_json)
+        return _change_workers(word, name, words, as_json)
     except NotRunning as error:
         return fail_without_cluster(name, error)
     except KeyboardInterrupt:
@@ -112,30 +114,22 @@ def not_running(name: str) -> str:
     return f"no cluster named {name!r} is running; start one with: {TO_TYPE} [HANDLER]{option}"
 
 
-def _restart_and_wait(name: str, word: str, **words: Any) -> dict[str, Any]:
+def _restart_and_wait(name: str, worker: str | None) -> dict[str, Any]:
     """Return when the old workers have ended, or with an error if a new one cannot start."""
-    if "error" in (progress := ask(name, "restarts")):
-        return progress
-    reply = ask(name, word, **words)
-    if "error" in reply or not (reply["changed"] or progress["under_way"]):
-        return reply
-    while (progress := ask(name, "restarts")).get("under_way"):
+    reply = ask(name, "restart_older", worker=worker, since=None)
+    while "error" not in reply and not reply["done"]:
         time.sleep(POLL_INTERVAL_S)
-    if error := progress.get("error") or progress["failure"]:
-        return {"error": error}
-    return reply | {"did": "the restart is complete"}
+        reply = ask(name, "restart_older", worker=worker, since=reply["since"])
+    return reply if "error" in reply else {"did": "the restart is complete", "changed": True}
 
 
-def _change_workers(
-    word: str,
-    name: str,
-    words: Mapping[str, Any],
-    as_json: bool,
-    ask: Callable[..., dict[str, Any]],
-) -> int:
+def _change_workers(word: str, name: str, words: Mapping[str, Any], as_json: bool) -> int:
     if len(json.dumps(words.get("endpoints"))) > ENDPOINTS_BYTES_MAX:
         return fail(f"the list has more than {ENDPOINTS_BYTES_MAX} bytes: use dns://", FAILED)
-    reply = ask(name, word, **words)
+    return _print_reply(ask(name, word, **words), as_json)
+
+
+def _print_reply(reply: Mapping[str, Any], as_json: bool) -> int:
     if as_json:
         print_json({key: value for key, value in reply.items() if key != "op"})
     elif "error" not in reply:

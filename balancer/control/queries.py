@@ -10,7 +10,8 @@ request                                       reply
 ``stop``                                      ``drain_timeout_s``: limit until the cluster ends
 ``drain``, ``ready``, ``kill``: ``worker``    ``did``: what was done; ``changed``: false if nothing
 ``restart``: ``worker``, or all without       the same
-``restarts``                                  ``under_way``; ``failure``: a text, or empty
+``restart_older``: ``worker``, ``since``;     ``done``; ``since``: an instant, with which to ask
+both may be null                              again until ``done`` is true
 ``scale``: ``pool``, ``workers``              the same
 ``trace``: ``request``, or ``last`` and       ``requests``: see ``balancer.server.traces``
 ``troubled``

@@ -2,6 +2,7 @@
 
 import selectors
 from datetime import UTC, datetime
+from time import monotonic
 from typing import Any
 
 from balancer.control.channel import Message, listen
@@ -84,8 +85,21 @@ class ControlServer:
             case {"op": "trace"}:
                 query = _trace_query(command)
                 self._queries.ask(query, lambda answer: reply(_trace_reply(answer)))
+            case {"op": "restart_older", "worker": str() | None, "since": float() | None}:
+                reply({"op": "restart_older", **self._restart_older(command)})
             case {"op": op}:
                 reply({"op": op[:NAME_CHARACTERS_MAX], **self._run_operation(op, command)})
+
+    def _restart_older(self, command: Message) -> dict[str, Any]:
+        worker, since = command["worker"], command["since"] or monotonic()
+        try:
+            is_done = self._operations.restart_older(worker, since)
+        except CommandRefused as error:
+            return {"error": str(error)}
+        if not command["since"]:
+            said = f"restart: {worker or 'all workers'} to be replaced"
+            self._context.console.write("cluster", said, event="command", by="")
+        return {"since": since, "done": is_done}
 
     def _run_operation(self, op: str, command: Message) -> dict[str, Any]:
         """Run a command. The reply says what was done, or why it was refused."""

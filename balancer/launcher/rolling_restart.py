@@ -7,6 +7,13 @@ from balancer.launcher.context import LauncherContext
 from balancer.launcher.worker_slot import WorkerSlot
 
 
+def describe_failed_restart(trouble: str) -> str:
+    return (
+        f"cannot be restarted ({trouble}); the remaining restarts are cancelled, and running "
+        "workers keep serving: correct the error, then restart again"
+    )
+
+
 class RollingRestart:
     """Start successors, one slot at a time in each pool.
 
@@ -109,9 +116,7 @@ class RollingRestart:
             return
         if slot.name in self._by_request or slot.is_drained or slot.has_failed:
             self._requested.clear()
-            slot.log.write(
-                f"cannot be restarted ({trouble}); the remaining restarts are cancelled", "error"
-            )
+            slot.log.write(describe_failed_restart(trouble), "error")
             return
         delay_s = slot.death_record.successor_delay_s()
         again = f"next attempt in {delay_s:.1f} s"
@@ -170,6 +175,8 @@ class RollingRestart:
         was_requested = name in self._requested
         self._requested.discard(name)
         slot = self._slots.get(name)
+        if slot is not None and slot.is_retired:
+            return False
         if slot is not None and slot.processes.successor is not None:
             # A successor that is starting is as good as a restart. A slot of the reload is queued
             # again after that.
@@ -187,8 +194,8 @@ class RollingRestart:
         elif was_requested:
             self._by_request.add(name)
             slot.replace(slot.handler, "restart asked for")
-        elif slot.recycle_reason:
-            slot.replace(slot.handler, slot.recycle_reason)
+        elif slot.processes.recycle_reason:
+            slot.replace(slot.handler, slot.processes.recycle_reason)
         else:
             return False  # another process has taken over already
         return True
@@ -201,12 +208,13 @@ class RollingRestart:
             name: handler for name, handler in self._pending_handlers.items() if name in leaving
         }
         self._queue.clear()
+        self._requested.clear()
         for other in self._slots.values():
             if other.is_given_up and other.processes.is_settled and not other.is_drained:
                 other.has_failed = True
                 other.why = f"not started: the reload stopped at {slot.name}"
         for other in self._slots.values():
-            if other.recycle_reason:
+            if other.processes.recycle_reason:
                 self._queue.add(other.pool, other.name)
         self._log(
             f"reload stopped at {slot.name}, whose new process cannot start ({trouble}): "
@@ -227,6 +235,7 @@ class RollingRestart:
         done = f"the new code runs in {workers}"
         if self._is_new_config:
             done = f"{len(wanted)} workers follow the new configuration"
+            done = done if wanted else "the new configuration applies"
         self._log(f"reloaded: {done}{retired}")
 
     def _log(self, text: str, level: str = "info") -> None:

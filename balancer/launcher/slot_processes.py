@@ -47,6 +47,16 @@ class SlotProcesses:
         """True if no process is about to take over or to leave."""
         return self.successor is None and not self.leaving
 
+    @property
+    def recycle_reason(self) -> str:
+        """Why the current process asks to be recycled; empty if it does not."""
+        return self.current.recycle_reason if self.current is not None else ""
+
+    def serves_since(self, instant: float) -> bool:
+        """Return True if a process that started after this instant has got into rotation."""
+        current = self.current
+        return current is not None and current.was_ever_in_rotation and current.started_at > instant
+
     def find(self, incarnation: int) -> WorkerProcess | None:
         """Return the process whose latest link has this number."""
         return next((process for process in self if process.incarnation == incarnation), None)

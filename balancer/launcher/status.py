@@ -77,7 +77,7 @@ def _slot_status(slot: WorkerSlot, figures: Mapping[str, Any], now: float) -> di
 def _state(slot: WorkerSlot, figures: Mapping[str, Any]) -> str:
     if slot.has_failed:
         return "failed"
-    if slot.is_drained:
+    if slot.is_drained or slot.is_retired:
         return "draining" if slot.processes.is_any_alive else "drained"
     state = str(figures.get("state", "down"))
     return "starting" if state == "down" and slot.processes.is_any_alive else state

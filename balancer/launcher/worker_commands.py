@@ -12,9 +12,13 @@ from balancer.config.pools import Pool
 from balancer.config.value_types import ENDPOINT, WORKERS_MAX
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.dask_process import DaskProcess
+from balancer.launcher.rolling_restart import describe_failed_restart
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.worker_slot import WorkerSlot
 from balancer.launcher.worker_supervisor import WorkerSupervisor
+
+_ONLY_ENDPOINTS = "there are only endpoints here: restart each worker where it was started"
+_ALL_DRAINED = "a drained worker is not restarted: 'ready WORKER' brings it back"
 
 
 class CommandRefused(Exception):
@@ -77,15 +81,38 @@ class Operations:
             return CommandResult(f"{worker} is replaced once its successor is ready")
         self._refuse_in_reload()
         if not any(pool.handler for pool in self._context.config.pools):
-            text = "there are only endpoints here: restart each worker where it was started"
-            return CommandResult(text, False)
+            return CommandResult(_ONLY_ENDPOINTS, False)
         names = [
             slot.name for slot in self._supervisor if not slot.is_given_up and not slot.is_retired
         ]
+        if not names:
+            return CommandResult("no worker is running: 'ready WORKER' starts one", False)
         number = self._supervisor.restart(names)
         if not number:
             return CommandResult("all workers are about to be replaced already", False)
         return CommandResult(f"{_workers(number)} to be replaced, one at a time in each pool")
+
+    def restart_older(self, worker: str | None, since: float) -> bool:
+        """Restart the workers without a process that started after ``since``. Return True when
+        no older process is left. Refuse to go on if a new one could not start."""
+        slots = self._slots_to_restart(worker)
+        outdated = [slot for slot in slots if not slot.processes.serves_since(since)]
+        for slot in outdated:
+            started_at, trouble = slot.failed_replacement
+            if started_at > since:
+                raise CommandRefused(f"{slot.name} {describe_failed_restart(trouble)}")
+        self._supervisor.restart([one.name for one in outdated if one.processes.successor is None])
+        processes = (process for slot in slots for process in slot.processes)
+        return not outdated and all(process.started_at > since for process in processes)
+
+    def _slots_to_restart(self, worker: str | None) -> list[WorkerSlot]:
+        self._refuse_at_the_end()
+        if self._context.config.on is not None:
+            raise CommandRefused("--wait does not work with --on: omit it, and read 'events'")
+        named = list(self._supervisor) if worker is None else [self._slot(worker)]
+        if slots := [slot for slot in named if not slot.is_drained and not slot.is_retired]:
+            return slots
+        raise CommandRefused(_ALL_DRAINED if named else _ONLY_ENDPOINTS)
 
     def _restart_on_engine(self, worker: str | None) -> CommandResult:
         config = self._context.config

@@ -1,5 +1,6 @@
 """One worker slot: keep a process in it, replace that process, and empty the slot on request."""
 
+from time import monotonic
 from typing import Protocol
 
 from balancer.launcher.child_process import NoProcess
@@ -55,9 +56,11 @@ class WorkerSlot:
         self.is_drained = False
         """True if the slot stays empty until a user asks for a process."""
         self.was_ever_ready = False
+        self.failed_replacement = (0.0, "")
+        """When the latest successor that failed was started, and why it failed."""
         self._context = context
         self._observer = observer
-        self._replacement_reason = ""
+        self._replacement_reason, self._replacement_at = "", 0.0
         self._is_stopping = False
         self._restart_alarm = Alarm(context.loop)
 
@@ -65,12 +68,6 @@ class WorkerSlot:
     def restart_at(self) -> float | None:
         """When the next process starts, while a restart is scheduled."""
         return self._restart_alarm.due_at
-
-    @property
-    def recycle_reason(self) -> str:
-        """Why the current process asks to be recycled; empty if it does not."""
-        current = self.processes.current
-        return current.recycle_reason if current is not None else ""
 
     # --- start and restart ------------------------------------------------------------------------
 
@@ -156,7 +153,7 @@ class WorkerSlot:
         assert self.processes.successor is None, "a successor is starting already"
         if self.is_given_up:
             self._context.send_to_balancer({"op": "add", "slot": self.name, "pool": self.pool})
-        self._replacement_reason = why
+        self._replacement_reason, self._replacement_at = why, monotonic()
         try:
             self.processes.successor = self.processes.start(handler)
         except NoProcess as error:
@@ -198,6 +195,7 @@ class WorkerSlot:
             self._give_up(trouble)
         else:
             self.start()
+        self.failed_replacement = self._replacement_at, trouble
         self._observer.on_not_replaced(self, trouble)
         self._report_if_settled()
 

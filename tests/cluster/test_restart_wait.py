@@ -1,9 +1,12 @@
 """``restart --wait`` tells a deployment script whether the new code runs."""
 
+import signal
+
 import pytest
 
 from balancer import Client
-from tests.cluster.running import Cluster, command_here, is_alive
+from balancer.control.queries import ask
+from tests.cluster.running import Cluster, command_here, is_alive, wait_until
 
 SLOW_IMPORT = "import time; time.sleep(0.5)\n"
 
@@ -26,10 +29,46 @@ def test_the_exit_code_says_whether_the_new_code_runs(cluster, tmp_path):
         (tmp_path / "release.py").write_text("raise ValueError('broken')")
         failed = restart(cluster, "--wait")
         assert (failed.returncode, failed.stdout, client.call(1)) == (1, "", "old")
-        assert "(ValueError: broken); running workers keep serving: correct" in failed.stderr
+        assert "cannot be restarted (ValueError: broken)" in failed.stderr
 
         (tmp_path / "release.py").write_text(f"{SLOW_IMPORT}def handle(request): return 'newer'")
         done = restart(cluster, "--wait")
         assert not any(map(is_alive, old_pids))
         assert (done.returncode, client.call(1)) == (0, "newer")
     assert "no worker 'other'" in restart(cluster, "other", "--wait").stderr
+
+
+def begin_import(folder, begin, ending):
+    """Return when ``begin`` has made a worker import a release that waits for the file ``gate``."""
+    (folder / "release.py").write_text(
+        f"import os, time\nos.chdir('{folder}')\nopen('begun', 'w').close()\n"
+        f"while not os.path.exists('gate'): time.sleep(0.01)\n{ending}"
+    )
+    begin()
+    wait_until((folder / "begun").exists, 60)
+
+
+@pytest.mark.parametrize("ending", ["def handle(request): return 'between'", "raise ValueError"])
+def test_a_process_that_began_earlier_does_not_count(cluster, tmp_path, ending):
+    def restart_older(since):
+        return ask(cluster.name, "restart_older", worker=None, since=since)
+
+    begin_import(tmp_path, lambda: restart(cluster), ending)
+    (tmp_path / "release.py").write_text("def handle(request): return 'newer'")
+    since = restart_older(None)["since"]
+    (tmp_path / "gate").touch()
+    wait_until(lambda: restart_older(since)["done"], 60)
+    ask(cluster.name, "drain", worker="handle-2")
+    wait_until(lambda: cluster.worker("handle-2")["state"] == "drained", 60)
+    with Client(cluster.address) as client:
+        assert client.call(1) == "newer"
+
+
+def test_a_worker_that_leaves_its_pool_is_not_restarted(cluster, tmp_path):
+    begin_import(tmp_path, lambda: restart(cluster), "def handle(request): return 1")
+    frozen_pid = cluster.kill("handle-2", signal.SIGSTOP)  # so it is still there at its turn
+    ask(cluster.name, "scale", pool="handle", workers=1)
+    assert {one["state"] for one in cluster.look()["workers"][1:]} <= {"draining", "drained"}
+    (tmp_path / "gate").touch()
+    wait_until(lambda: not is_alive(frozen_pid), 60)
+    wait_until(lambda: len(cluster.look()["workers"]) == 1, 30)
