@@ -193,6 +193,10 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
             raise ConfigError(f"{name} belongs to one pool; {file}")
         known = [option.flag for option in OPTIONS]
         hint = _nearest(flag, [*known, "--no-restart", "--print-config", "--version", "--help"])
+        if name.startswith(("port", "host", "listen", "address")):
+            hint = "; write --bind tcp://HOST:PORT for ZeroMQ clients, or --http HOST:PORT"
+        elif name.startswith(("health", "ready", "metrics")):
+            hint = "; --dashboard HOST:PORT serves /healthz, /readyz and /metrics"
         raise ConfigError(f"unknown option {flag!r}{hint} (see {PROGRAM} --help)")
 
 

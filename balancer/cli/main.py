@@ -99,11 +99,11 @@ def _refuse_impossible_web_servers(config: Config) -> None:
     if config.dashboard_admin and config.dashboard is None:
         raise ConfigError("dashboard_admin needs a page: add --dashboard 127.0.0.1:8080")
     web = {name: name for name in ("httptools", "starlette", "uvicorn")}
-    if config.http:
-        _refuse_without(web, "HTTP", "--http")
-    if config.dashboard:
+    if config.dashboard:  # first, because its packages include those of HTTP
         metrics = {"prometheus-client": "prometheus_client"}
         _refuse_without({**web, **metrics}, "the dashboard", "--dashboard")
+    if config.http:
+        _refuse_without(web, "HTTP", "--http")
 
 
 def _refuse_without(packages: dict[str, str], subject: str, flag: str) -> None:

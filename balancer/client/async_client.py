@@ -19,14 +19,14 @@ from balancer.client.calls import CallOptions, Request, checked_seconds
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S
 from balancer.client.dialer import KeyPath
 from balancer.client.map_window import WINDOW, Plan, storing
-from balancer.client.named_calls import CallableByName
+from balancer.client.named_calls import CallableByName, SuggestsNamedCalls
 from balancer.client.streams import StreamSteps, async_pieces_of
 from balancer.client.wrong_statements import NeedsAsyncWith
 from balancer.errors import error_for
 from balancer.wire.reply import Reply
 
 
-class AsyncClient(NeedsAsyncWith):
+class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
     """A connection to a balancer for asyncio tasks, with any number of requests in flight.
 
     It reconnects and sends requests again as ``Client`` does. It belongs to the event loop in which

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Unpack
 from balancer.client.calls import Call, CallOptions, Request, checked_seconds
 from balancer.client.dialer import KeyPath
 from balancer.client.map_window import WINDOW, Plan, storing
-from balancer.client.named_calls import CallableByName
+from balancer.client.named_calls import CallableByName, SuggestsNamedCalls
 from balancer.client.streams import StreamSteps, pieces_of
 from balancer.client.thread_connection import SharedConnection, Waiter
 from balancer.client.wrong_statements import NeedsWith
@@ -24,7 +24,7 @@ DEFAULT_ADDRESS = "tcp://127.0.0.1:5555"
 DEFAULT_TIMEOUT_S = 30.0
 
 
-class Client(NeedsWith):
+class Client(NeedsWith, SuggestsNamedCalls):
     """A connection to a balancer, with any number of requests in flight. Threads may share it.
 
     If the connection is lost, the client connects to the next address and sends the unanswered

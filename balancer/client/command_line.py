@@ -64,7 +64,10 @@ class Style:
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command. Return its exit status: 0 all answered, 1 some were not, 2 bad arguments."""
     parser = _parser(os.environ)
-    options = parser.parse_args(arguments)
+    options, unknown = parser.parse_known_args(arguments)
+    if unknown:
+        fix = "select the cluster with --connect ADDRESS, and write the requests last"
+        parser.error(f"unrecognized arguments: {' '.join(unknown)}; {fix}")
     style = Style(options.json, options.verbose, options.route, options.session_key)
     _accept_any_text()
     try:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 from types import MethodType
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, NoReturn, ParamSpec, TypeVar, overload
 
 Owner = TypeVar("Owner")
 P = ParamSpec("P")
@@ -21,6 +21,18 @@ def _wrong_arguments(name: str, arguments: tuple[Any, ...]) -> TypeError:
         f"{name}() takes {what}: pass a list or a dict as a payload of several values, "
         "or None as an empty one"
     )
+
+
+class SuggestsNamedCalls:
+    """A base class of clients. It explains ``client.resize``, where ``.call`` is missing."""
+
+    _usual_name = "client"
+
+    if not TYPE_CHECKING:  # type checkers still report unknown names
+
+        def __getattr__(self, name: str) -> NoReturn:
+            hint = f"to call a task of that name, write {self._usual_name}.call.{name}(…)"
+            raise AttributeError(f"{type(self).__name__} has no attribute {name!r}; {hint}")
 
 
 class _NamedCall(partial[R]):

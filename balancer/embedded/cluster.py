@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import count
 from os import fspath, getpid
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Never, NoReturn
+from typing import TYPE_CHECKING, Any, Never
 
 from balancer.client import Client
 from balancer.client.calls import Request, checked_seconds
@@ -39,6 +39,7 @@ class Cluster(Client):
     the ``with`` block or with this process, however that ends.
     """
 
+    _usual_name = "cluster"
     call = CallableByName(Client.call, check_name)
     submit = CallableByName(Client.submit, check_name)
     map = CallableByName(Client.map, check_name)
@@ -99,12 +100,6 @@ class Cluster(Client):
         except BaseException:
             self._launcher.kill()
             raise
-
-    if not TYPE_CHECKING:  # type checkers still report unknown names
-
-        def __getattr__(self, name: str) -> NoReturn:
-            hint = f"to call a task of that name, write cluster.call.{name}(…)"
-            raise AttributeError(f"a Cluster has no attribute {name!r}; {hint}")
 
     def status(self) -> dict[str, Any]:
         """Return what ``status --json`` prints."""

@@ -101,7 +101,7 @@ def _import(name: str) -> ModuleType:
             raise  # The module exists, but one of its own imports does not.
         fix = (
             f"looked in the current directory and the installed packages of {sys.executable}: "
-            "install it there, or change to its directory"
+            "write the name as in an import statement, install it there, or change to its directory"
         )
         if name.endswith(".py"):
             fix = f"write {name.removesuffix('.py')}:attribute, without .py"

@@ -150,6 +150,8 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
         (["a:b,a:c"], "HANDLER: 'a:b,a:c' is not a handler; give each as an argument"),
         (["--try-timout", "3s"], "unknown option '--try-timout'; did you mean '--try-timeout'?"),
         (["--try-timout=3s"], "unknown option '--try-timout'; did you mean '--try-timeout'?"),
+        (["--port", "80"], "unknown option '--port'; write --bind tcp://HOST:PORT"),
+        (["--health=80"], "unknown option '--health'; --dashboard HOST:PORT serves /healthz"),
         (["--dead", "3s"], "unknown option '--dead'"),
         (["--weight=3"], "weight belongs to one pool; write it below a line [[pool]] in a file"),
         (["--deadline"], "argument --deadline: expected one argument (see run_cluster.py --help)"),

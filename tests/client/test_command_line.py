@@ -88,6 +88,7 @@ def test_that_nobody_listens_is_said_with_the_address() -> None:
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
+        (["--name", "shop"], "select the cluster with --connect"),
         (["--timeout", "soon", "a"], "is not a duration"),
         (["--timeout", "0", "a"], "must be longer than 0"),
         (["--connect", "nowhere", "a"], "cannot connect to nowhere"),

@@ -87,3 +87,8 @@ def test_what_cannot_be_called_says_how_it_can(capsys):
 def test_an_executor_names_its_arguments():
     with pytest.raises(TypeError, match="'workers'; it takes max_workers"):
         Executor(workers=1)
+
+
+def test_a_task_without_call_is_told_its_spelling(address):
+    with Client(address) as client, pytest.raises(AttributeError, match=r"client\.call\.predict"):
+        client.predict(1)

@@ -98,7 +98,8 @@ def test_a_wrong_spelling_is_told_the_right_one(spec: str) -> None:
 
 def test_a_module_that_is_not_there_is_named() -> None:
     fix = "looked in the current directory and the installed packages"
-    fix += f" of {sys.executable}: install it there, or change to its directory"
+    fix += f" of {sys.executable}: write the name as in an import statement, "
+    fix += "install it there, or change to its directory"
     assert refusal("nowhere:f") == f"there is no module 'nowhere' ({fix})"
     assert refusal("nowhere.deep:f") == f"there is no module 'nowhere' ({fix})"
     assert refusal("workers.nowhere:f") == f"there is no module 'workers.nowhere' ({fix})"
