@@ -51,7 +51,9 @@ def listed_clusters() -> list[Listed]:
     except OSError:
         return []
     # The table has the name that a socket was bound to, before it was renamed.
-    found = re.findall(r" (/.*failover-cluster-([0-9]{1,10})/[^/\n]+)/control\.new$", table, re.M)
+    path = r"(/.*failover-cluster-([0-9]{1,10})/[^/\n]+)/control\.new"
+    # These flags mark a listening socket. Its connections may stay open a little longer.
+    found = re.findall(rf" 00010000 [^/\n]* {path}$", table, re.M)
     return [Listed(Path(directory), int(uid)) for directory, uid in dict.fromkeys(found)]
 
 
