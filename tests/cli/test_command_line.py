@@ -256,7 +256,7 @@ def test_without_a_cluster_a_command_says_how_to_start_one(command: str) -> None
     name = f"nobody-{os.getpid()}"
     exit_code, output, error = run(command, CLUSTER_NAME=name)
     assert (exit_code, output) == (1, "")
-    how = f"; start one with: python run_cluster.py [HANDLER] --name {name}"
+    how = rf"; start one with: python run_cluster.py \[HANDLER\] --name {name}"
     # Other tests may have some at the same time.
     assert re.fullmatch(
         f"no cluster named {name!r} is running({how}|; choose another with --name: .+)\n", error

@@ -1,19 +1,25 @@
 """``restart --wait`` tells a deployment script whether the new code runs."""
 
-import signal
-
 import pytest
 
 from balancer import Client
 from balancer.control.queries import ask
 from tests.cluster.running import Cluster, command_here, is_alive, wait_until
 
+OLD_RELEASE = """
+import os, time
+def handle(folder):
+    if isinstance(folder, str):
+        open(held := f"{folder}/held-{os.getpid()}", "w").close()
+        while os.path.exists(held): time.sleep(0.01)
+    return "old"
+"""
 SLOW_IMPORT = "import time; time.sleep(0.5)\n"
 
 
 @pytest.fixture
 def cluster(tmp_path):
-    (tmp_path / "release.py").write_text("def handle(request): return 'old'")
+    (tmp_path / "release.py").write_text(OLD_RELEASE)
     with Cluster("release:handle", "-w", "2", env={"PYTHONPATH": str(tmp_path)}) as cluster:
         cluster.wait_for_workers(2, 60)
         yield cluster
@@ -38,13 +44,13 @@ def test_the_exit_code_says_whether_the_new_code_runs(cluster, tmp_path):
     assert "no worker 'other'" in restart(cluster, "other", "--wait").stderr
 
 
-def begin_import(folder, begin, ending):
-    """Return when ``begin`` has made a worker import a release that waits for the file ``gate``."""
+def begin_import(cluster, folder, ending):
+    """Return when a restart has made a worker import a release that waits for the file ``gate``."""
     (folder / "release.py").write_text(
         f"import os, time\nos.chdir('{folder}')\nopen('begun', 'w').close()\n"
         f"while not os.path.exists('gate'): time.sleep(0.01)\n{ending}"
     )
-    begin()
+    restart(cluster)
     wait_until((folder / "begun").exists, 60)
 
 
@@ -53,7 +59,7 @@ def test_a_process_that_began_earlier_does_not_count(cluster, tmp_path, ending):
     def restart_older(since):
         return ask(cluster.name, "restart_older", worker=None, since=since)
 
-    begin_import(tmp_path, lambda: restart(cluster), ending)
+    begin_import(cluster, tmp_path, ending)
     (tmp_path / "release.py").write_text("def handle(request): return 'newer'")
     since = restart_older(None)["since"]
     (tmp_path / "gate").touch()
@@ -65,10 +71,15 @@ def test_a_process_that_began_earlier_does_not_count(cluster, tmp_path, ending):
 
 
 def test_a_worker_that_leaves_its_pool_is_not_restarted(cluster, tmp_path):
-    begin_import(tmp_path, lambda: restart(cluster), "def handle(request): return 1")
-    frozen_pid = cluster.kill("handle-2", signal.SIGSTOP)  # so it is still there at its turn
-    ask(cluster.name, "scale", pool="handle", workers=1)
-    assert {one["state"] for one in cluster.look()["workers"][1:]} <= {"draining", "drained"}
-    (tmp_path / "gate").touch()
-    wait_until(lambda: not is_alive(frozen_pid), 60)
-    wait_until(lambda: len(cluster.look()["workers"]) == 1, 30)
+    pids = [worker["pid"] for worker in cluster.look()["workers"]]
+    with Client(cluster.address) as client:
+        calls = [client.submit(str(tmp_path)) for _ in pids]
+        wait_until(lambda: len(list(tmp_path.glob("held-*"))) == 2, 60)
+        restart(cluster)
+        ask(cluster.name, "scale", pool="handle", workers=1)
+        assert cluster.worker("handle-2")["state"] == "draining"
+        for pid in pids:
+            (tmp_path / f"held-{pid}").unlink()
+            wait_until(lambda pid=pid: not is_alive(pid), 60)
+        assert [call.result() for call in calls] == ["old", "old"]
+    wait_until(lambda: len(cluster.look()["workers"]) == 1, 20)
