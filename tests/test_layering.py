@@ -146,6 +146,8 @@ USED_BY = {
 """What only these modules may import, whatever the group."""
 
 LOADS_NEITHER = {
+    "balancer.embedded.executor": "balancer.config.cluster balancer.embedded.executor_thread",
+    "balancer.embedded.cluster": "balancer.core.events",
     "run_cluster": "zmq msgpack asyncio rich",
     "balancer.launcher.launcher": "zmq msgpack asyncio",
     "balancer.worker.__main__": "asyncio tomllib dataclasses inspect balancer.core",

@@ -19,11 +19,11 @@ from balancer.control.runtime_directory import path_of
 from balancer.embedded.function_names import check_name
 from balancer.embedded.handler_names import name_of, refuse_during_import
 from balancer.embedded.launcher_process import LauncherProcess
-from balancer.embedded.local_handlers import LocalHandlers
 from balancer.wire.reply import Reply
 
 if TYPE_CHECKING:
     from balancer.client.submitted_calls import CallFuture
+    from balancer.embedded.local_handlers import LocalHandlers
 
 Handler = str | Callable[..., Any] | Mapping[str, Any]
 """A function or class, its name ``module:attribute``, or the keys of a ``[[pool]]`` table."""
@@ -88,7 +88,10 @@ class Cluster(Client):
             options[name] = "off" if options[name] is None else fspath(options[name])
         config = from_options(pools, {**options, "log_format": "json"})
         if is_local:
-            self._local = LocalHandlers(config)
+            # It imports the core, which would slow the start of each worker of the user's script.
+            from balancer.embedded import local_handlers
+
+            self._local = local_handlers.LocalHandlers(config)
             self._timeout_s = checked_seconds("timeout", timeout)
             return
         self._launcher = LauncherProcess(config)

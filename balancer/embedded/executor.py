@@ -11,16 +11,17 @@ from multiprocessing import get_context
 from multiprocessing.context import BaseContext
 from threading import TIMEOUT_MAX
 from types import TracebackType
-from typing import Any, Never, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Never, ParamSpec, TypeVar
 
-from balancer.client.calls import checked_seconds
 from balancer.client.guarded_callbacks import GuardedFuture
 from balancer.config.worker_count import usable_cpus
 from balancer.embedded.executor_errors import CallTimedOut, WorkerDied
 from balancer.embedded.executor_options import ExecutorOptions
-from balancer.embedded.executor_thread import ExecutorThread
 from balancer.embedded.waiting_calls import WaitingCall
 from balancer.embedded.worker_starts import StartedWorker
+
+if TYPE_CHECKING:
+    from balancer.embedded.executor_thread import ExecutorThread
 
 __all__ = ["CallTimedOut", "Executor", "WorkerDied"]
 
@@ -56,6 +57,10 @@ class Executor(futures.Executor):
           with ``CallTimedOut``.
         - ``mp_context`` has no effect: workers are new processes, as with ``spawn``.
         """
+        # Each new worker imports the user's script, and with it this module. It needs neither.
+        from balancer.client.calls import checked_seconds
+        from balancer.embedded.executor_thread import ExecutorThread
+
         if unknown:
             known = "max_workers, initializer, initargs, max_tasks_per_child, retries and timeout"
             raise TypeError(f"an Executor has no argument {min(unknown)!r}; it takes {known}")

@@ -10,7 +10,6 @@ import os
 import struct
 from collections.abc import Sequence
 from itertools import count
-from pathlib import Path
 from typing import Any
 
 from balancer.embedded.pickled_calls import LARGE_BYTES, LargeBuffers, dumps, loads
@@ -20,7 +19,7 @@ _ALIGNMENT = 64
 _numbers = count(1)
 
 
-def dumps_apart(value: Any, directory: str | Path) -> bytes:
+def dumps_apart(value: Any, directory: str | os.PathLike[str]) -> bytes:
     """Pickle the value. If the result is large, write it to a new file, and return its path."""
     buffers = LargeBuffers()
     pickled = dumps(value, buffers)
