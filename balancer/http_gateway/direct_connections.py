@@ -30,6 +30,8 @@ class _Connection(asyncio.Protocol):
 
     async def exchange(self, frames: Sequence[bytes]) -> bytes:
         """Send a request and return the last frame of its reply."""
+        if self.transport.is_closing():  # ``connection_lost`` may have been called already
+            raise ConnectionAbortedError
         self._reply = asyncio.get_running_loop().create_future()
         self.transport.write(encode_message(frames))
         return await self._reply
