@@ -13,7 +13,7 @@ from typing import Any
 from balancer.embedded.call_journal import JournalWriter
 from balancer.embedded.functions_by_value import initialize
 from balancer.embedded.pickle_files import dumps_apart, loads_apart
-from balancer.embedded.pickled_calls import dumps, loads
+from balancer.embedded.pickled_calls import dumps, dumps_scalar, loads
 from balancer.launcher.worker_arguments import STOP_SIGNAL
 from balancer.worker import fork_guard, handler_import
 from balancer.worker.exception_text import describe
@@ -88,7 +88,7 @@ class CallRunner:
         function = args = kwargs = None  # the arguments may be large, and the result, too
         self._count()
         try:
-            return dumps_apart(outcome, self._directory)
+            return dumps_scalar(outcome) or dumps_apart(outcome, self._directory)
         except BaseException as error:
             return dumps((False, _with_traceback(error)))
 

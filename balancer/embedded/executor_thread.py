@@ -43,6 +43,9 @@ class ExecutorThread(threading.Thread):
         self._has_news = self._is_asleep = False
         self._lock = InterruptibleLock()
         """Held by the thread that uses ``_sender``."""
+        self._poll = select.poll()
+        self._polled: list[int] | None = None
+        """The descriptors of the connection that ``_poll`` watches."""
         self._wake_reader: socket.socket
         self._wake_writer: socket.socket
 
@@ -175,12 +178,13 @@ class ExecutorThread(threading.Thread):
     def _sleep(self, connection: BalancerConnection[CallGroup], until: float) -> None:
         """Wait for an answer, for ``wake`` or until this time."""
         pause_ms = None if until == math.inf else max(0.0, until - monotonic()) * 1000
-        poll = select.poll()
-        for descriptor in (self._wake_reader.fileno(), *connection.filenos()):
-            poll.register(descriptor, select.POLLIN)
+        if (descriptors := connection.filenos()) != self._polled:
+            self._poll, self._polled = select.poll(), descriptors
+            for descriptor in (self._wake_reader.fileno(), *descriptors):
+                self._poll.register(descriptor, select.POLLIN)
         self._is_asleep = True
         if not self._has_news:
-            events = poll.poll(pause_ms)
+            events = self._poll.poll(pause_ms)
             if (self._wake_reader.fileno(), select.POLLIN) in events:
                 self._wake_reader.recv(4096)
         self._is_asleep = False

@@ -19,6 +19,7 @@ from balancer.embedded.functions_by_value import IS_AVAILABLE, TakeBuffer, dumps
 PROTOCOL = 5
 LARGE_BYTES = 1024 * 1024
 SMALL_BYTES = 16 * 1024
+_SCALARS = (int, float, bool, type(None))
 _NAMED = (FunctionType, BuiltinFunctionType, type)
 
 
@@ -62,6 +63,11 @@ def dumps(value: Any, buffers: LargeBuffers | None = None) -> bytes:
         if buffers is not None:
             buffers.clear()
         return dumps_by_value(value, PROTOCOL, take)
+
+
+def dumps_scalar(outcome: tuple[bool, Any]) -> bytes | None:
+    """Pickle an outcome with a number or None, which needs no pickler of ours. Else return None."""
+    return pickle.dumps(outcome, PROTOCOL) if type(outcome[1]) in _SCALARS else None
 
 
 def dumps_plain(value: Any) -> bytes | None:
