@@ -7,7 +7,7 @@ import signal
 import sys
 import threading
 import time
-from collections import deque
+from collections import Counter
 from datetime import UTC, datetime
 from typing import Any
 
@@ -16,14 +16,45 @@ from balancer.parent_death import own_descriptors
 from balancer.printable_text import printable_block
 
 LINES_MAX = 10_000
+RESERVED_OUTPUT_LINES = 200
+"""Lines that each process may print beyond the limit. They hold the stack of a crash."""
 LINE_CHARACTERS_MAX = 8192
+
+
+class _Backlog:
+    """Hold the lines that are not written yet, and count those for which there is no room.
+
+    The cluster's own lines and the output of processes have separate limits. So a worker that never
+    stops printing cannot hide the death of another worker.
+    """
+
+    def __init__(self) -> None:
+        self.lines: list[str] = []
+        self.dropped = 0
+        self._output_lines = 0
+        self._output_lines_by_source: Counter[str] = Counter()
+
+    def add_own(self, line: str) -> None:
+        if len(self.lines) - self._output_lines < LINES_MAX:
+            self.lines.append(line)
+        else:
+            self.dropped += 1
+
+    def add_output(self, source: str, line: str) -> None:
+        is_reserved = self._output_lines_by_source[source] < RESERVED_OUTPUT_LINES
+        if is_reserved or self._output_lines < LINES_MAX:
+            self.lines.append(line)
+            self._output_lines += 1
+            self._output_lines_by_source[source] += 1
+        else:
+            self.dropped += 1
 
 
 class Console:
     """Write the log to stderr from a separate thread, because a terminal or pipe that is not read
     must not block the launcher.
 
-    Lines that exceed the buffer are dropped, and the next line says how many. Nothing is written
+    Lines that exceed the buffer are dropped, and a later line says how many. Nothing is written
     before ``release``, so that a start that fails for a clear reason prints only that reason.
     """
 
@@ -35,8 +66,7 @@ class Console:
         self._format = as_json if log_format == "json" else _as_text
         if log_format == "text" and _shows_colour(self._descriptor):
             self._format = _as_coloured_text
-        self._lines: deque[str] = deque()
-        self._dropped = 0
+        self._backlog = _Backlog()
         self._wake = threading.Condition()
         self._is_held = True
         self._is_closing = False
@@ -51,14 +81,10 @@ class Console:
             self.publish(source, text, level, **fields)
         line = self._format(source, text, level, fields)
         with self._wake:
-            if len(self._lines) >= LINES_MAX:
-                self._dropped += 1
-                return
-            if self._dropped:
-                lost = f"{self._dropped} lines dropped: this log is not read"
-                self._lines.append(self._format("cluster", lost, "warning", {}))
-                self._dropped = 0
-            self._lines.append(line)
+            if fields.get("output"):
+                self._backlog.add_output(source, line)
+            else:
+                self._backlog.add_own(line)
             self._wake.notify()
 
     def publish(self, source: str, text: str, level: str = "info", **fields: Any) -> None:
@@ -92,17 +118,20 @@ class Console:
         while True:
             with self._wake:
                 self._wake.wait_for(self._has_work)
-                if self._is_held or not self._lines:
+                if self._is_held or not self._backlog.lines:
                     return
-                text = "".join(self._lines)
-                self._lines.clear()
+                backlog, self._backlog = self._backlog, _Backlog()
+            text = "".join(backlog.lines)
+            if backlog.dropped:
+                lost = f"{backlog.dropped} lines dropped: this log is not read"
+                text += self._format("cluster", lost, "warning", {})
             try:
                 _write_all(self._descriptor, text.encode(errors="backslashreplace"))
             except OSError:
                 return  # the log cannot be read any more
 
     def _has_work(self) -> bool:
-        return self._is_closing or (bool(self._lines) and not self._is_held)
+        return self._is_closing or (bool(self._backlog.lines) and not self._is_held)
 
 
 def _stderr() -> int:

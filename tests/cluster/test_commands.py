@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from balancer.launcher.log import LINES_MAX
 from tests.cluster.asking import Asker, asker
 from tests.cluster.running import (
     PROJECT,
@@ -41,6 +42,8 @@ def talk(request):
             return dict(os.environ)
         case "flood":
             threading.Thread(target=flood, daemon=True).start()
+        case {"lines": lines}:
+            print(("x" * 99 + "\n") * lines, end="")
         case "fail":
             raise ValueError("no good")
         case float():
@@ -299,6 +302,18 @@ def test_a_cluster_that_fails_says_so_in_json_too(here: Path) -> None:
     cluster.close()
     assert records[-1]["level"] == "error"
     assert "no worker of pool 'handle' could start: ZeroDivisionError" in records[-1]["text"]
+
+
+def test_a_log_that_is_full_of_output_still_reports_a_death(here: Path) -> None:
+    with Cluster("jobs:talk", "-w", "1", cwd=here) as cluster:
+        cluster.wait_for_workers(1)
+        with asker(cluster.address) as client:
+            assert client.ask({"lines": 3 * LINES_MAX}).status == 200
+        cluster.kill("talk-1")
+        wait_until(lambda: cluster.worker("talk-1")["restarts"] == 1)
+        cluster.wait_for_workers(1)
+        for text in ("talk-1      killed by SIGKILL", "talk-1      back after", "lines dropped"):
+            cluster.wait_for_log(text)
 
 
 def test_a_log_that_nobody_reads_stops_neither_requests_nor_restarts(here: Path) -> None:

@@ -124,13 +124,43 @@ def test_nobody_waits_for_a_log_that_nobody_reads(terminal: Terminal, console: C
     for _ in range(2 * LINES_MAX):
         console.write("a", line)
     assert time.monotonic() - started_at < 5.0
-    terminal.wait_until(lambda text: len(text) >= LINES_MAX * len(line))
+    terminal.wait_until(lambda text: "lines dropped" in text)
     console.write("a", "afterwards")
     text = terminal.wait_until(lambda text: "afterwards" in text)
     dropped = re.search(r"cluster     (\d+) lines dropped: this log is not read\n", text)
     assert dropped is not None
     assert text.count(line) + int(dropped[1]) == 2 * LINES_MAX
     assert text.index("lines dropped") < text.index("afterwards")
+
+
+def test_a_flood_of_output_drops_only_lines_of_its_own_worker(
+    terminal: Terminal, start: Start
+) -> None:
+    console = start()  # not released, so no line leaves the buffer
+    for _ in range(LINES_MAX + 7):
+        console.write("a-1", "| flood", output=True)
+    console.write("a-2", "| Fatal Python error", output=True)
+    console.write("a-1", "killed by SIGKILL", "warning")
+    console.release()
+    text = terminal.wait_until(lambda text: "this log is not read" in text)
+    assert [line[13:] for line in text.splitlines()[LINES_MAX - 1 :]] == [
+        "a-1         | flood",
+        "a-2         | Fatal Python error",
+        "a-1         killed by SIGKILL",
+        "cluster     7 lines dropped: this log is not read",
+    ]
+    console.write("a-1", "| room again", output=True)
+    assert terminal.wait_until(lambda text: "room again" in text).count("dropped") == 1
+
+
+def test_a_second_flood_gets_only_its_reserved_lines(terminal: Terminal, start: Start) -> None:
+    console = start()
+    for worker in ("a-1", "a-2"):
+        for _ in range(LINES_MAX):
+            console.write(worker, "| flood", output=True)
+    console.release()
+    text = terminal.wait_until(lambda text: "lines dropped" in text)
+    assert (text.count("a-1"), text.count("a-2")) == (LINES_MAX, 200)
 
 
 def test_closing_does_not_wait_for_a_reader_for_ever(terminal: Terminal, console: Console) -> None:
