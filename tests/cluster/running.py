@@ -25,6 +25,7 @@ from balancer.control.queries import ask
 
 PROJECT = Path(__file__).resolve().parents[2]
 START_TIMEOUT_S = 20.0
+SHOWN_CHARACTERS_MAX = 20_000
 T = TypeVar("T")
 _numbers = count(1)
 
@@ -190,7 +191,7 @@ class Cluster:
         try:
             line = wait_until(found_or_dead, timeout_s, f"{text!r} in the log")
         except AssertionError as error:
-            raise AssertionError(f"{error}\n{self.log()}") from None
+            raise AssertionError(f"{error}\n{self.log()[-SHOWN_CHARACTERS_MAX:]}") from None
         assert line is not None
         return line
 
