@@ -176,7 +176,8 @@ def test_stop_returns_when_everything_is_answered_and_gone(here: Path) -> None:
 # --- signals --------------------------------------------------------------------------------------
 
 
-def test_usr1_writes_the_table_into_the_log(cluster: Cluster) -> None:
+def test_usr1_writes_the_table_into_the_log(cluster: Cluster, client: PlainClient) -> None:
+    client.ask(1)  # the table has statuses only after a request
     cluster.launcher.send_signal(signal.SIGUSR1)
     cluster.wait_for_log(f"cluster {cluster.name}  running")
     for worker in cluster.look()["workers"]:

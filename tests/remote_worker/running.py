@@ -45,7 +45,9 @@ class Worker:
             print(self.log())
 
     def log(self):
-        return self._log.read_text()
+        """Return the complete lines. Unbuffered, ``print`` writes the line feed separately."""
+        text = self._log.read_text()
+        return text[: text.rfind("\n") + 1]
 
     def wait_for_log(self, text, times=1):
         wait_until(lambda: self.log().count(text) >= times, TIMEOUT_S, f"{text!r} in the log")
