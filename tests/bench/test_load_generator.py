@@ -1,6 +1,7 @@
 """The loop of a bench against a balancer that answers late, not at all, or is not there."""
 
 import threading
+from itertools import pairwise
 from time import monotonic
 
 from balancer.bench.load_generator import LoadGenerator
@@ -129,6 +130,13 @@ def test_a_load_that_is_stopped_counts_what_was_open() -> None:
 
 def test_it_ticks_while_it_waits_for_answers() -> None:
     with balancing(silence) as up:
-        bench = Bench(up.address, duration_s=0.1, timeout_s=0.6, concurrency=1)
-        bench.run()
-    assert 3 <= len(bench.ticks) <= 9
+        bench = Bench(up.address, duration_s=10.0, timeout_s=10.0, concurrency=1)
+
+        def stop_at_the_tenth(now_s: float) -> None:
+            bench.ticks.append(now_s)
+            if len(bench.ticks) == 10:
+                bench.load.stop()
+
+        bench.load.run(stop_at_the_tenth)
+    assert bench.stats.unanswered == {"interrupted": 1}
+    assert 0.099 < min(later - earlier for earlier, later in pairwise(bench.ticks)) < 0.2
