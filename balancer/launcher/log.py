@@ -7,47 +7,16 @@ import signal
 import sys
 import threading
 import time
-from collections import Counter
 from datetime import UTC, datetime
 from typing import Any
 
 from balancer.launcher.event_feed import Feed
+from balancer.launcher.log_buffer import LogBuffer
 from balancer.parent_death import own_descriptors
 from balancer.printable_text import printable_block
 
-LINES_MAX = 10_000
-RESERVED_OUTPUT_LINES = 200
-"""Lines that each process may print beyond the limit. They hold the stack of a crash."""
 LINE_CHARACTERS_MAX = 8192
-
-
-class _Backlog:
-    """Hold the lines that are not written yet, and count those for which there is no room.
-
-    The cluster's own lines and the output of processes have separate limits. So a worker that never
-    stops printing cannot hide the death of another worker.
-    """
-
-    def __init__(self) -> None:
-        self.lines: list[str] = []
-        self.dropped = 0
-        self._output_lines = 0
-        self._output_lines_by_source: Counter[str] = Counter()
-
-    def add_own(self, line: str) -> None:
-        if len(self.lines) - self._output_lines < LINES_MAX:
-            self.lines.append(line)
-        else:
-            self.dropped += 1
-
-    def add_output(self, source: str, line: str) -> None:
-        is_reserved = self._output_lines_by_source[source] < RESERVED_OUTPUT_LINES
-        if is_reserved or self._output_lines < LINES_MAX:
-            self.lines.append(line)
-            self._output_lines += 1
-            self._output_lines_by_source[source] += 1
-        else:
-            self.dropped += 1
+_WHY_DROPPED = "the buffer was full; print less, or read the log faster"
 
 
 class Console:
@@ -66,7 +35,7 @@ class Console:
         self._format = as_json if log_format == "json" else _as_text
         if log_format == "text" and _shows_colour(self._descriptor):
             self._format = _as_coloured_text
-        self._backlog = _Backlog()
+        self._buffer = LogBuffer()
         self._wake = threading.Condition()
         self._is_held = True
         self._is_closing = False
@@ -82,9 +51,9 @@ class Console:
         line = self._format(source, text, level, fields)
         with self._wake:
             if fields.get("output"):
-                self._backlog.add_output(source, line)
+                self._buffer.add_output(source, line)
             else:
-                self._backlog.add_own(line)
+                self._buffer.add_own(line)
             self._wake.notify()
 
     def publish(self, source: str, text: str, level: str = "info", **fields: Any) -> None:
@@ -118,12 +87,12 @@ class Console:
         while True:
             with self._wake:
                 self._wake.wait_for(self._has_work)
-                if self._is_held or not self._backlog.lines:
+                if self._is_held or self._buffer.is_empty:
                     return
-                backlog, self._backlog = self._backlog, _Backlog()
-            text = "".join(backlog.lines)
-            if backlog.dropped:
-                lost = f"{backlog.dropped} lines dropped: this log is not read"
+                buffer, self._buffer = self._buffer, LogBuffer()
+            text = buffer.text()
+            if buffer.dropped:
+                lost = f"{buffer.dropped} lines dropped: {_WHY_DROPPED}"
                 text += self._format("cluster", lost, "warning", {})
             try:
                 _write_all(self._descriptor, text.encode(errors="backslashreplace"))
@@ -131,7 +100,7 @@ class Console:
                 return  # the log cannot be read any more
 
     def _has_work(self) -> bool:
-        return self._is_closing or (bool(self._backlog.lines) and not self._is_held)
+        return self._is_closing or (not self._buffer.is_empty and not self._is_held)
 
 
 def _stderr() -> int:

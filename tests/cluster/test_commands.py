@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from balancer.launcher.log import LINES_MAX
+from balancer.launcher.log_buffer import LINES_MAX
 from tests.cluster.asking import Asker, asker
 from tests.cluster.running import (
     PROJECT,

@@ -11,7 +11,8 @@ from datetime import datetime
 
 import pytest
 
-from balancer.launcher.log import LINE_CHARACTERS_MAX, LINES_MAX, Console, as_json, shortened
+from balancer.launcher.log import LINE_CHARACTERS_MAX, Console, as_json, shortened
+from balancer.launcher.log_buffer import LINES_MAX
 
 PIPE_BYTES = 1 << 16
 Start = Callable[..., Console]
@@ -127,7 +128,7 @@ def test_nobody_waits_for_a_log_that_nobody_reads(terminal: Terminal, console: C
     terminal.wait_until(lambda text: "lines dropped" in text)
     console.write("a", "afterwards")
     text = terminal.wait_until(lambda text: "afterwards" in text)
-    dropped = re.search(r"cluster     (\d+) lines dropped: this log is not read\n", text)
+    dropped = re.search(r"cluster     (\d+) lines dropped: the buffer was full", text)
     assert dropped is not None
     assert text.count(line) + int(dropped[1]) == 2 * LINES_MAX
     assert text.index("lines dropped") < text.index("afterwards")
@@ -137,30 +138,43 @@ def test_a_flood_of_output_drops_only_lines_of_its_own_worker(
     terminal: Terminal, start: Start
 ) -> None:
     console = start()  # not released, so no line leaves the buffer
-    for _ in range(LINES_MAX + 7):
+    for _ in range(LINES_MAX + 207):
         console.write("a-1", "| flood", output=True)
     console.write("a-2", "| Fatal Python error", output=True)
     console.write("a-1", "killed by SIGKILL", "warning")
     console.release()
-    text = terminal.wait_until(lambda text: "this log is not read" in text)
-    assert [line[13:] for line in text.splitlines()[LINES_MAX - 1 :]] == [
+    text = terminal.wait_until(lambda text: text.endswith("faster\n"))
+    assert [line[13:] for line in text.splitlines()[LINES_MAX + 199 :]] == [
         "a-1         | flood",
         "a-2         | Fatal Python error",
         "a-1         killed by SIGKILL",
-        "cluster     7 lines dropped: this log is not read",
+        "cluster     7 lines dropped: the buffer was full; print less, or read the log faster",
     ]
     console.write("a-1", "| room again", output=True)
     assert terminal.wait_until(lambda text: "room again" in text).count("dropped") == 1
 
 
-def test_a_second_flood_gets_only_its_reserved_lines(terminal: Terminal, start: Start) -> None:
+def test_a_full_log_keeps_the_last_lines_of_a_worker(terminal: Terminal, start: Start) -> None:
     console = start()
     for worker in ("a-1", "a-2"):
-        for _ in range(LINES_MAX):
-            console.write(worker, "| flood", output=True)
+        for number in range(LINES_MAX):
+            console.write(worker, f"| {number}", output=True)
     console.release()
     text = terminal.wait_until(lambda text: "lines dropped" in text)
-    assert (text.count("a-1"), text.count("a-2")) == (LINES_MAX, 200)
+    assert text.count("a-1") == LINES_MAX
+    assert [*map(int, re.findall(r"a-2 +\| (\d+)", text))] == [*range(LINES_MAX)][-200:]
+
+
+def test_long_lines_fill_the_log_sooner(tmp_path) -> None:
+    with (tmp_path / "log").open("w") as file:
+        console = Console("json", file.fileno())
+        for _ in range(2000):
+            console.write("a-1", "x" * 10_000, output=True)
+        console.release()
+        console.close(timeout_s=30.0)
+    *kept, notice = (tmp_path / "log").read_text().splitlines()
+    assert 550 < len(kept) <= 600
+    assert f"{2000 - len(kept)} lines dropped" in notice
 
 
 def test_closing_does_not_wait_for_a_reader_for_ever(terminal: Terminal, console: Console) -> None:
