@@ -36,8 +36,8 @@ class WorkerDeaths:
         self._deaths: dict[tuple[str, str], Death | None] = {}
         """By request and worker. None stands for a death that will have nothing to do with the
         request."""
-        self._crash_output: dict[str, list[str]] = {}
-        """What a crashing worker has printed so far."""
+        self._crash_output: dict[int, list[str]] = {}
+        """What a crashing worker has printed so far, by pid."""
 
     def find(self, attempt: Try) -> Death | None:
         """Return how this try ended, or None as long as the log does not say it. Ask only once
@@ -51,7 +51,8 @@ class WorkerDeaths:
     def on_record(self, record: dict[str, Any]) -> bool:
         """Read a record. Return True if it needs not be passed on."""
         if record.get("output"):
-            return self._on_output(record["source"], record["text"].removeprefix("| "))
+            line = record["text"].removeprefix("| ")
+            return "pid" in record and self._on_output(record["pid"], line)
         event = record.get("event")
         if event == "try_failed":
             attempt = Try(record["worker"], record["why"], record["ms"])
@@ -61,17 +62,15 @@ class WorkerDeaths:
             self._on_news()  # this may come after the worker's end
         elif event == "died":
             self._on_died(record)
-        elif event in ("ready", "replaced"):
-            self._crash_output.pop(record["worker"], None)  # the new process prints anew
         return event in _ALREADY_SAID or record.get("cause") == _PLANNED
 
     def on_end(self) -> None:
         self._on_news()
 
-    def _on_output(self, worker: str, line: str) -> bool:
+    def _on_output(self, pid: int, line: str) -> bool:
         if line.startswith("Fatal Python error: "):
-            self._crash_output[worker] = []
-        lines = self._crash_output.get(worker)
+            _remember(self._crash_output, pid, [])
+        lines = self._crash_output.get(pid)
         if lines is None:
             return False
         lines.append(line)
@@ -84,7 +83,7 @@ class WorkerDeaths:
             _remember(self._deaths, key, None)
 
     def _on_died(self, record: dict[str, Any]) -> None:
-        output = self._crash_output.pop(record["worker"], [])
+        output = self._crash_output.pop(record.get("pid", 0), [])  # a failed start has no pid
         if record.get("request") is None:
             record["text"] = "\n".join([record["text"], *output])
             return

@@ -167,7 +167,9 @@ class WorkerProcess:
     def _on_output(self, line: str) -> None:
         if self.restart_cause is RestartCause.HUNG and len(self.stack) < STACK_LINES_MAX:
             self.stack.append(line)
-        self._context.console.write(self._name, f"| {line}", "info", worker=self._name, output=True)
+        self._context.console.write(
+            self._name, f"| {line}", worker=self._name, pid=self.pid, output=True
+        )
 
     # --- trouble ----------------------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ DIED = {
     "event": "died",
     "request": "a-1",
     "worker": "executor-1",
+    "pid": 100,
     "cause": "killed by SIGSEGV",
     "text": "killed by SIGSEGV after 1.3 s",
 }
@@ -30,8 +31,8 @@ CRASH = [
 ]
 
 
-def output(line: str, source: str = "executor-1") -> dict[str, Any]:
-    return {"output": True, "source": source, "text": f"| {line}"}
+def output(line: str, pid: int = 100) -> dict[str, Any]:
+    return {"output": True, "source": "executor-1", "pid": pid, "text": f"| {line}"}
 
 
 @pytest.mark.parametrize("records", [*permutations([LOST, DIED])])
@@ -81,6 +82,18 @@ def test_other_output_is_passed_on() -> None:
     deaths = WorkerDeaths(lambda: None)
     assert not deaths.on_record(output("hello"))
     assert deaths.on_record(output(CRASH[0]))
-    assert not deaths.on_record(output("from another process", source="balancer"))
-    deaths.on_record({"event": "ready", "worker": "executor-1"})
-    assert not deaths.on_record(output("hello from its successor"))
+    assert not deaths.on_record({"output": True, "source": "balancer", "text": f"| {CRASH[0]}"})
+    assert not deaths.on_record(output("hello from its successor", pid=101))
+
+
+@pytest.mark.parametrize("event", ["ready", "replaced"])
+def test_a_worker_that_crashes_before_it_is_reported_ready_keeps_its_stack(event: str) -> None:
+    deaths = WorkerDeaths(lambda: None)
+    for record in (*map(output, CRASH), {"event": event, "worker": "executor-1"}, LOST, DIED):
+        deaths.on_record({**record})
+    assert "in resize" in deaths.find(ATTEMPT).stack
+
+
+def test_a_worker_that_got_no_process_stays_in_the_log() -> None:
+    died = {"event": "died", "worker": "executor-1", "text": "no process for it"}
+    assert not WorkerDeaths(lambda: None).on_record(died)
