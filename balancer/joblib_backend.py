@@ -3,7 +3,7 @@
 ``import balancer.joblib_backend`` registers it for ``joblib.parallel_config(backend="balancer")``.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from types import SimpleNamespace
 from typing import Any
@@ -56,14 +56,14 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
         own = {name: value for name, value in options.items() if name not in _OPTIONS_OF_JOBLIB}
         wanted = {"max_workers": workers, **self.backend_kwargs, **own}
         if wanted != self._executor_options:
-            self._executor = Executor(**wanted)
+            self._executor = _new_executor(**wanted)
             self._executor_options = wanted
         return workers
 
     def submit(
         self, func: Callable[[], Any], callback: Callable[[Future[Any]], object] | None = None
     ) -> Future[Any]:
-        future = self._executor.submit(_run, func)
+        future = self._executor.submit(func)
         if callback is not None:
             future.add_done_callback(callback)
         return future
@@ -85,13 +85,22 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
     def abort_everything(self, ensure_ready: bool = True) -> None:
         """Kill the workers after an error or Ctrl-C. The next call starts others."""
         self._executor.kill_workers()
-        self._executor = Executor(**self._executor_options)
+        self._executor = _new_executor(**self._executor_options)
 
 
-def _run(func: Callable[[], Any]) -> Any:
-    """Call the function in a worker. The worker imports this module to find ``_run``, and so knows
-    the backend, too."""
-    return func()
+def _new_executor(
+    initializer: Callable[..., object] | None = None, initargs: Iterable[Any] = (), **options: Any
+) -> Executor:
+    """Return an Executor whose workers import this module before their first call. They then know
+    the backend, and the import of joblib does not count toward the ``timeout`` of a call."""
+    if initializer is not None and not callable(initializer):
+        raise TypeError("initializer must be a callable")
+    return Executor(initializer=_initialize, initargs=(initializer, *initargs), **options)
+
+
+def _initialize(initializer: Callable[..., object] | None, *initargs: Any) -> None:
+    if initializer is not None:
+        initializer(*initargs)
 
 
 register_parallel_backend("balancer", BalancerBackend)

@@ -125,3 +125,18 @@ def test_a_timeout_counts_for_each_call() -> None:
         assert len(Parallel()(delayed(calls.get_pid_after)(s) for s in lasting)) == len(lasting)
         with pytest.raises(CallTimedOut):
             Parallel()([delayed(calls.hang)()])
+
+
+def test_the_import_of_joblib_does_not_count_toward_a_timeout(tmp_path, monkeypatch) -> None:
+    (tmp_path / "sitecustomize.py").write_text(
+        "import sys, time\n"
+        "sys.addaudithook(lambda e, args: e == 'import' and args[0] == 'joblib' and time.sleep(2))"
+    )
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    with joblib.parallel_config(backend="balancer", n_jobs=2, timeout=1.5):
+        assert Parallel()([delayed(abs)(-1)]) == [1]
+
+
+def test_an_initializer_runs_with_its_arguments(tmp_path) -> None:
+    parallel = Parallel(backend="balancer", n_jobs=2, initializer=os.chdir, initargs=[tmp_path])
+    assert parallel([delayed(os.getcwd)()]) == [str(tmp_path)]
