@@ -91,10 +91,13 @@ async def _play(world: World, schedule: Iterable[Due]) -> Counter[str]:
 
     async def play(due: Due) -> None:
         await asyncio.sleep(started_at + due.at_s - time.monotonic())
-        if due.kind in ("kill", "stop"):  # a new launcher may not have started a worker yet
-            await until(lambda: bool(world.cluster.workers()), HEAL_TIMEOUT_S)
-        has_happened = await inject(world, due.kind, due.seed)
-        injected[due.kind] += has_happened  # in one step: the others count, too
+        deadline = time.monotonic() + HEAL_TIMEOUT_S
+        # Another fault may just have ended the process that this one is meant for.
+        while not (has_happened := await inject(world, due.kind, due.seed)):
+            if time.monotonic() > deadline:
+                break
+            await asyncio.sleep(0.05)
+        injected[due.kind] += has_happened
 
     await asyncio.gather(*map(play, schedule))
     return injected
