@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
 from time import monotonic
 from typing import Any
 
@@ -94,7 +95,10 @@ def test_what_a_draining_balancer_had_taken_is_asked_of_the_next_if_it_dies() ->
 
 
 @pytest.mark.parametrize("is_gone", [False, True])
-def test_no_successor_is_told_as_draining_when_the_time_is_over(is_gone: bool) -> None:
+def test_no_successor_is_told_as_draining_when_the_time_is_over(is_gone, monkeypatch) -> None:
+    if not is_gone:  # a try that is in flight at the deadline rightly ends as "deadline"
+        for bound in ("MIN", "MAX"):
+            monkeypatch.setattr(f"balancer.client.reconnect_policy.DRAINING_PAUSE_{bound}_S", 10.0)
     with balancing(drains) as up, Client(up.address) as client, ThreadPoolExecutor(1) as pool:
         began_at = monotonic()
         call = pool.submit(client.call, 1, timeout=0.6)
@@ -110,11 +114,13 @@ def test_no_successor_is_told_as_draining_when_the_time_is_over(is_gone: bool) -
 
 
 def test_the_pauses_between_the_tries_grow() -> None:
-    with balancing(drains) as up, Client(up.address) as client:
-        assert client.send(1, timeout=2).reason == "draining"
-        pauses = [b.at - a.at for a, b in zip(up.asked[1:], up.asked[2:], strict=False)]
-    assert 3 <= len(up.asked) < 12
-    assert pauses[-1] > 2 * pauses[0]
+    answers = iter([DRAINING] * 6 + [answered("at last")])
+    with balancing(lambda asked: next(answers)) as up, Client(up.address) as client:
+        assert client.call(1) == "at last"
+    pauses_s = [later.at - earlier.at for earlier, later in pairwise(up.asked[1:])]
+    for pause_s, shortest_s in zip(pauses_s, [0.05, 0.1, 0.2, 0.4, 0.5], strict=True):
+        assert pause_s > 0.9 * shortest_s
+    assert pauses_s[-1] > 2 * min(pauses_s)
 
 
 def test_an_answer_that_speaks_of_draining_is_an_answer() -> None:
