@@ -27,8 +27,8 @@ RUNNERS = 4
 """Most tests wait for processes, so more of them than cores fit side by side."""
 
 LONG_FILES = (
-    "tests/test_readme.py",
-    "tests/test_style.py",
+    "tests/manual/test_examples.py",
+    "tests/house/test_style.py",
     "tests/packaging/",
     "tests/simulation/test_simulation.py",
     "tests/chaos/",

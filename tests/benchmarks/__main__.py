@@ -21,7 +21,7 @@ from tests.benchmarks import (
 )
 from tests.benchmarks.contestants import usable
 from tests.benchmarks.rounds import Results, Scale, play
-from tests.plain import IS_COMPILED
+from tests.support.compiled import IS_COMPILED
 
 ROWS = {
     row.name: row

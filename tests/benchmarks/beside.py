@@ -16,7 +16,9 @@ from pathlib import Path
 
 from tests.benchmarks.contestants import ECHO, Running, dealer, options_of
 from tests.benchmarks.plans import Plan
-from tests.cluster.running import PROJECT, free_port, wait_until
+from tests.support.ports import free_port
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 TURNS = 8
 TURN_S = 0.1

@@ -15,15 +15,10 @@ from tests.benchmarks.onlookers import onlookers
 from tests.benchmarks.plans import Outcome, Plan
 from tests.benchmarks.processes import Peer, PeerFailed, deadline, peer
 from tests.chaos.processes import children_of
-from tests.cluster.running import (
-    PROJECT,
-    Cluster,
-    free_address,
-    free_port,
-    processes_of_session_tree,
-    run_cluster_command,
-)
 from tests.keys.files import write_keys
+from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.ports import free_address, free_port
+from tests.support.processes import PROJECT, process_tree
 
 START_TIMEOUT_S = 60.0
 PLAN_SPARE_S = 60.0
@@ -158,7 +153,7 @@ def with_endpoints(*, has_key: bool) -> Open:
             cluster = Cluster("--config", str(config), *key, bind=f"ipc://{folder}/clients")
             roots.append(stack.enter_context(cluster).launcher.pid)
             cluster.wait_for_workers(setting.workers, START_TIMEOUT_S)
-            pids = [pid for root in roots for pid in processes_of_session_tree(root)]
+            pids = [pid for root in roots for pid in process_tree(root)]
             yield Running(stack.enter_context(dealer(cluster.address)), pids, cluster.address)
 
     return open_cluster
@@ -176,7 +171,7 @@ def _cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
 
 @contextmanager
 def _loaded(cluster: Cluster, key: str = "") -> Iterator[Running]:
-    pids = sorted(processes_of_session_tree(cluster.launcher.pid))
+    pids = sorted(process_tree(cluster.launcher.pid))
     [balancer_pid] = children_of(cluster.launcher.pid, "balancer.server")
     worker_pids = children_of(cluster.launcher.pid, "balancer.worker")
     with dealer(cluster.address, key=key) as load:

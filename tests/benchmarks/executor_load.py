@@ -13,7 +13,7 @@ from typing import Any
 from tests.benchmarks.load import ANSWER_TIMEOUT_S, Tally, serve_plans
 from tests.benchmarks.plans import Plan
 from tests.benchmarks.processes import die_with
-from tests.cluster.running import processes_of_session_tree
+from tests.support.processes import process_tree
 
 Job = Callable[[Any], Any]
 Submit = Callable[[Any, Callable[[Any], object]], object]
@@ -110,7 +110,7 @@ def main() -> None:
     module, _, name = spec.partition(":")
     submit = KINDS[kind](getattr(import_module(module), name), workers)
     # The pool's processes exist once the warm-up is over.
-    serve_plans(ExecutorLoad(submit).play, lambda: processes_of_session_tree(os.getpid()))
+    serve_plans(ExecutorLoad(submit).play, lambda: process_tree(os.getpid()))
     # What the pools would still do in order to end is not measured and may wait for ever.
     os._exit(0)
 

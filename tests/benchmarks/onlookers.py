@@ -11,7 +11,8 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 
-from tests.cluster.running import PROJECT, Cluster, run_cluster_command
+from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.processes import PROJECT
 
 SCRAPE_EVERY_S = 1.0
 LINES, COLUMNS = 40, 120

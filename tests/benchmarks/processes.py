@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import IO, Any
 
 from balancer import parent_death
-from tests.cluster.running import PROJECT, is_alive, processes_of_session_tree, wait_until
+from tests.support.processes import PROJECT, is_alive, process_tree
+from tests.support.waiting import wait_until
 
 STOP_TIMEOUT_S = 5.0
 CPUCLOCK_SCHED = 2
@@ -83,7 +84,7 @@ class Peer:
 
     def stop(self) -> None:
         """End it and all that it has started; they are gone when this returns."""
-        tree = processes_of_session_tree(self.pid)
+        tree = process_tree(self.pid)
         for stream in (self._process.stdin, self._process.stdout):
             with contextlib.suppress(OSError):
                 if stream is not None:

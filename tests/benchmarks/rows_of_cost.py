@@ -10,7 +10,7 @@ from tests.benchmarks.contestants import ECHO, Running, Setting, options_of
 from tests.benchmarks.plans import Plan
 from tests.benchmarks.processes import PeerFailed, pss_bytes
 from tests.benchmarks.rounds import Column, Figures, Row, Sections, Turn
-from tests.cluster.running import Cluster
+from tests.support.cluster import Cluster
 
 START_TIMEOUT_S = 30.0
 PAUSE_S = 0.005

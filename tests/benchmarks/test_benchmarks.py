@@ -19,7 +19,7 @@ from tests.benchmarks.processes import PeerFailed, cpu_s, deadline
 from tests.benchmarks.rounds import Results, Scale, Turn, play
 from tests.benchmarks.rows_of_echo import OUTSTANDING, ROWS, section_of
 from tests.benchmarks.statistics_of_rounds import median_of_ratios, median_or_none, percentile
-from tests.cluster.running import processes_of_session_tree
+from tests.support.processes import process_tree
 
 ECHO = next(row for row in ROWS if row.name == "echo")
 FEW = Scale(requests_max=40)
@@ -185,7 +185,7 @@ def test_who_dies_under_the_load_is_found_out() -> None:
     with turn.opened() as running:
         plan = Plan(1, 30.0, None, (Kind(sleep_s=0.01),), warm_up=1)
         running.run(replace(plan, requests_max=1))
-        [worker] = processes_of_session_tree(running.load.pid) - {running.load.pid}
+        [worker] = process_tree(running.load.pid) - {running.load.pid}
         timer = threading.Timer(0.2, os.kill, (worker, signal.SIGKILL))
         timer.start()
         with pytest.raises(
@@ -196,11 +196,11 @@ def test_who_dies_under_the_load_is_found_out() -> None:
 
 
 def test_nothing_outlives_its_turn() -> None:
-    before = processes_of_session_tree(os.getpid())
+    before = process_tree(os.getpid())
     with CONTESTANTS["loop"](Setting(workers=2)) as running:
-        during = processes_of_session_tree(os.getpid())
+        during = process_tree(os.getpid())
         assert {*running.pids, running.load.pid} <= during - before
-    assert processes_of_session_tree(os.getpid()) - before == set()
+    assert process_tree(os.getpid()) - before == set()
 
 
 def test_a_wait_has_an_end() -> None:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 SECONDS = 5.0
 PACE = 8.0

@@ -13,9 +13,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.chaos.processes import children_of, held
-from tests.cluster.asking import Asker, Record, asker
 from tests.cluster.load import WORKERS, Fault, Figures, happening, offer, offer_by_client
-from tests.cluster.running import Cluster, wait_until
+from tests.support.clients import Asker, Record, asker
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 SECONDS = 12.0
 RECOVERY_S = 5.0

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.chaos.sabotage import SABOTAGES, apply, play
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 
 def test_every_check_has_a_bug_to_find() -> None:

@@ -24,7 +24,9 @@ from tests.chaos.jobs import RUNS_VARIABLE
 from tests.chaos.processes import arguments_of, children_of
 from tests.chaos.proxy import Proxy
 from tests.chaos.wishes import Wish
-from tests.cluster.running import PROJECT, Cluster, free_address
+from tests.support.cluster import Cluster
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT
 
 BY_HAND = ("garble", "answer")
 """The deeds of the workers written by hand."""

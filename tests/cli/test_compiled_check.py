@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from balancer.cli.arguments import VERSION
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 SOURCE = "balancer/core/queue.py"
 

@@ -11,7 +11,9 @@ import pytest
 
 from balancer import Client
 from balancer.control.queries import ask
-from tests.cluster.running import command_here, free_address, run_cluster_command, wait_until
+from tests.support.cluster import command_here, run_cluster_command
+from tests.support.ports import free_address
+from tests.support.waiting import wait_until
 
 JOBS = """import os, time
 def resize(request):

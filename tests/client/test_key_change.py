@@ -6,8 +6,9 @@ import pytest
 
 from balancer.client import Client, dialer
 from balancer.keys.curve import new_secret
-from tests.cluster.running import Cluster, wait_until
 from tests.keys.files import write_keys
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 OLD, NEW = new_secret(), new_secret()
 

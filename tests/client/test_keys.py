@@ -13,9 +13,11 @@ import balancer
 from balancer.client import AsyncClient, Client
 from balancer.errors import KeyRefused
 from balancer.keys.curve import new_secret
-from tests.cluster.running import PROJECT, Cluster, command_here, free_address
 from tests.curve_gateway.conftest import keyed_cluster
 from tests.keys.files import write_keys
+from tests.support.cluster import Cluster, command_here
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT
 
 WORK = "tests.curve_gateway.jobs:work"
 

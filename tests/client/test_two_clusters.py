@@ -11,8 +11,10 @@ import pytest
 
 from balancer.client import Client
 from balancer.keys.curve import new_secret
-from tests.cluster.running import Cluster, processes_of_session_tree, wait_until
 from tests.keys.files import write_keys
+from tests.support.cluster import Cluster
+from tests.support.processes import process_tree
+from tests.support.waiting import wait_until
 
 
 @contextmanager
@@ -55,7 +57,7 @@ def test_the_other_cluster_answers_all_but_a_once_call_that_has_begun(tmp_path, 
     key = write_keys(tmp_path / "cluster.key", new_secret())
     arguments = "tests.client.keyed_jobs:work", "-w", "2", "--key", key
     with Cluster(*arguments) as first, Cluster(*arguments) as second, ExitStack() as stack:
-        pids = processes_of_session_tree(first.launcher.pid)
+        pids = process_tree(first.launcher.pid)
         stack.callback(send_signal, pids, signal.SIGCONT)
         address, cut = first.address, None
         if fault == "is cut off":

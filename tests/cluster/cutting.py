@@ -8,7 +8,7 @@ import threading
 import time
 from typing import Any
 
-from tests.cluster.running import wait_until
+from tests.support.waiting import wait_until
 
 
 def work(request: Any) -> int:

@@ -20,8 +20,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from balancer.client.async_client import AsyncClient
-from tests.cluster.asking import Asker, asker
-from tests.cluster.running import Cluster
+from tests.support.clients import Asker, asker
+from tests.support.cluster import Cluster
 
 RATE_PER_S = 100
 JOB = {"sleep_s": 0.02}

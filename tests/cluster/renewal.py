@@ -13,9 +13,9 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
-from tests.cluster.asking import Record, asker
 from tests.cluster.load import WORKERS, Figures, happening, offer
-from tests.cluster.running import Cluster
+from tests.support.clients import Record, asker
+from tests.support.cluster import Cluster
 
 RATE_PER_S = 160
 SLEEP_S = 0.02

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.cluster.asking import Record, Reply, asker
+from tests.support.clients import Record, Reply, asker
 
 SLEEP_S = 0.02
 AT_ONCE = 3

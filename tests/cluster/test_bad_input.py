@@ -15,8 +15,9 @@ import msgpack
 import pytest
 import zmq
 
-from tests.cluster.running import Cluster, PlainClient, plain_client
 from tests.server.dealer import GREETING, READY
+from tests.support.clients import PlainClient, plain_client
+from tests.support.cluster import Cluster
 
 MEMORY_MARGIN_BYTES = 64 << 20
 """A leak of one large payload per message would be several times as much."""

@@ -13,8 +13,9 @@ import pytest
 
 from balancer.client import Client
 from balancer.errors import ClusterError, Unavailable
-from tests.cluster.asking import Record, Reply, asker
-from tests.cluster.running import Cluster, wait_until
+from tests.support.clients import Record, Reply, asker
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 TRY_TIMEOUT_S = 1.0
 

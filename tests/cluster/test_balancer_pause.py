@@ -6,8 +6,9 @@ import time
 
 import pytest
 
-from tests.cluster.asking import asker
-from tests.cluster.running import Cluster, wait_until
+from tests.support.clients import asker
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 TRY_TIMEOUT_S = 0.5
 

@@ -6,7 +6,7 @@ import pytest
 
 from balancer import Client
 from balancer.errors import HandlerError, Poisoned
-from tests.cluster.running import Cluster
+from tests.support.cluster import Cluster
 
 TOGETHER = "tests.cluster.jobs:Together"
 

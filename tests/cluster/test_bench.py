@@ -12,7 +12,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.running import PROJECT, Cluster, run_cluster_command, wait_until
+from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 WORKERS = 4
 

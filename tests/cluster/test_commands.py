@@ -13,17 +13,10 @@ from typing import Any
 import pytest
 
 from balancer.launcher.log_buffer import LINES_MAX
-from tests.cluster.asking import Asker, asker
-from tests.cluster.running import (
-    PROJECT,
-    Cluster,
-    PlainClient,
-    is_alive,
-    plain_client,
-    processes_of_session_tree,
-    run_cluster_command,
-    wait_until,
-)
+from tests.support.clients import Asker, PlainClient, asker, plain_client
+from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.processes import PROJECT, is_alive, process_tree
+from tests.support.waiting import wait_until
 
 OPERATIONS = (PROJECT / "balancer" / "docs" / "operations.md").read_text()
 HANDLER = r"""
@@ -109,7 +102,7 @@ def test_status_as_json_has_stable_keys_and_true_pids(
     assert status["cluster"]["launcher_pid"] == cluster.launcher.pid
     assert (status["cluster"]["name"], status["cluster"]["bind"]) == (cluster.name, cluster.address)
     assert datetime.fromisoformat(status["cluster"]["started_at"]).tzinfo is not None
-    family = processes_of_session_tree(cluster.launcher.pid)
+    family = process_tree(cluster.launcher.pid)
     pids = {worker["pid"] for worker in status["workers"]}
     assert pid in pids
     assert pids | {status["cluster"]["balancer_pid"], cluster.launcher.pid} == family
@@ -161,7 +154,7 @@ def test_without_a_cluster_a_command_says_how_to_start_one(words: list[str]) -> 
 
 def test_stop_returns_when_everything_is_answered_and_gone(here: Path) -> None:
     with Cluster("jobs:talk", "-w", "1", cwd=here) as cluster:
-        family = processes_of_session_tree(cluster.launcher.pid)
+        family = process_tree(cluster.launcher.pid)
         with plain_client(cluster.address) as client:
             client.send(0.5)
             cluster.wait_for_holder()
@@ -203,7 +196,7 @@ def test_ctrl_c_during_the_start_is_a_stop_too(here: Path) -> None:
     (here / "slow_start.py").write_text("import time\ntime.sleep(30)\n")
     cluster = Cluster("slow_start:handle", "-w", "2", cwd=here)
     cluster.start()
-    wait_until(lambda: len(processes_of_session_tree(cluster.launcher.pid)) == 4)
+    wait_until(lambda: len(process_tree(cluster.launcher.pid)) == 4)
     cluster.launcher.send_signal(signal.SIGINT)
     assert cluster.launcher.wait(10) == 0
     cluster.close()

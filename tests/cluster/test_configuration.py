@@ -10,7 +10,9 @@ import msgpack
 import pytest
 import zmq
 
-from tests.cluster.running import Cluster, free_address, plain_client, run_cluster_command
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.ports import free_address
 
 JOBS = """
 def handle(request):

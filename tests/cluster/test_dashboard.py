@@ -19,9 +19,12 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from balancer import Client
-from tests.cluster.running import Cluster, free_port, is_alive, run_cluster_command, wait_until
 from tests.cluster.test_steering import Load
 from tests.dashboard.browser import chromium
+from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.ports import free_port
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
 
 SLOW_CONNECTIONS = 500
 

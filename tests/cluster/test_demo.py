@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster.running import Cluster, plain_client
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster
 
 
 @pytest.fixture(scope="module")

@@ -16,7 +16,8 @@ import pytest
 from balancer import Client
 from balancer.control.queries import ask, connect
 from balancer.server.log_filter import LINES_BURST
-from tests.cluster.running import Cluster, command_here, run_cluster_command, wait_until
+from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.waiting import wait_until
 
 SLOW = ("workers.demo:slow", "-w", "2", "--try-timeout", "500ms", "--deadline", "5s")
 

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.asking import Record, asker
-from tests.cluster.running import Cluster, wait_until
+from tests.support.clients import Record, asker
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 TRY_TIMEOUT_S = 1.0
 

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from balancer import Cluster
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 
 def free_address() -> str:

@@ -12,14 +12,10 @@ import pytest
 
 from balancer.client import Client
 from balancer.control.runtime_directory import path_of
-from tests.cluster.asking import Asker, Record, asker
-from tests.cluster.running import (
-    Cluster,
-    is_alive,
-    plain_client,
-    processes_of_session_tree,
-    wait_until,
-)
+from tests.support.clients import Asker, Record, asker, plain_client
+from tests.support.cluster import Cluster
+from tests.support.processes import is_alive, process_tree
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -37,7 +33,7 @@ def cluster() -> Iterator[Cluster]:
 
 def kill_launcher(cluster: Cluster) -> set[int]:
     """Kill it and give back what it leaves behind."""
-    family = processes_of_session_tree(cluster.launcher.pid)
+    family = process_tree(cluster.launcher.pid)
     cluster.launcher.kill()
     cluster.launcher.wait()
     return family - {cluster.launcher.pid}
@@ -60,7 +56,7 @@ def hold_all_ways(client: Asker, record: Record) -> int:
     (frozen,) = wait_until(lambda: record.runs("spin"))
     os.kill(frozen["pid"], signal.SIGSTOP)
     wait_until(lambda: record.runs("hold the gil"))
-    (child,) = wait_until(lambda: processes_of_session_tree(parent["pid"]) - {parent["pid"]})
+    (child,) = wait_until(lambda: process_tree(parent["pid"]) - {parent["pid"]})
     return child
 
 

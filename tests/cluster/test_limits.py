@@ -9,9 +9,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.cluster.asking import Asker, asker
-from tests.cluster.running import Cluster, plain_client, wait_until
 from tests.server.dealer import GREETING, READY
+from tests.support.clients import Asker, asker, plain_client
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 SLOW = ("workers.demo:slow", "-w", "1")
 BUSY_S = 0.4

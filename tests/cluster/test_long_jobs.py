@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 
 from balancer import Client
-from tests.cluster.asking import Record, asker
-from tests.cluster.running import Cluster, is_alive, wait_until
+from tests.support.clients import Record, asker
+from tests.support.cluster import Cluster
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
 
 SHORT_TRIES = ("--try-timeout", "300ms", "--hang-kill-after", "200ms", "--overtime")
 SLOW_IMPORT = """

@@ -5,7 +5,7 @@ import os
 import signal
 
 from balancer import AsyncClient, Client
-from tests.cluster.running import Cluster
+from tests.support.cluster import Cluster
 
 PICTURES = "tests.cluster.jobs:Pictures"
 

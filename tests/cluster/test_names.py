@@ -9,15 +9,11 @@ from pathlib import Path
 import pytest
 
 from balancer.control.runtime_directory import path_of
-from tests.cluster.running import (
-    Cluster,
-    free_address,
-    is_alive,
-    plain_client,
-    processes_of_session_tree,
-    run_cluster_command,
-    wait_until,
-)
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.ports import free_address
+from tests.support.processes import is_alive, process_tree
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -55,7 +51,7 @@ def test_two_clusters_of_different_names_are_not_in_each_others_way(first: Clust
 
 def test_what_a_killed_launcher_left_is_not_in_the_way(first: Cluster) -> None:
     """The lock, the sockets, and on its address the same port."""
-    tree = processes_of_session_tree(first.launcher.pid)
+    tree = process_tree(first.launcher.pid)
     first.launcher.kill()
     first.launcher.wait()
     assert (path_of(first.name) / "control.sock").is_socket()
@@ -70,7 +66,7 @@ def test_what_a_killed_launcher_left_is_not_in_the_way(first: Cluster) -> None:
 def test_a_path_that_a_killed_cluster_left_is_taken_over(tmp_path: Path) -> None:
     arguments, bind = ("workers.demo:echo", "-w", "1"), f"ipc://{tmp_path}/socket"
     with Cluster(*arguments, bind=bind) as first:
-        tree = processes_of_session_tree(first.launcher.pid)
+        tree = process_tree(first.launcher.pid)
         first.launcher.kill()
         wait_until(lambda: not any(map(is_alive, tree)), 5, "no process is left")
         assert (tmp_path / "socket").is_socket()

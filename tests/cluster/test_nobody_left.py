@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.asking import asker
-from tests.cluster.running import Cluster, wait_until
+from tests.support.clients import asker
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 
 def kill_all(cluster: Cluster) -> None:

@@ -14,8 +14,9 @@ import pytest
 from balancer.client import AsyncClient
 from balancer.wire.reply import Reply
 from tests.chaos.proxy import Proxy
-from tests.cluster.asking import Asker, Record, asker
-from tests.cluster.running import Cluster, wait_until
+from tests.support.clients import Asker, Record, asker
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 POISON = {"do": "crash"}
 TRY_TIMEOUT_S = 0.3

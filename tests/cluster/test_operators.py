@@ -18,14 +18,11 @@ from balancer.control.channel import listen
 from balancer.control.queries import NotRunning, connect, running_names
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory, control_path, path_of
 from balancer.descriptor_limit import DESCRIPTORS_MAX
-from tests.cluster.running import (
-    Cluster,
-    command_here,
-    free_port,
-    plain_client,
-    processes_of_session_tree,
-    wait_until,
-)
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster, command_here
+from tests.support.ports import free_port
+from tests.support.processes import process_tree
+from tests.support.waiting import wait_until
 
 ECHO = ("workers.demo:echo", "-w", "1")
 NAME = f"operators-{os.getpid()}"
@@ -103,7 +100,7 @@ def test_the_probe_fails_without_a_worker_and_during_the_stop():
 def test_every_process_has_a_raised_descriptor_limit():
     low = ("sh", "-c", 'ulimit -Sn 64 && exec "$@"', "sh")
     with Cluster(*ECHO, "--http", f"127.0.0.1:{free_port()}", prefix=low) as cluster:
-        pids = processes_of_session_tree(cluster.launcher.pid)
+        pids = process_tree(cluster.launcher.pid)
         assert len(pids) >= 4
         for soft, hard in (resource.prlimit(pid, resource.RLIMIT_NOFILE) for pid in pids):
             assert soft == min(hard, DESCRIPTORS_MAX)

@@ -9,13 +9,9 @@ import sys
 import pytest
 
 from balancer.launcher.release_link import ReleaseLink
-from tests.cluster.running import (
-    Cluster,
-    command_here,
-    plain_client,
-    run_cluster_command,
-    wait_until,
-)
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.waiting import wait_until
 
 PATIENCE_S = 60
 JOBS = """

@@ -5,10 +5,13 @@ from contextlib import ExitStack, closing, contextmanager
 
 import zmq
 
-from tests.cluster.running import Cluster, command_here, free_address, plain_client, wait_until
 from tests.interop.runs import LONG_JOB_S
 from tests.server.old_workers import old_worker, sending, serving
 from tests.server.peers import peer
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster, command_here
+from tests.support.ports import free_address
+from tests.support.waiting import wait_until
 
 
 @contextmanager

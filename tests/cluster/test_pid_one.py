@@ -8,13 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.running import (
-    Cluster,
-    is_alive,
-    plain_client,
-    processes_of_session_tree,
-    wait_until,
-)
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster
+from tests.support.processes import is_alive, process_tree
+from tests.support.waiting import wait_until
 
 UNSHARE = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
 HANDLER = """
@@ -107,7 +104,7 @@ def command_of(pid: int) -> str:
 
 
 def test_sigterm_stops_it_in_order(container: Cluster) -> None:
-    tree = processes_of_session_tree(container.launcher.pid)
+    tree = process_tree(container.launcher.pid)
     os.kill(pid_one(container), signal.SIGTERM)
     assert container.launcher.wait(10) == 0
     wait_until(lambda: not any(map(is_alive, tree)), 2, "nothing is left")

@@ -8,7 +8,9 @@ import msgpack
 import pytest
 import zmq
 
-from tests.cluster.running import Cluster, free_address, plain_client
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster
+from tests.support.ports import free_address
 
 IN_FLIGHT = 500
 TIMEOUT_MS = 20_000

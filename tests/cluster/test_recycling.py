@@ -5,9 +5,11 @@ from collections import Counter
 from pathlib import Path
 
 from balancer.config.cluster import Config
-from tests.cluster.asking import asker
-from tests.cluster.running import Cluster, is_alive, wait_until
 from tests.cluster.stream import stream
+from tests.support.clients import asker
+from tests.support.cluster import Cluster
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
 
 JOBS = "tests.cluster.jobs:work"
 

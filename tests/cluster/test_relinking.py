@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.asking import asker
-from tests.cluster.running import Cluster, wait_until
+from tests.support.clients import asker
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 SHORT = {"sleep_s": 0.1}
 """Long enough for some of them to keep every worker busy if they are sent at once."""

@@ -10,8 +10,10 @@ from typing import Any
 import pytest
 import zmq
 
-from tests.cluster.asking import Asker, asker
-from tests.cluster.running import Cluster, free_address, wait_until
+from tests.support.clients import Asker, asker
+from tests.support.cluster import Cluster
+from tests.support.ports import free_address
+from tests.support.waiting import wait_until
 
 HANDLERS = """
 import time

@@ -4,7 +4,9 @@ import pytest
 
 from balancer import Client
 from balancer.control.queries import ask
-from tests.cluster.running import Cluster, command_here, is_alive, wait_until
+from tests.support.cluster import Cluster, command_here
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
 
 OLD_RELEASE = """
 import os, time

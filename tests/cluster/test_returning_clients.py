@@ -10,7 +10,9 @@ import pytest
 import zmq
 
 from tests.chaos.proxy import Proxy
-from tests.cluster.running import Cluster, plain_client, wait_until
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 SLEEP_S = 0.7
 """Longer than libzmq takes to connect again, which is 0.1."""

@@ -7,9 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.asking import asker
-from tests.cluster.running import Cluster, is_alive, wait_until
 from tests.cluster.stream import stream
+from tests.support.clients import asker
+from tests.support.cluster import Cluster
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
 
 WORKERS = 3
 SLOW_START = """

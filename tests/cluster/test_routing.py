@@ -4,7 +4,8 @@ from collections import Counter
 from pathlib import Path
 
 from balancer import Client
-from tests.cluster.running import Cluster, wait_until
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 SHOP = """
 import os

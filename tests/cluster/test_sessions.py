@@ -3,8 +3,9 @@
 from pathlib import Path
 
 from balancer import Client
-from tests.cluster.asking import asker
-from tests.cluster.running import Cluster, wait_until
+from tests.support.clients import asker
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 KEYS = [f"user-{number}" for number in range(40)]
 

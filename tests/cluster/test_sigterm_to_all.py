@@ -6,14 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.asking import Record, asker
-from tests.cluster.running import (
-    Cluster,
-    free_port,
-    is_alive,
-    processes_of_session_tree,
-    wait_until,
-)
+from tests.support.clients import Record, asker
+from tests.support.cluster import Cluster
+from tests.support.ports import free_port
+from tests.support.processes import is_alive, process_tree
+from tests.support.waiting import wait_until
 
 SLOW_START = """
 import time
@@ -53,7 +50,7 @@ def test_all_that_was_accepted_is_answered(launcher_is: str, record: Record) -> 
     ):
         cluster.wait_for_workers(2)
         cluster.wait_for_log("dashboard ")
-        family = processes_of_session_tree(cluster.launcher.pid)
+        family = process_tree(cluster.launcher.pid)
         accepted = [client.send({"sleep_s": 0.3, "record": record.path}) for _ in range(6)]
         record.wait_for_runs(2)
         wait_until(lambda: cluster.look()["totals"]["open"] == 6)
@@ -76,7 +73,7 @@ def test_a_worker_that_is_still_starting_serves_what_waits(tmp_path: Path, recor
             accepted = [client.send({"sleep_s": 0.5, "record": record.path}) for _ in range(4)]
             record.wait_for_runs(1)
             wait_until(lambda: cluster.look()["totals"]["open"] == 4)
-            terminate(processes_of_session_tree(cluster.launcher.pid))
+            terminate(process_tree(cluster.launcher.pid))
             (tmp_path / "may end").touch()
             assert [client.reply(number).status for number in accepted] == [200] * 4
         assert cluster.launcher.wait(15) == 0

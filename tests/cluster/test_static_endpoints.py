@@ -10,8 +10,11 @@ import pytest
 
 from balancer import Client
 from balancer.control.runtime_directory import control_path
-from tests.cluster.asking import asker
-from tests.cluster.running import PROJECT, Cluster, free_address, plain_client, wait_until
+from tests.support.clients import asker, plain_client
+from tests.support.cluster import Cluster
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 Start = Callable[..., subprocess.Popen[bytes]]
 STRANGER = Path(__file__).with_name("stranger.py")

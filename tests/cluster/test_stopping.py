@@ -10,8 +10,10 @@ import pytest
 
 from balancer.control.queries import ask
 from balancer.control.runtime_directory import path_of
-from tests.cluster.asking import Record, asker
-from tests.cluster.running import Cluster, is_alive, processes_of_session_tree, wait_until
+from tests.support.clients import Record, asker
+from tests.support.cluster import Cluster
+from tests.support.processes import is_alive, process_tree
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -40,7 +42,7 @@ def is_draining(cluster: Cluster) -> bool:
 def test_a_stop_answers_everything_accepted_and_turns_newcomers_away(
     cluster: Cluster, record: Record, number: signal.Signals
 ) -> None:
-    family = processes_of_session_tree(cluster.launcher.pid)
+    family = process_tree(cluster.launcher.pid)
     with asker(cluster.address) as client, asker(cluster.address) as newcomer:
         accepted = [client.send({"sleep_s": 0.3, "record": record.path}) for _ in range(6)]
         record.wait_for_runs(2)
@@ -77,7 +79,7 @@ def test_a_worker_that_dies_while_the_cluster_stops_takes_no_request_with_it(
 def test_a_stop_is_not_kept_waiting_by_a_worker_that_ignores_it() -> None:
     with Cluster("tests.cluster.jobs:work", "-w", "2", "--drain-timeout", "200ms") as cluster:
         cluster.wait_for_workers(2)
-        family = processes_of_session_tree(cluster.launcher.pid)
+        family = process_tree(cluster.launcher.pid)
         with asker(cluster.address) as client:
             number = client.send({"do": "hold the gil"})
             cluster.wait_for_holder()
@@ -93,7 +95,7 @@ def test_a_stop_is_not_kept_waiting_by_a_worker_that_ignores_it() -> None:
 def test_the_second_interrupt_hurries_and_the_third_waits_for_nothing(
     cluster: Cluster, record: Record
 ) -> None:
-    family = processes_of_session_tree(cluster.launcher.pid)
+    family = process_tree(cluster.launcher.pid)
     with asker(cluster.address) as client:
         accepted = [client.send({"sleep_s": 20.0, "record": record.path}) for _ in range(2)]
         record.wait_for_runs(2)
@@ -113,7 +115,7 @@ def test_the_second_interrupt_hurries_and_the_third_waits_for_nothing(
 
 
 def test_everything_can_be_killed_at_once(cluster: Cluster, record: Record) -> None:
-    family = processes_of_session_tree(cluster.launcher.pid)
+    family = process_tree(cluster.launcher.pid)
     with asker(cluster.address) as client:
         client.send({"do": "hold the gil", "record": record.path})
         record.wait_for_runs(1)
@@ -124,7 +126,7 @@ def test_everything_can_be_killed_at_once(cluster: Cluster, record: Record) -> N
 
 
 def test_an_idle_cluster_is_gone_at_once(cluster: Cluster) -> None:
-    family = processes_of_session_tree(cluster.launcher.pid)
+    family = process_tree(cluster.launcher.pid)
     stopped_at = time.monotonic()
     cluster.launcher.send_signal(signal.SIGTERM)
     assert_clean_end(cluster, family)

@@ -14,14 +14,10 @@ from contextlib import contextmanager
 import pytest
 
 from balancer.control.queries import ask
-from tests.cluster.running import (
-    PROJECT,
-    free_address,
-    is_alive,
-    processes_of_session_tree,
-    run_cluster_command,
-    wait_until,
-)
+from tests.support.cluster import run_cluster_command
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT, is_alive, process_tree
+from tests.support.waiting import wait_until
 
 IN_THE_BACKGROUND = ("sh", "-c", 'stty tostop; set -m; "$@" & wait', "sh")
 AS_NOHUP_DOES = ("env", "--ignore-signal=HUP")
@@ -45,7 +41,7 @@ def at_terminal(
     try:
         yield launcher, ours
     finally:
-        for pid in processes_of_session_tree(launcher.pid):
+        for pid in process_tree(launcher.pid):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         launcher.wait(5)
@@ -69,7 +65,7 @@ def test_the_cluster_ends_with_its_terminal_unless_started_with_nohup(
         read_until(terminal, b"ready on")
         os.kill(launcher.pid, signal.SIGHUP)
         read_until(terminal, b"reloaded: 3 workers")
-        tree = processes_of_session_tree(launcher.pid)
+        tree = process_tree(launcher.pid)
         os.close(terminal)
         if prefix:
             for _ in range(2):  # the second answer is given after the signal was seen to

@@ -6,7 +6,8 @@ from pathlib import Path
 import msgpack
 import zmq
 
-from tests.cluster.running import Cluster, plain_client
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster
 
 HEAVY, LIGHT = 1000, 10
 

@@ -11,8 +11,9 @@ from balancer.server.client_heartbeats import ClientHeartbeats
 from balancer.wire.zmtp_client import encode_message
 from balancer.wire.zmtp_handshake import Peer
 from balancer.wire.zmtp_heads import encode_command
-from tests.cluster.running import Cluster, plain_client
 from tests.server.dealer import GREETING, READY
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster
 
 
 @pytest.fixture(scope="module")

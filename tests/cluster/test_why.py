@@ -4,7 +4,8 @@ import re
 import threading
 
 from balancer import Client
-from tests.cluster.running import Cluster, wait_until
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 
 def wait_for_why(cluster: Cluster, name: str, pattern: str) -> str:

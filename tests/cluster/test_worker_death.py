@@ -10,8 +10,10 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.asking import Asker, Record, asker
-from tests.cluster.running import Cluster, processes_of_session_tree, wait_until
+from tests.support.clients import Asker, Record, asker
+from tests.support.cluster import Cluster
+from tests.support.processes import process_tree
+from tests.support.waiting import wait_until
 
 WORK_S = 0.5
 SLOTS = [f"work-{number}" for number in range(1, 5)]
@@ -114,7 +116,7 @@ def test_a_child_that_keeps_the_dead_workers_connection_open_delays_nothing(
     number = client.send({"do": "leave a daemon", "tries": 1, "record": record.path})
     record.wait_for_runs(1)
     pid = record.runs()[0]["pid"]
-    wait_until(lambda: len(processes_of_session_tree(pid)) == 2)
+    wait_until(lambda: len(process_tree(pid)) == 2)
     os.kill(pid, signal.SIGKILL)
     killed_at = time.monotonic()
     reply = client.reply(number)

@@ -12,17 +12,13 @@ from functools import partial
 from pathlib import Path
 
 from tests.benchmarks.processes import cpu_s_of
-from tests.cluster.running import (
-    PROJECT,
-    Cluster,
-    free_port,
-    is_alive,
-    processes_of_session_tree,
-    wait_until,
-)
 from tests.comparison import configurations, programs
 from tests.comparison.load import HttpClient, OwnClient, Send
 from tests.comparison.schedule import Request
+from tests.support.cluster import Cluster
+from tests.support.ports import free_port
+from tests.support.processes import PROJECT, is_alive, process_tree
+from tests.support.waiting import wait_until
 
 START_TIMEOUT_S = 30.0
 STOP_TIMEOUT_S = 5.0
@@ -40,7 +36,7 @@ class Running:
 
     def cpu_s(self) -> float:
         """Return the processor time of the cluster, its killed processes included."""
-        pids = {pid for root in self.roots for pid in processes_of_session_tree(root)}
+        pids = {pid for root in self.roots for pid in process_tree(root)}
         return sum(cpu_s_of(pids).values()) + sum(map(_cpu_s_of_dead_children, pids))
 
 
@@ -97,7 +93,7 @@ def _started(command: list[str], folder: Path) -> Iterator[int]:
     try:
         yield process.pid
     finally:
-        tree = processes_of_session_tree(process.pid)
+        tree = process_tree(process.pid)
         process.terminate()
         with contextlib.suppress(subprocess.TimeoutExpired):
             process.wait(STOP_TIMEOUT_S)

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from balancer.core.events import Batching, Event, RequestsArrived
-from tests.cluster.running import PROJECT
 from tests.core.story import Story, answer, request
-from tests.plain import needs_plain_python
+from tests.support.compiled import needs_plain_python
+from tests.support.processes import PROJECT
 
 FEW, MANY = 4, 256
 
@@ -80,7 +80,7 @@ BATCHES = """
 import sys
 from itertools import count
 from balancer.core.events import Batching, Outcome
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 from tests.core.story import Story, answer, replies, request
 
 story = Story("a", batching=Batching.EACH, batch_max=16)

@@ -6,8 +6,8 @@ import pytest
 import zmq
 
 from balancer.keys.curve import new_secret
-from tests.cluster.running import Cluster
 from tests.keys.files import write_keys
+from tests.support.cluster import Cluster
 
 
 @contextmanager

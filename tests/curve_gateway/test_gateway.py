@@ -15,10 +15,11 @@ from balancer.keys.curve import Authenticator, new_secret
 from balancer.keys.key_file import KeyFile
 from balancer.launcher.event_loop import Loop
 from balancer.server.listener import Listener
-from tests.cluster.running import Cluster, free_address
 from tests.curve_gateway.jobs import send
 from tests.keys.files import write_keys
 from tests.slow_relay import SlowRelay
+from tests.support.cluster import Cluster
+from tests.support.ports import free_address
 
 MESSAGE_BYTES_MAX = 4000
 

@@ -1,10 +1,10 @@
 """A removed key loses its access, but not the answers to its open requests."""
 
 from balancer.keys.curve import new_secret
-from tests.cluster.running import wait_until
 from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys
 from tests.slow_relay import SlowRelay
+from tests.support.waiting import wait_until
 
 
 def test_an_answer_that_is_on_its_way_arrives(own_cluster, connect, tmp_path):

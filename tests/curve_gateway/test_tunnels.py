@@ -10,9 +10,9 @@ import zmq
 from balancer import Client
 from tests.benchmarks.processes import pss_bytes
 from tests.chaos.processes import children_of
-from tests.cluster.running import wait_until
 from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys
+from tests.support.waiting import wait_until
 
 MB = 1_000_000
 

@@ -15,7 +15,7 @@ from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
 from selenium.webdriver.remote.webelement import WebElement
 
-from tests.cluster.running import wait_until
+from tests.support.waiting import wait_until
 
 SWITCHES = (
     "--headless=new",

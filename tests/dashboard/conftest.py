@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster.running import wait_until
 from tests.control.fake_cluster import FakeCluster, worker
 from tests.dashboard.running import Dashboard
+from tests.support.waiting import wait_until
 
 TOKEN = "a+token of some length/="
 

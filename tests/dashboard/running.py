@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from balancer.web.address import Address, listen, parse_address, send_listener
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 START_TIMEOUT_S = 15.0
 

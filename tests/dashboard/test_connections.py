@@ -8,10 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster.running import wait_until
 from tests.control.fake_cluster import FakeCluster, event
 from tests.dashboard.conftest import TOKEN
 from tests.dashboard.running import Dashboard
+from tests.support.waiting import wait_until
 
 SLOW_CONNECTIONS = 500
 

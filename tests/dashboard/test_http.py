@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster.running import wait_until
 from tests.control.fake_cluster import FakeCluster, event
 from tests.dashboard.conftest import TOKEN, wait_until_it_knows
 from tests.dashboard.running import Dashboard
+from tests.support.waiting import wait_until
 
 PAGES = ("/", "/page/main.js", "/page/page.css", "/metrics", "/healthz", "/status.json")
 ALL = (*PAGES, "/readyz", "/stream", "/worker/slow-1.json", "/nowhere")

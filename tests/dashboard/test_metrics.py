@@ -21,8 +21,8 @@ from balancer.dashboard.metrics import METRICS, StatusCollector, documentation_t
 from balancer.dashboard.public_fields import public_status
 from balancer.histogram import Histogram
 from balancer.launcher.restart_policy import RestartCause
-from tests.cluster.running import PROJECT
 from tests.control.fake_cluster import pool, status, worker
+from tests.support.processes import PROJECT
 
 BASE_UNITS = ("_seconds", "_bytes", "_ratio")
 WRONG_UNITS = re.compile(

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.cluster.running import wait_until
 from tests.control.fake_cluster import FakeCluster, event
 from tests.dashboard.browser import Browser, chromium
 from tests.dashboard.conftest import TOKEN
 from tests.dashboard.running import Dashboard
+from tests.support.waiting import wait_until
 
 FOREIGN = """
 const [url, token, done] = arguments;

@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from balancer.web.address import Address, CannotBind, listen, parse_address
-from tests.cluster.running import PROJECT, is_alive, wait_until
 from tests.dashboard.running import Dashboard
+from tests.support.processes import PROJECT, is_alive
+from tests.support.waiting import wait_until
 
 LAUNCHER = """
 import json, os, socket, subprocess, sys, time

@@ -6,9 +6,10 @@ import subprocess
 
 import pytest
 
-from tests.cluster.running import free_port, wait_until
 from tests.dashboard.browser import chromium
 from tests.dashboard.conftest import TOKEN
+from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 NGINX = """daemon off; master_process off; pid nginx.pid; events {{}}
 http {{

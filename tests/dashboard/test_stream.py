@@ -6,9 +6,9 @@ from collections.abc import Iterator
 import pytest
 
 from balancer.dashboard.event_stream import BACKLOG_MAX, VIEWERS_MAX, Viewers, encode
-from tests.cluster.running import wait_until
 from tests.control.fake_cluster import FakeCluster, event
 from tests.dashboard.running import Dashboard, Reader
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

@@ -23,7 +23,8 @@ from pathlib import Path
 from typing import Any
 
 from balancer import Executor
-from tests.cluster.running import PROJECT, wait_until
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 SUITE = "test.test_concurrent_futures"
 CONTEXTS = ("spawn", "forkserver")

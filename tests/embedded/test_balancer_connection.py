@@ -13,7 +13,7 @@ from balancer.embedded.balancer_connection import LOSSES_MAX, BalancerConnection
 from balancer.wire.zmtp_frames import Message
 from balancer.wire.zmtp_handshake import Peer
 from balancer.wire.zmtp_heads import FRAMING, MORE
-from tests.cluster.running import wait_until
+from tests.support.waiting import wait_until
 
 Connection = BalancerConnection[str]
 MEBIBYTE = 1024 * 1024

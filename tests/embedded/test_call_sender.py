@@ -8,8 +8,8 @@ from balancer.embedded.call_sender import CallSender
 from balancer.embedded.executor_options import ExecutorOptions
 from balancer.embedded.waiting_calls import WaitingCalls
 from balancer.embedded.worker_deaths import WorkerDeaths
-from tests.cluster.running import wait_until
 from tests.embedded.test_balancer_connection import Balancer, Connection
+from tests.support.waiting import wait_until
 
 OPTIONS = ExecutorOptions(
     workers=1, initializer=None, initargs=(), calls_max=None, retries=0, timeout=None

@@ -16,8 +16,9 @@ import pytest
 from balancer import Cluster
 from balancer.control.runtime_directory import path_of
 from balancer.errors import ClusterFailed, HandlerError, NoRoute, Unavailable
-from tests.cluster.running import PROJECT, wait_until
 from tests.embedded import jobs
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 
 def test_a_function_answers_and_the_cluster_can_be_steered() -> None:

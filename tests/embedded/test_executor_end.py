@@ -13,9 +13,9 @@ import pytest
 from balancer import Executor, WorkerDied
 from balancer.control.queries import ask
 from balancer.control.runtime_directory import path_of
-from tests.cluster.running import wait_until
 from tests.embedded import calls
 from tests.embedded.test_cluster import program
+from tests.support.waiting import wait_until
 
 ENDS = {
     "returns": (0, "runs\nan Executor cannot be used after a fork: .*\n0\n1\n2\n"),

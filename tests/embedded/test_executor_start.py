@@ -15,8 +15,8 @@ import pytest
 from balancer import Executor
 from balancer.embedded import pickled_calls, private_directory
 from balancer.worker.handler import load
-from tests.cluster.running import PROJECT
 from tests.embedded import calls
+from tests.support.processes import PROJECT
 
 NOTEBOOK = """
 from balancer import Executor

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from balancer import Executor
-from tests.cluster.running import wait_until
+from tests.support.waiting import wait_until
 
 
 def fail(log: Path) -> None:

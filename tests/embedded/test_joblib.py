@@ -14,8 +14,9 @@ from joblib import Parallel, delayed
 
 import balancer.joblib_backend  # noqa: F401 - registers the backend
 from balancer import CallTimedOut, WorkerDied
-from tests.cluster.running import is_alive, wait_until
 from tests.embedded import calls
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
 
 SCRIPT = """
 from joblib import Parallel, delayed, parallel_config

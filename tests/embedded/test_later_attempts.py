@@ -7,8 +7,8 @@ import pytest
 
 from balancer import Cluster
 from balancer.errors import Unavailable
-from tests.cluster.running import wait_until
 from tests.embedded import jobs
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize("workers", [0, 1])

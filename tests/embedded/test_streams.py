@@ -20,8 +20,9 @@ from balancer.client.calls import Request
 from balancer.client.streams import StreamSteps
 from balancer.errors import ClusterError, DeadlineExceeded, HandlerError, Unavailable
 from balancer.wire.reply import Reply
-from tests.cluster.running import PROJECT, wait_until
 from tests.embedded.streaming_jobs import Jobs
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 ROOM_BYTES = 20_000_000
 

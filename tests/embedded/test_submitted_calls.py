@@ -7,8 +7,9 @@ import time
 from pathlib import Path
 
 from balancer import AsyncClient, Client, Cluster
-from tests.cluster.running import PROJECT, wait_until
 from tests.embedded import jobs
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 from tests.worker import tasks
 
 

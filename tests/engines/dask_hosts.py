@@ -14,10 +14,11 @@ from pathlib import Path
 
 from balancer.control.queries import IN_ROTATION, ask
 from tests.cluster import jobs
-from tests.cluster.running import Cluster, wait_until
 from tests.cluster.stream import stream
 from tests.engines.dask_commands import runs_handler, scheduler_command, worker_command
 from tests.hosts.network import Network, why_unavailable
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 TIMEOUT_S = 120
 RATE_PER_S = 50

@@ -10,17 +10,13 @@ import pytest
 
 from balancer.keys.key_file import create_key_file, read_secrets
 from tests.cluster import jobs
-from tests.cluster.asking import asker
-from tests.cluster.running import (
-    Cluster,
-    command_here,
-    free_port,
-    is_alive,
-    processes_of_session_tree,
-    wait_until,
-)
 from tests.cluster.stream import stream
 from tests.engines.dask_commands import runs_handler, scheduler_command, worker_command
+from tests.support.clients import asker
+from tests.support.cluster import Cluster, command_here
+from tests.support.ports import free_port
+from tests.support.processes import is_alive, process_tree
+from tests.support.waiting import wait_until
 
 TIMEOUT_S = 60
 
@@ -50,11 +46,11 @@ def project(tmp_path):
 
 
 def processes(dask):
-    return set(filter(runs_handler, processes_of_session_tree(dask.pid)))
+    return set(filter(runs_handler, process_tree(dask.pid)))
 
 
 def leftovers(dask):
-    return [*processes_of_session_tree(dask.pid) - {dask.pid}, *dask.folder.glob("*/*/failover-*")]
+    return [*process_tree(dask.pid) - {dask.pid}, *dask.folder.glob("*/*/failover-*")]
 
 
 def failure(project, *arguments):

@@ -6,10 +6,11 @@ import sys
 import pytest
 
 from balancer.keys.key_file import create_key_file
-from tests.cluster.asking import asker
-from tests.cluster.running import Cluster, wait_until
 from tests.engines.test_endpoints import EMPTY_POOL, set_endpoints, slots
 from tests.hosts.network import Network, why_unavailable
+from tests.support.clients import asker
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 RESOLVER_FILES = {
     "hosts": "",

@@ -8,8 +8,11 @@ import sys
 import pytest
 
 from balancer.control.queries import ask
-from tests.cluster.asking import asker
-from tests.cluster.running import PROJECT, Cluster, command_here, free_address, wait_until
+from tests.support.clients import asker
+from tests.support.cluster import Cluster, command_here
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 EMPTY_POOL = '[[pool]]\nname = "jobs"\nendpoints = []\nprobe = true\n'
 

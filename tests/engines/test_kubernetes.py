@@ -18,9 +18,10 @@ import yaml
 from balancer.cli.arguments import parse_cluster
 from balancer.config.cluster import Config
 from balancer.keys.key_file import create_key_file
-from tests.cluster.running import PROJECT, wait_until
 from tests.engines.test_dns import own_resolver
 from tests.hosts.network import Network, why_unavailable
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 FOLDER = PROJECT / "balancer/docs/kubernetes"
 OBJECTS = {

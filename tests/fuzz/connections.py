@@ -20,17 +20,14 @@ from random import Random
 from balancer.client import Client
 from balancer.keys.curve import new_secret
 from balancer.values.payloads import unpack_value
-from tests.cluster.running import (
-    PROJECT,
-    Cluster,
-    free_address,
-    processes_of_session_tree,
-    wait_until,
-)
 from tests.fuzz import samples
 from tests.fuzz.broken_peers import KINDS, BrokenPeers
 from tests.fuzz.jobs import FORBIDDEN
 from tests.keys.files import write_keys
+from tests.support.cluster import Cluster
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT, process_tree
+from tests.support.waiting import wait_until
 
 GROWTH_MIB_MAX = 8
 """For each process. Allocators keep some freed memory."""
@@ -54,7 +51,7 @@ def remote_worker(address, key, log):
 def usage(roots):
     """Return MiB of resident memory and open descriptors, by the id and module of each process."""
     found = {}
-    for pid in sorted(pid for root in roots for pid in processes_of_session_tree(root.pid)):
+    for pid in sorted(pid for root in roots for pid in process_tree(root.pid)):
         with suppress(OSError):
             words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
             name = next(filter(MODULE.fullmatch, words), "launcher")

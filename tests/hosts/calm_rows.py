@@ -9,10 +9,10 @@ from zmq.utils import z85
 
 from balancer.keys.curve import public_key
 from balancer.keys.key_file import read_secrets
-from tests.cluster.running import wait_until
 from tests.hosts.load import TEXT
 from tests.hosts.site import PATIENCE_S, Worker, start_workers
 from tests.hosts.verdict import Effect
+from tests.support.waiting import wait_until
 
 CAPTURED_REQUESTS = 200
 PART_BYTES = 6

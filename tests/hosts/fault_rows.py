@@ -6,9 +6,9 @@ import sys
 import time
 from contextlib import suppress
 
-from tests.cluster.running import wait_until
 from tests.hosts.site import PATIENCE_S, start_workers
 from tests.hosts.verdict import Effect
+from tests.support.waiting import wait_until
 
 BOOT_S = 7
 

@@ -19,7 +19,8 @@ from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
-from tests.cluster.running import PROJECT, wait_until
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 PACKAGES = {"ip": "iproute2", "nft": "nftables", "unshare": "util-linux", "nsenter": "util-linux"}
 _CLONE_NEWNET = 0x40000000

@@ -8,8 +8,9 @@ from collections import Counter
 from contextlib import contextmanager
 
 from balancer.keys.curve import new_secret
-from tests.cluster.running import Cluster, wait_until
 from tests.keys.files import write_keys
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 
 PATIENCE_S = 120
 HANDLER = "tests.hosts.jobs:work"

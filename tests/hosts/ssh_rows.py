@@ -5,9 +5,10 @@ import shlex
 import shutil
 import subprocess
 
-from tests.cluster.running import PROJECT, wait_until
 from tests.hosts.fault_rows import BOOT_S, interrupt
 from tests.hosts.site import PATIENCE_S, Worker, start_workers
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 
 class SshWorker(Worker):

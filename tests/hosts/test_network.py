@@ -5,8 +5,9 @@ from contextlib import suppress
 
 import pytest
 
-from tests.cluster.running import is_alive, wait_until
 from tests.hosts.network import Network, why_unavailable
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

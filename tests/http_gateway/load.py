@@ -12,8 +12,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.cluster.running import Cluster
 from tests.http_gateway.running import gateway
+from tests.support.cluster import Cluster
 
 WORKERS = 4
 KILL_EVERY_S = 0.25

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.running import Cluster, free_port
+from tests.support.cluster import Cluster
+from tests.support.ports import free_port
 
 API = "tests.http_gateway.handlers:Api"
 SMALL_BUFFER_BYTES = 4096

@@ -9,7 +9,8 @@ import pytest
 from balancer.client.calls import Call, Request
 from balancer.http_gateway.direct_connections import DirectConnections
 from balancer.wire.reply import decode_reply
-from tests.cluster.running import Cluster, free_address
+from tests.support.cluster import Cluster
+from tests.support.ports import free_address
 
 
 @pytest.mark.parametrize("kind", ["tcp", "ipc", "abstract"])

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster.running import wait_until
 from tests.http_gateway.running import API, Gateway, gateway
+from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
 CONNECTIONS_MAX = 500

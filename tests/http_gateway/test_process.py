@@ -14,16 +14,13 @@ import pytest
 
 from balancer import Cluster as EmbeddedCluster
 from balancer.errors import ClusterFailed
-from tests.cluster.running import (
-    Cluster,
-    free_port,
-    is_alive,
-    plain_client,
-    run_cluster_command,
-    wait_until,
-)
 from tests.http_gateway.load import run
 from tests.http_gateway.running import API, Answer, Gateway, gateway
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.ports import free_port
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
 
 MODULE = "tests.http_gateway.handlers"
 FUNCTION = f"{MODULE}:echo_later"

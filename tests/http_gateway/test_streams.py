@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.running import wait_until
 from tests.http_gateway.running import Gateway, gateway
+from tests.support.waiting import wait_until
 
 EVENTS, LINES = "text/event-stream", "application/x-ndjson"
 

@@ -20,8 +20,10 @@ from pathlib import Path
 from statistics import median
 
 from tests.benchmarks.processes import cpu_s_of
-from tests.cluster.running import PROJECT, free_port, processes_of_session_tree, wait_until
 from tests.http_gateway.running import API, Gateway, gateway
+from tests.support.ports import free_port
+from tests.support.processes import PROJECT, process_tree
+from tests.support.waiting import wait_until
 
 SCRIPT = Path(__file__).with_suffix(".lua")
 KILL_EVERY_S = 0.5
@@ -40,7 +42,7 @@ class Server:
     busy_workers: Callable[[], list[int]]
 
     def cpu_s(self) -> float:
-        return sum(cpu_s_of(processes_of_session_tree(self.root)).values())
+        return sum(cpu_s_of(process_tree(self.root)).values())
 
 
 @dataclass(slots=True)

@@ -8,9 +8,11 @@ import msgpack
 import zmq
 
 from balancer.server.worker_socket import HEARTBEAT_IVL_MS, HEARTBEAT_TIMEOUT_MS
-from tests.cluster.running import Cluster, free_address, plain_client
 from tests.interop.jobs import result_of
 from tests.interop.peers import TIMEOUT_S, Peer
+from tests.support.clients import plain_client
+from tests.support.cluster import Cluster
+from tests.support.ports import free_address
 
 KILL_EVERY = 100
 LONG_JOB_S = 1.5 * (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000

@@ -6,8 +6,8 @@ import pytest
 
 from balancer.keys.curve import new_secret
 from balancer.keys.key_file import KeyFile, KeyFileError, read_secrets
-from tests.cluster.running import command_here, run_cluster_command
 from tests.keys.files import write_keys
+from tests.support.cluster import command_here, run_cluster_command
 
 VERSION_1 = "curve1 1#234abcde%nSc0ABCDE.-:+=^!/*?&<>()[]{}@"
 """Every later version must read this line."""

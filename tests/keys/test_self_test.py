@@ -8,7 +8,7 @@ import zmq
 from balancer.keys import self_test
 from balancer.keys.curve import Authenticator, new_secret, protect_client, protect_server
 from balancer.zmq_socket import Monitor
-from tests.cluster.running import wait_until
+from tests.support.waiting import wait_until
 
 SECRET, OTHER = new_secret(), new_secret()
 

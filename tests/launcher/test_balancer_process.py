@@ -15,8 +15,8 @@ from balancer.config.pools import Pool
 from balancer.launcher.balancer_process import BalancerProcess
 from balancer.launcher.event_loop import Loop
 from balancer.launcher.log import Console
-from tests.cluster.running import free_address
 from tests.server.peers import PATIENCE_S, Peer, peer
+from tests.support.ports import free_address
 
 
 @pytest.fixture

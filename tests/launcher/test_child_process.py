@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from balancer.launcher.child_process import OUTPUT_LINE_BYTES_MAX, OUTPUT_READ_BYTES, Process
-from tests.cluster.running import PROJECT, wait_until
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 from tests.worker.worker_process import is_running, wait_until_gone
 
 PATIENCE_S = 10.0

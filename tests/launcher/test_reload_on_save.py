@@ -13,15 +13,10 @@ import pytest
 
 from balancer.control.runtime_directory import path_of
 from balancer.launcher.saved_files import source_folders
-from tests.cluster.asking import asker
-from tests.cluster.running import (
-    PROJECT,
-    Cluster,
-    command_here,
-    is_alive,
-    processes_of_session_tree,
-    wait_until,
-)
+from tests.support.clients import asker
+from tests.support.cluster import Cluster, command_here
+from tests.support.processes import PROJECT, is_alive, process_tree
+from tests.support.waiting import wait_until
 
 ANSWER = "def answer(request):\n    return {!r}\n"
 SLOW_START = """
@@ -210,7 +205,7 @@ def pid_of_watcher(cluster: Cluster) -> int:
 def pids_with(argument: bytes, cluster: Cluster) -> list[int]:
     """The processes of the cluster that have this argument."""
     pids = []
-    for pid in processes_of_session_tree(cluster.launcher.pid):
+    for pid in process_tree(cluster.launcher.pid):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has just ended
             if argument in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
                 pids.append(pid)

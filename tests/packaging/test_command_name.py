@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from balancer.command_name import command_name
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 NAMES = {
     "failover-cluster": [str(Path(sys.executable).with_name("failover-cluster"))],

@@ -10,7 +10,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 TIMEOUT_S = 60
 HANDLER = """

@@ -7,8 +7,10 @@ from contextlib import contextmanager
 
 from balancer import Client
 from balancer.keys.curve import new_secret
-from tests.cluster.running import PROJECT, Cluster, wait_until
 from tests.keys.files import write_keys
+from tests.support.cluster import Cluster
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 SECRET = new_secret()
 TIMEOUT_S = 30

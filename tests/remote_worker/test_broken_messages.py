@@ -6,8 +6,8 @@ import msgpack
 import zmq
 
 from balancer.keys.curve import protect_client
-from tests.cluster.running import wait_until
 from tests.remote_worker.running import SECRET, TIMEOUT_S, linked
+from tests.support.waiting import wait_until
 
 
 def test_a_peer_leaves_behind_a_message_without_the_empty_frame(tmp_path):

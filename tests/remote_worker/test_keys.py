@@ -4,7 +4,6 @@ import pytest
 import zmq
 
 from balancer.keys.curve import new_secret
-from tests.cluster.running import wait_until
 from tests.keys.files import write_keys
 from tests.remote_worker.running import (
     SECRET,
@@ -14,6 +13,7 @@ from tests.remote_worker.running import (
     linked,
     wait_for_links,
 )
+from tests.support.waiting import wait_until
 
 OTHER = new_secret()
 

@@ -7,10 +7,12 @@ import sys
 
 import pytest
 
-from tests.cluster.running import PROJECT, free_port, is_alive, wait_until
 from tests.keys.files import write_keys
-from tests.pages import page
+from tests.manual.pages import page
 from tests.remote_worker.running import SECRET, TIMEOUT_S, cluster_for, wait_for_links
+from tests.support.ports import free_port
+from tests.support.processes import PROJECT, is_alive
+from tests.support.waiting import wait_until
 
 SSH, SSHD = shutil.which("ssh"), shutil.which("sshd")
 

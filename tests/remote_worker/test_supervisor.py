@@ -8,9 +8,10 @@ import sys
 import pytest
 
 from tests.chaos.processes import children_of
-from tests.cluster.running import PROJECT, is_alive, wait_until
 from tests.keys.files import write_keys
 from tests.remote_worker.running import SECRET, TIMEOUT_S, Worker, linked, wait_for_links
+from tests.support.processes import PROJECT, is_alive
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize(

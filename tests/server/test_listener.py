@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 
 from balancer.server.listener import CannotBind, Listener, NoDescriptors, descriptors_for_clients
-from tests.cluster.running import PROJECT
 from tests.server.peers import PATIENCE_S
 from tests.server.test_frontend import Loop
+from tests.support.processes import PROJECT
 
 SIGNATURE = b"\xff" + bytes(7) + b"\x01\x7f"
 OLD_ID = b"\x01\0"

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 LIMITS = """
 import resource

@@ -12,9 +12,9 @@ import zmq
 from balancer.server.static_workers import Endpoints
 from balancer.server.worker_diagnosis import NO_LISTENER, Diagnosis
 from balancer.wire.worker_handshake import CURRENT, Capabilities
-from tests.cluster.running import free_address
 from tests.server.old_workers import GREETING_3_0, READY, SIGNATURE, old_worker, sending, serving
 from tests.server.peers import peer
+from tests.support.ports import free_address
 
 
 def diagnose(address):

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 FAULTS = """
 import resource, sys

@@ -8,8 +8,10 @@ import sys
 import pytest
 
 from balancer.descriptor_limit import raise_descriptor_limit
-from tests.cluster.running import PROJECT, run_cluster_command, wait_until
 from tests.control.fake_cluster import FakeCluster, worker
+from tests.support.cluster import run_cluster_command
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 from tests.top.terminals import Terminal
 
 WINDOWS = """import sys

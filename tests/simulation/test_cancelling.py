@@ -6,10 +6,10 @@ import pytest
 
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Forget, Kill, RequestCancelled
-from tests.plain import needs_plain_python
 from tests.simulation.cancelling import play_cancelling
 from tests.simulation.simulator import Result
 from tests.simulation.test_simulation import deaf_to, without
+from tests.support.compiled import needs_plain_python
 
 
 def test_no_promise_is_broken_by_cancelling() -> None:

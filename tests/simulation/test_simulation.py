@@ -30,11 +30,11 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from tests.plain import needs_plain_python
 from tests.simulation.campaign import play_bounded
 from tests.simulation.scenario import Behaviour, Fault
 from tests.simulation.simulator import Result, play
 from tests.simulation.situations import names
+from tests.support.compiled import needs_plain_python
 
 SEEDS = 120
 

@@ -15,9 +15,9 @@ from balancer.core.events import (
     ReplyArrived,
     StreamIdle,
 )
-from tests.plain import needs_plain_python
 from tests.simulation.simulator import Result
 from tests.simulation.streaming import play_streaming
+from tests.support.compiled import needs_plain_python
 
 
 def test_no_promise_is_broken_by_streams() -> None:

@@ -6,11 +6,11 @@ import pytest
 
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Action, Answer, Event
-from tests.plain import needs_plain_python
 from tests.simulation.shrinking import Shrinker
 from tests.simulation.simulator import play, replay
 from tests.simulation.stories import kind_of, shortest, tell
 from tests.simulation.tape import Recording, Tape, from_text, to_text
+from tests.support.compiled import needs_plain_python
 
 
 class ForgetsAnswersOfSecondTries(Dispatcher):

@@ -12,7 +12,9 @@ from pathlib import Path
 
 import pyte
 
-from tests.cluster.running import PROJECT, run_cluster_command, wait_until
+from tests.support.cluster import run_cluster_command
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 UP, DOWN = b"\x1b[A", b"\x1b[B"
 

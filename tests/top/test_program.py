@@ -12,8 +12,9 @@ import pytest
 
 from balancer.control.queries import NotRunning, connect
 from balancer.top.app import DRAW_EVERY_S
-from tests.cluster.running import run_cluster_command, wait_until
 from tests.control.fake_cluster import FakeCluster, event, worker
+from tests.support.cluster import run_cluster_command
+from tests.support.waiting import wait_until
 from tests.top.answered_requests import answer
 from tests.top.terminals import DOWN, UP, top
 

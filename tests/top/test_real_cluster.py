@@ -3,7 +3,8 @@
 import os
 import signal
 
-from tests.cluster.running import Cluster, wait_until
+from tests.support.cluster import Cluster
+from tests.support.waiting import wait_until
 from tests.top.terminals import top
 
 

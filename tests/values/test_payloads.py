@@ -22,7 +22,7 @@ from balancer.wire.reply import decode_reply
 from balancer.wire.reply_encoding import encode_answer, shorten
 from balancer.wire.typed_payload import head_for
 from balancer.wire.worker_messages import decode_batch, encode_batch
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 from tests.values.samples import DAY, PAIRS, PLAIN, TYPED, Box
 
 

@@ -12,8 +12,8 @@ import zmq
 
 from balancer import AsyncClient, Cluster
 from balancer.errors import HandlerError
-from tests.cluster.running import PROJECT
 from tests.http_gateway.running import gateway
+from tests.support.processes import PROJECT
 from tests.values.samples import PLAIN, TYPED, Doubler, Values
 
 

@@ -8,7 +8,8 @@ from contextlib import closing
 
 import pytest
 
-from tests.cluster.running import Cluster, free_port
+from tests.support.cluster import Cluster
+from tests.support.ports import free_port
 
 TOKEN = "the-first-token-of-the-tests"
 CERTIFICATE = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test

@@ -9,7 +9,7 @@ import pytest
 
 from balancer.web import tls_acceptor
 from balancer.web.connection_limits import LimitedProtocol
-from tests.cluster.running import wait_until
+from tests.support.waiting import wait_until
 from tests.web.conftest import TOKEN, write_files
 
 

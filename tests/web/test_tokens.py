@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.running import wait_until
 from tests.dashboard.browser import chromium
+from tests.support.waiting import wait_until
 from tests.web.conftest import TOKEN
 
 SECOND = "the-second-token-of-the-tests"

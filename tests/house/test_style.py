@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 
 @pytest.mark.parametrize(

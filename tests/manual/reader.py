@@ -17,8 +17,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.running import PROJECT, is_alive, processes_of_session_tree, wait_until
-from tests.pages import Block, Page
+from tests.manual.pages import Block, Page
+from tests.support.processes import PROJECT, is_alive, process_tree
+from tests.support.waiting import wait_until
 from tests.top.terminals import Terminal as Screen
 
 INSTALL_TIMEOUT_S = 100.0
@@ -53,7 +54,7 @@ class Terminal:
         return self.output()
 
     def close(self) -> None:
-        tree = processes_of_session_tree(self._process.pid)
+        tree = process_tree(self._process.pid)
         for pid in tree:
             with contextlib.suppress(ProcessLookupError):  # it ended with its parent
                 os.kill(pid, signal.SIGTERM)

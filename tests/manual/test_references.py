@@ -15,8 +15,7 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import DrainStarted
 from balancer.core.limits import Limits
 from balancer.server.transport import Transport
-from tests.cluster.running import PROJECT
-from tests.pages import (
+from tests.manual.pages import (
     COMPILE_LINE_MARK,
     LOOP_MARK,
     PAGES,
@@ -26,6 +25,7 @@ from tests.pages import (
     Page,
     page,
 )
+from tests.support.processes import PROJECT
 
 CONFIGURATION = page("balancer/docs/configuration.md")
 PERFORMANCE = page("balancer/docs/performance.md")

@@ -1,4 +1,4 @@
-"""Any number of requests in flight over one plain DEALER, and what the handler wrote down."""
+"""Clients written with pyzmq alone, and the file in which a handler records its runs."""
 
 import json
 import time
@@ -12,7 +12,7 @@ from typing import Any
 import msgpack
 import zmq
 
-from tests.cluster.running import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class Asker:
         self._replies[number] = Reply(msgpack.unpackb(body), time.monotonic())
         return number
 
-    def reply(self, number: int, timeout_s: float = 20.0) -> Reply:
+    def reply(self, number: int, timeout_s: float = PATIENCE_S) -> Reply:
         """Wait for the reply to this request."""
         deadline = time.monotonic() + timeout_s
         while number not in self._replies:
@@ -107,6 +107,39 @@ def asker(address: str) -> Iterator[Asker]:
         context.term()
 
 
+@contextmanager
+def plain_client(address: str, kind: int = zmq.REQ) -> Iterator["PlainClient"]:
+    """A client written with pyzmq alone, as a user of another library would."""
+    context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+    client = PlainClient(context.socket(kind))
+    client.socket.linger = 0
+    client.socket.rcvtimeo = int(PATIENCE_S * 1000)
+    client.socket.connect(address)
+    try:
+        yield client
+    finally:
+        client.socket.close()
+        context.term()
+
+
+class PlainClient:
+    def __init__(self, socket: zmq.Socket[bytes]) -> None:
+        self.socket = socket
+
+    def send(self, request: Any, **header: Any) -> None:
+        frames = [msgpack.packb(header), msgpack.packb(request)] if header else []
+        self.socket.send_multipart(frames or [msgpack.packb(request)])
+
+    def receive(self) -> dict[str, Any]:
+        reply: dict[str, Any] = msgpack.unpackb(self.socket.recv())
+        return reply
+
+    def ask(self, request: Any, **header: Any) -> dict[str, Any]:
+        """Send a request and wait for its reply (REQ only)."""
+        self.send(request, **header)
+        return self.receive()
+
+
 class Record:
     """The file in which the handler writes down its runs."""
 
@@ -122,6 +155,6 @@ class Record:
         """Every run so far, whatever the request's name."""
         return [json.loads(line) for line in Path(self.path).read_text().splitlines()]
 
-    def wait_for_runs(self, number: int, timeout_s: float = 10.0) -> None:
+    def wait_for_runs(self, number: int, timeout_s: float = PATIENCE_S) -> None:
         """Wait until requests without a name have run so many times."""
         wait_until(lambda: len(self.runs()) >= number, timeout_s, f"{number} runs")

@@ -4,62 +4,25 @@ import contextlib
 import fcntl
 import io
 import os
-import random
 import signal
-import socket
 import subprocess
 import sys
 import termios
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
-from itertools import count, cycle
+from collections.abc import Sequence
+from itertools import count
 from pathlib import Path
-from typing import Any, TypeVar
-
-import msgpack
-import zmq
+from typing import Any
 
 from balancer.cli.main import main
 from balancer.control.queries import ask
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT, is_alive, process_tree
+from tests.support.waiting import PATIENCE_S, wait_until
 
-PROJECT = Path(__file__).resolve().parents[2]
-START_TIMEOUT_S = 20.0
+START_TIMEOUT_S = PATIENCE_S
 SHOWN_CHARACTERS_MAX = 20_000
-T = TypeVar("T")
 _numbers = count(1)
-
-
-PORTS_EACH = 3_000
-_runner = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 4
-_first_port = 20_000 + _runner * PORTS_EACH
-_ports = cycle(random.sample(range(_first_port, _first_port + PORTS_EACH), PORTS_EACH))
-
-
-def free_port() -> int:
-    """One that nobody has at the moment, nor will be told by others that run tests beside us, nor
-    is given to whoever connects somewhere: systems take those from 32768 on."""
-    while True:
-        port = next(_ports)
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            return port
-
-
-def free_address() -> str:
-    """An address on loopback that nobody has at the moment."""
-    return f"tcp://127.0.0.1:{free_port()}"
-
-
-def wait_until(condition: Callable[[], T], timeout_s: float = 10.0, what: str = "") -> T:
-    """Wait for the condition to give something true and return that; fail if it does not."""
-    began_at = time.monotonic()
-    while (waited_s := time.monotonic() - began_at) < timeout_s:
-        if found := condition():
-            return found
-        # To ask a cluster costs it a millisecond or two: the longer it takes, the less often.
-        time.sleep(min(0.01 + waited_s / 20, 0.05))
-    raise AssertionError(f"not within {timeout_s} s: {what or condition}")
 
 
 def run_cluster_command(*arguments: str, cwd: Path = PROJECT) -> list[str]:
@@ -72,32 +35,6 @@ def command_here(*arguments: str) -> subprocess.CompletedProcess[str]:
     with contextlib.redirect_stdout(output), contextlib.redirect_stderr(errors):
         code = main(list(arguments))
     return subprocess.CompletedProcess(arguments, code, output.getvalue(), errors.getvalue())
-
-
-def processes_of_session_tree(pid: int) -> set[int]:
-    """The process and everything that descends from it at this moment."""
-    children: dict[int, list[int]] = {}
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit():
-            try:
-                stat = (entry / "stat").read_text()
-            except (FileNotFoundError, ProcessLookupError):
-                continue
-            children.setdefault(int(stat.rpartition(")")[2].split()[1]), []).append(int(entry.name))
-    tree, pending = set(), [pid]
-    while pending:
-        tree.add(one := pending.pop())
-        pending += children.get(one, [])
-    return tree
-
-
-def is_alive(pid: int) -> bool:
-    """Whether the process runs: a zombie does not."""
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
-        return False
-    return stat.rpartition(")")[2].split()[0] != "Z"
 
 
 class Cluster:
@@ -152,7 +89,7 @@ class Cluster:
 
     def close(self) -> None:
         """Stop it if it runs; it is a failure if anything of it stays alive."""
-        tree = processes_of_session_tree(self.launcher.pid)
+        tree = process_tree(self.launcher.pid)
         if self.launcher.poll() is None:
             self.launcher.send_signal(signal.SIGTERM)
             try:
@@ -160,7 +97,9 @@ class Cluster:
             except subprocess.TimeoutExpired:
                 self.launcher.kill()
                 self.launcher.wait(5)
-        wait_until(lambda: not any(map(is_alive, tree)), 5, "every process of the cluster is gone")
+        wait_until(
+            lambda: not any(map(is_alive, tree)), what="the end of every process"
+        )
         self.log()
         os.close(self._log_pipe)
 
@@ -179,7 +118,7 @@ class Cluster:
         size = fcntl.ioctl(self._log_pipe, termios.FIONREAD, bytes(4))
         return int.from_bytes(size, sys.byteorder)
 
-    def wait_for_log(self, text: str, timeout_s: float = 10.0) -> str:
+    def wait_for_log(self, text: str, timeout_s: float = PATIENCE_S) -> str:
         """Wait for a line that holds the text, and return the line."""
 
         def find() -> str | None:
@@ -209,7 +148,7 @@ class Cluster:
         os.kill(pid, number)
         return pid
 
-    def wait_for_workers(self, number: int, timeout_s: float = 10.0) -> None:
+    def wait_for_workers(self, number: int, timeout_s: float = PATIENCE_S) -> None:
         """Wait until so many workers are in rotation."""
 
         def is_complete() -> bool:
@@ -218,7 +157,7 @@ class Cluster:
 
         wait_until(is_complete, timeout_s, f"{number} workers in rotation")
 
-    def wait_for_holder(self, but: str = "", timeout_s: float = 5.0) -> dict[str, Any]:
+    def wait_for_holder(self, but: str = "", timeout_s: float = PATIENCE_S) -> dict[str, Any]:
         """Wait until some worker is busy, another than ``but``, and return it."""
         return wait_until(
             lambda: next(
@@ -228,36 +167,3 @@ class Cluster:
             timeout_s,
             "a busy worker",
         )
-
-
-@contextmanager
-def plain_client(address: str, kind: int = zmq.REQ) -> Iterator["PlainClient"]:
-    """A client written with pyzmq alone, as a user of another library would."""
-    context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
-    client = PlainClient(context.socket(kind))
-    client.socket.linger = 0
-    client.socket.rcvtimeo = 35_000
-    client.socket.connect(address)
-    try:
-        yield client
-    finally:
-        client.socket.close()
-        context.term()
-
-
-class PlainClient:
-    def __init__(self, socket: zmq.Socket[bytes]) -> None:
-        self.socket = socket
-
-    def send(self, request: Any, **header: Any) -> None:
-        frames = [msgpack.packb(header), msgpack.packb(request)] if header else []
-        self.socket.send_multipart(frames or [msgpack.packb(request)])
-
-    def receive(self) -> dict[str, Any]:
-        reply: dict[str, Any] = msgpack.unpackb(self.socket.recv())
-        return reply
-
-    def ask(self, request: Any, **header: Any) -> dict[str, Any]:
-        """Send a request and wait for its reply (REQ only)."""
-        self.send(request, **header)
-        return self.receive()

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.pages import LOOP_MARK, PAGES, README, Page
-from tests.reader import Reader, copy_project, outside_any_virtual_environment
+from tests.manual.pages import LOOP_MARK, PAGES, README, Page
+from tests.manual.reader import Reader, copy_project, outside_any_virtual_environment
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ from functools import cached_property
 from pathlib import Path
 
 from balancer.cli.help_texts import COMMANDS
-from tests.cluster.running import PROJECT
+from tests.support.processes import PROJECT
 
 PYTHON = ".venv/bin/python"
 TEST_LINE_MARK = "pip install -q -e '.[test]'"

@@ -1,0 +1,51 @@
+"""Waiting for a condition."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+PATIENCE_S = 60.0
+"""How long a test waits for anything. Only a failing test waits so long."""
+
+NEVER_S = 600.0
+"""A duration that no test outlasts: for the timeout or the sleep that must not be waited for."""
+
+T = TypeVar("T")
+
+
+def wait_until(
+    condition: Callable[[], T],
+    timeout_s: float = PATIENCE_S,
+    what: str = "",
+    *,
+    step: Callable[[], object] | None = None,
+) -> T:
+    """Return the first true value of the condition. Fail if there is none within ``PATIENCE_S``.
+
+    ``step`` runs between two checks instead of a pause, for example one turn of an event loop.
+    """
+    began_at = time.monotonic()
+    while not (found := condition()):
+        waited_s = time.monotonic() - began_at
+        assert waited_s < timeout_s, f"not within {timeout_s:g} s: {what or condition}"
+        if step is None:
+            time.sleep(_pause_s(waited_s))
+        else:
+            step()
+    return found
+
+
+async def wait_until_async(condition: Callable[[], T], what: str = "") -> T:
+    """``wait_until`` for a coroutine."""
+    began_at = time.monotonic()
+    while not (found := condition()):
+        waited_s = time.monotonic() - began_at
+        assert waited_s < PATIENCE_S, f"not within {PATIENCE_S:g} s: {what or condition}"
+        await asyncio.sleep(_pause_s(waited_s))
+    return found
+
+
+def _pause_s(waited_s: float) -> float:
+    # A check can cost a cluster a millisecond or two, so a long wait checks less often.
+    return min(0.005 + waited_s / 10, 0.05)
