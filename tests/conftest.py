@@ -1,4 +1,4 @@
-"""For all tests: signals mean what they mean at a terminal, and what takes long begins first."""
+"""For all tests: the two tiers, the parallel runners, signals and Hypothesis."""
 
 import contextlib
 import gc
@@ -6,8 +6,10 @@ import importlib
 import os
 import signal
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
+import hypothesis
 import pytest
 
 from balancer.cli import compiled_check
@@ -23,6 +25,21 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
 
+hypothesis.settings.register_profile(
+    "seeded",
+    derandomize=True,
+    database=None,
+    deadline=None,
+    max_examples=50,
+    suppress_health_check=list(hypothesis.HealthCheck),
+)
+hypothesis.settings.load_profile("seeded")
+
+QUICK_TIER = "not system"
+SYSTEM_MARK = "\npytestmark = pytest.mark.system\n"
+"""A file is in the system tier as a whole. The quick tier does not import it, so it needs none of
+its packages."""
+
 RUNNERS = 4
 """Most tests wait for processes, so more of them than cores fit side by side."""
 
@@ -37,7 +54,17 @@ LONG_FILES = (
 """The longest first: what begins last is waited for by everybody who has nothing left to do."""
 
 
-def pytest_configure() -> None:
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--no-skips", action="store_true", help="let a skipped test fail")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Select the quick tier, unless the command line names a marker or a path."""
+    options = config.option
+    if not options.markexpr and config.args_source is not pytest.Config.ArgsSource.ARGS:
+        options.markexpr = QUICK_TIER
+    if options.markexpr != QUICK_TIER and config.args == ["tests"] and not find_spec("selenium"):
+        raise pytest.UsageError("install the system tier first: pip install -e '.[test-system]'")
     complaint = compiled_check.complaint()
     if complaint is not None:
         pytest.exit(complaint, returncode=2)
@@ -66,12 +93,22 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     if number is None or runners is None or session.config.args != ["tests"]:
         return
     files = sorted(Path(__file__).parent.rglob("test_*.py"))
+    files = [file for file in files if not pytest_ignore_collect(file, session.config)]
     begin, end = (len(files) * (int(number[2:]) + i) // int(runners) for i in (0, 1))
     for file in files[begin:end]:
         name = ".".join(file.relative_to(session.config.rootpath).with_suffix("").parts)
         # The collection fails again in the same way, and reports it.
         with contextlib.suppress(Exception):
             importlib.import_module(name)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Leave out the files of the tier that is not selected."""
+    tier = config.option.markexpr
+    if tier not in (QUICK_TIER, "system") or not collection_path.match("test_*.py"):
+        return None
+    is_system = SYSTEM_MARK in collection_path.read_text(encoding="utf-8")
+    return True if is_system != (tier == "system") else None
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -87,3 +124,11 @@ def pytest_collection_finish() -> None:
     # Some tests collect garbage hundreds of times, and need not look through 4,000 tests for it.
     gc.collect()
     gc.freeze()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item):
+    report = yield
+    if report.skipped and item.config.option.no_skips:
+        report.outcome, report.longrepr = "failed", report.longrepr[-1]
+    return report

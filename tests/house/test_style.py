@@ -1,4 +1,4 @@
-"""Style and types, as strict as they go: part of the tests, so that the test line says it all."""
+"""The linter, the formatter and the type checker find nothing."""
 
 import subprocess
 import sys

@@ -9,7 +9,7 @@ from balancer.cli.help_texts import COMMANDS
 from tests.support.processes import PROJECT
 
 PYTHON = ".venv/bin/python"
-TEST_LINE_MARK = "pip install -q -e '.[test]'"
+TEST_LINE_MARK = "pip install -q -e '.[test"
 COMPILE_LINE_MARK = "HATCH_BUILD_HOOKS_ENABLE=1"
 LOOP_MARK = "while not dispatcher.drained"
 

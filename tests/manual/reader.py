@@ -18,14 +18,12 @@ from pathlib import Path
 import pytest
 
 from tests.manual.pages import Block, Page
-from tests.support.processes import PROJECT, is_alive, process_tree
-from tests.support.waiting import wait_until
+from tests.support.processes import is_alive, process_tree
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.top.terminals import Terminal as Screen
 
-INSTALL_TIMEOUT_S = 100.0
-"""The first command of the README installs everything before it starts the cluster."""
-COMMAND_TIMEOUT_S = 100.0
-LOG_TIMEOUT_S = 30.0
+INSTALL_TIMEOUT_S = 4 * PATIENCE_S
+"""Any block may install packages."""
 
 
 class Terminal:
@@ -49,8 +47,8 @@ class Terminal:
     def output(self) -> str:
         return self._output.read_text(errors="replace")
 
-    def wait(self, timeout_s: float) -> str:
-        self._process.wait(timeout_s)
+    def wait(self) -> str:
+        self._process.wait(INSTALL_TIMEOUT_S)
         return self.output()
 
     def close(self) -> None:
@@ -58,8 +56,8 @@ class Terminal:
         for pid in tree:
             with contextlib.suppress(ProcessLookupError):  # it ended with its parent
                 os.kill(pid, signal.SIGTERM)
-        wait_until(lambda: not any(map(is_alive, tree)), 10, "the end of what the block started")
-        self._process.wait(5)
+        wait_until(lambda: not any(map(is_alive, tree)), what="the end of what the block started")
+        self._process.wait()
 
 
 class Reader:
@@ -85,13 +83,14 @@ class Reader:
     def _run(self, block: Block) -> None:
         if block.starts_a_cluster:
             self.close()
-            self._cluster = Terminal(block.text, self._directory)
+            # The clone has its virtual environment already.
+            self._cluster = Terminal(block.text.rpartition(" && ")[2], self._directory)
             wait_for_all_workers(self._cluster)
             self._printed = None
         elif block.waits_for_a_key:
             self._screen = look_at(block.text, self._directory)
         else:
-            self._printed = Terminal(block.text, self._directory).wait(COMMAND_TIMEOUT_S) or None
+            self._printed = Terminal(block.text, self._directory).wait() or None
 
     def _compare(self, block: Block) -> None:
         if block.is_a_screen:
@@ -107,16 +106,6 @@ class Reader:
         if self._cluster is not None:
             self._cluster.close()
             self._cluster = None
-
-
-def copy_project(directory: Path) -> None:
-    """Write what a clone of the working tree would hold."""
-    listed = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    names = subprocess.run(listed, cwd=PROJECT, capture_output=True, check=True).stdout
-    for name in names.decode().split("\0"):
-        if name and (PROJECT / name).is_file():
-            (directory / name).parent.mkdir(parents=True, exist_ok=True)
-            (directory / name).write_bytes((PROJECT / name).read_bytes())
 
 
 def outside_any_virtual_environment() -> dict[str, str]:
@@ -136,7 +125,7 @@ def assert_prints(output: str, expected: str) -> None:
     assert re.fullmatch(as_pattern(expected), output), f"{output}\nis not\n{expected}"
 
 
-def wait_for_lines(terminal: Terminal, expected: str, timeout_s: float = LOG_TIMEOUT_S) -> None:
+def wait_for_lines(terminal: Terminal, expected: str) -> None:
     """Wait until the output has each of the lines, in any order: two processes that see the same
     event log it independently."""
     patterns = [f"^{as_pattern(line)}$" for line in expected.splitlines()]
@@ -146,7 +135,7 @@ def wait_for_lines(terminal: Terminal, expected: str, timeout_s: float = LOG_TIM
         return all(re.search(pattern, output, re.M) for pattern in patterns)
 
     try:
-        wait_until(has_all, timeout_s)
+        wait_until(has_all)
     except AssertionError:
         pytest.fail(f"{terminal.output()}\nlacks\n{expected}")
 
@@ -154,21 +143,21 @@ def wait_for_lines(terminal: Terminal, expected: str, timeout_s: float = LOG_TIM
 def wait_for_all_workers(terminal: Terminal) -> None:
     """Wait until every worker is ready. The cluster reports that it is ready with the first one,
     and until the others are, a request may go to a later pool than the page shows."""
-    wait_for_lines(terminal, "… ready on tcp://127.0.0.1:5555", INSTALL_TIMEOUT_S)
+    wait_for_lines(terminal, "… ready on tcp://127.0.0.1:5555")
 
     def are_all_ready() -> bool:
         output = terminal.output()
         started = re.search(r" starts (\d+) workers? ", output)  # missing for static endpoints
         return len(re.findall(r" ready after \d+ ms ", output)) == int(started[1] if started else 0)
 
-    wait_until(are_all_ready, LOG_TIMEOUT_S, "every worker is ready")
+    wait_until(are_all_ready, what="every worker is ready")
 
 
 def look_at(command: str, directory: Path) -> str:
     """Return what a program shows on a screen of 80 by 24, then press ``q``."""
     terminal = Screen(80, 24, "bash", "-c", command, env={}, cwd=directory)
     try:
-        wait_until(lambda: "select" in terminal.screen(), INSTALL_TIMEOUT_S)
+        wait_until(lambda: "select" in terminal.screen())
         screen = terminal.screen()
         terminal.press("q")
         assert terminal.wait_for_end() == 0

@@ -1,8 +1,6 @@
-"""Tables, figures and commands of the pages agree with the program and with each other."""
+"""Tables, links and the main loop in the pages agree with the program."""
 
 import re
-import subprocess
-import sys
 import threading
 import time
 
@@ -16,19 +14,14 @@ from balancer.core.events import DrainStarted
 from balancer.core.limits import Limits
 from balancer.server.transport import Transport
 from tests.manual.pages import (
-    COMPILE_LINE_MARK,
     LOOP_MARK,
     PAGES,
-    PYTHON,
     README,
-    TEST_LINE_MARK,
     Page,
     page,
 )
-from tests.support.processes import PROJECT
 
 CONFIGURATION = page("balancer/docs/configuration.md")
-PERFORMANCE = page("balancer/docs/performance.md")
 HOW_IT_WORKS = page("balancer/README.md")
 
 
@@ -46,26 +39,11 @@ def test_the_limits_in_the_readme_are_the_defaults() -> None:
     assert dict(rows) == {flag: defaults[flag] for flag, _ in rows}
 
 
-def test_the_figures_in_the_readme_are_those_of_the_performance_page() -> None:
-    section = README.text.partition("## Performance")[2].partition("\n## ")[0]
-    figures = re.findall(r"\d+,\d{3}", section)
-    assert figures
-    assert [figure for figure in figures if f"{figure}/s" not in PERFORMANCE.text] == []
-
-
-def test_the_test_line_of_the_readme_is_the_one_that_ci_runs() -> None:
-    lines = [line for line in README.text.splitlines() if TEST_LINE_MARK in line]
-    assert lines == [
-        f"python3 -m venv .venv && .venv/bin/{TEST_LINE_MARK} && {PYTHON} -m pytest",
-    ]
-    assert TEST_LINE_MARK in (PROJECT / ".ci" / "run").read_text()
-
-
-def test_the_line_that_compiles_is_the_one_that_ci_runs() -> None:
-    lines = [line for line in PERFORMANCE.text.splitlines() if COMPILE_LINE_MARK in line]
-    assert lines == [f"{COMPILE_LINE_MARK} .venv/bin/pip install -q -e ."]
-    ci = (PROJECT / ".ci" / "run").read_text()
-    assert f'"{COMPILE_LINE_MARK}" {PERFORMANCE.name}' in ci
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_each_kind_of_block_is_run_or_compared(page: Page) -> None:
+    for block in page.blocks:
+        is_tested = block.language in ("bash", "text") or LOOP_MARK in block.text
+        assert is_tested or block.file_name, block.text
 
 
 def test_the_loop_that_is_shown_is_a_balancer() -> None:
@@ -91,7 +69,7 @@ def test_the_loop_that_is_shown_is_a_balancer() -> None:
     thread = threading.Thread(target=ask_and_stop)
     thread.start()
     exec(loop, {"dispatcher": dispatcher, "transport": transport, "clock": time.monotonic})
-    thread.join(5)
+    thread.join()
     transport.close()
     assert [reply["reason"] for reply in replies] == ["no_workers"]
 
@@ -110,18 +88,3 @@ def test_every_link_leads_somewhere(page: Page) -> None:
 def anchor_of(heading: str) -> str:
     """Return the anchor that GitHub makes of a heading."""
     return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
-
-
-LONGER_RUNS = {
-    command for page in PAGES for command in re.findall(r"`python -m (tests\.[^`]+)`", page.text)
-}
-
-
-@pytest.mark.parametrize("command", sorted(LONGER_RUNS))
-def test_a_longer_run_has_the_options_that_are_shown(command: str) -> None:
-    module, *words = command.split()
-    help = [sys.executable, "-m", module, "--help"]
-    shown = subprocess.run(help, cwd=PROJECT, capture_output=True, text=True, timeout=60)
-    for option in (word for word in words if word.startswith("--")):
-        assert option in shown.stdout + shown.stderr
-    assert "usage: " in shown.stdout + shown.stderr

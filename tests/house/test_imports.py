@@ -1,0 +1,96 @@
+"""The rules for imports: the layers in ``imports.toml``, and what a process may load."""
+
+import ast
+from functools import cache
+from graphlib import TopologicalSorter
+from pathlib import Path
+
+import pytest
+from importlinter.cli import lint_imports
+
+from tests.support.processes import PROJECT
+
+LOADS_NEITHER = {
+    "balancer.embedded.executor": "balancer.config.cluster balancer.embedded.executor_thread",
+    "balancer.embedded.cluster": "balancer.core.events",
+    "run_cluster": "zmq msgpack asyncio rich",
+    "balancer.launcher.launcher": "zmq msgpack asyncio",
+    "balancer.worker.__main__": "asyncio tomllib dataclasses inspect balancer.core",
+    "balancer.remote_worker.__main__": "zmq asyncio",
+    "balancer.server.__main__": "asyncio tomllib",
+    "balancer.dashboard.__main__": "starlette uvicorn httptools prometheus_client",
+    "balancer.dashboard.web_server": "zmq msgpack tomllib workers",
+    "balancer.http_gateway.__main__": "starlette uvicorn httptools zmq msgpack",
+}
+"""What a process must be able to start without: it costs time, or must not be forked."""
+
+ON_THE_PATH_OF_A_REQUEST = ("server", "zmq_socket", "unix_stream", "wire", "core")
+RUNS_WHAT_A_PEER_SENDS = {"recv_pyobj", "send_pyobj", "pickle", "eval", "exec"}
+
+SOURCES = {
+    ".".join(path.relative_to(PROJECT).with_suffix("").parts).removesuffix(".__init__"): path
+    for pattern in ("run_cluster.py", "balancer/**/*.py", "workers/**/*.py")
+    for path in PROJECT.glob(pattern)
+}
+
+
+@cache
+def tree_of(module):
+    return ast.parse(SOURCES[module].read_text(encoding="utf-8"))
+
+
+def imported_by(nodes):
+    """Return the modules that the import statements among the nodes name."""
+    names = set()
+    for node in nodes:
+        if isinstance(node, ast.Import):
+            names |= {alias.name for alias in node.names}
+        elif isinstance(node, ast.ImportFrom):
+            members = (f"{node.module}.{alias.name}" for alias in node.names)
+            names |= {name if name in SOURCES else node.module for name in members}
+    return names
+
+
+def imported_at_load(module):
+    return imported_by(tree_of(module).body) if module in SOURCES else set()
+
+
+def loaded_by(module):
+    """Return all modules and packages that an import of the module loads."""
+    loaded, pending = set(), [module]
+    while pending:
+        if (name := pending.pop()) and name not in loaded:
+            loaded.add(name)
+            pending += [*imported_at_load(name), name.rpartition(".")[0]]
+    return loaded
+
+
+def test_folders_import_at_most_what_the_contracts_allow():
+    assert lint_imports(str(Path(__file__).with_name("imports.toml")), no_cache=True) == 0
+
+
+@pytest.mark.parametrize("module", LOADS_NEITHER)
+def test_a_process_starts_without(module):
+    assert module in SOURCES
+    assert loaded_by(module) & set(LOADS_NEITHER[module].split()) == set()
+
+
+def test_no_modules_load_each_other():
+    graph = {module: imported_at_load(module) for module in SOURCES}
+    assert set(TopologicalSorter(graph).static_order()) >= set(SOURCES)
+
+
+@pytest.mark.parametrize("folder", ON_THE_PATH_OF_A_REQUEST)
+def test_nothing_is_imported_in_the_middle_of_a_request(folder):
+    """It would take milliseconds from everybody, and a descriptor, of which there may be none."""
+    modules = [module for module in SOURCES if f"{module}.".startswith(f"balancer.{folder}.")]
+    assert modules
+    for module in modules:
+        assert imported_by(ast.walk(tree_of(module))) == imported_at_load(module), module
+
+
+def test_no_name_that_runs_what_a_peer_sends():
+    for module in SOURCES.keys() - {"balancer.embedded.pickled_calls"}:
+        nodes = ast.walk(tree_of(module))
+        names = {getattr(node, "id", None) or getattr(node, "attr", None) for node in nodes}
+        assert names & RUNS_WHAT_A_PEER_SENDS == set(), module

@@ -1,0 +1,10 @@
+"""The visible top level of the repository."""
+
+from tests.support.checkout import files_of_a_clone
+
+TOP_LEVEL = {"README.md", "balancer", "pyproject.toml", "run_cluster.py", "tests", "workers"}
+
+
+def test_it_has_exactly_these_names():
+    names = {path.parts[0] for path in files_of_a_clone()}
+    assert {name for name in names if not name.startswith(".")} <= TOP_LEVEL <= names
