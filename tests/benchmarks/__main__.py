@@ -32,7 +32,7 @@ QUICK = Scale(seconds_factor=0.25, workers_max=16, idle_clients=500)
 
 
 def main() -> int:
-    """Measure, and print; the exit status is 1 if a contestant failed somewhere."""
+    """Measure, and print; the exit status is 1 if a contestant failed or a row is empty."""
     arguments = _arguments()
     # Whatever ends us, what we have started is stopped on the way out.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
@@ -52,7 +52,7 @@ def main() -> int:
         print(json.dumps(_words(list(all_results.values()), missing), indent=1))
     if arguments.picture:
         Path(arguments.picture).write_text(picture.draw(all_results["echo"]), encoding="utf-8")
-    return int(any(results.troubles for results in all_results.values()))
+    return int(any(one.troubles or not one.values for one in all_results.values()))
 
 
 def _words(all_results: list[Results], missing: list[str]) -> dict[str, Any]:

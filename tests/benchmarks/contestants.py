@@ -19,8 +19,8 @@ from tests.keys.files import write_keys
 from tests.support.cluster import Cluster, run_cluster_command
 from tests.support.ports import free_address, free_port
 from tests.support.processes import PROJECT, process_tree
+from tests.support.waiting import PATIENCE_S
 
-START_TIMEOUT_S = 60.0
 PLAN_SPARE_S = 60.0
 """What warm-up and the last answers may take beside the time of the plan itself."""
 ECHO = "tests.benchmarks.jobs:echo"
@@ -78,7 +78,7 @@ def crew(setting: Setting, endpoint: str) -> Iterator[tuple[list[str], list[int]
             count = 1 if setting.has_fresh_workers else setting.workers
             arguments = (setting.job, endpoint, str(len(words)), str(count))
             process = stack.enter_context(peer("tests.benchmarks.rep_worker", *arguments))
-            with deadline(START_TIMEOUT_S, "the workers' start"):
+            with deadline(PATIENCE_S, "the workers' start"):
                 words += [process.hear() for _ in range(count)]
         yield [word["endpoint"] for word in words], [word["pid"] for word in words]
 
@@ -100,7 +100,7 @@ def behind(module: str) -> Open:
             crew(setting, f"ipc://{directory}/{{number}}") as (endpoints, pids),
             peer(module, json.dumps(endpoints)) as balancer,
         ):
-            with deadline(START_TIMEOUT_S, "the balancer's start"):
+            with deadline(PATIENCE_S, "the balancer's start"):
                 endpoint = balancer.hear()["endpoint"]
             with dealer(endpoint) as load:
                 yield Running(load, [*pids, balancer.pid], endpoint, balancer.pid, pids)
@@ -124,7 +124,7 @@ def open_watched(setting: Setting) -> Iterator[Running]:
     """Our own with everybody looking on; of those only its dashboard is counted."""
     port = free_port()
     with _cluster(setting, "--dashboard", f"127.0.0.1:{port}") as cluster:
-        cluster.wait_for_log("dashboard   on", START_TIMEOUT_S)
+        cluster.wait_for_log("dashboard   on")
         with onlookers(cluster, port), _loaded(cluster) as running:
             yield running
 
@@ -152,7 +152,7 @@ def with_endpoints(*, has_key: bool) -> Open:
             config.write_text(f"[[pool]]\nendpoints = {addresses}")
             cluster = Cluster("--config", str(config), *key, bind=f"ipc://{folder}/clients")
             roots.append(stack.enter_context(cluster).launcher.pid)
-            cluster.wait_for_workers(setting.workers, START_TIMEOUT_S)
+            cluster.wait_for_workers(setting.workers)
             pids = [pid for root in roots for pid in process_tree(root)]
             yield Running(stack.enter_context(dealer(cluster.address)), pids, cluster.address)
 
@@ -164,8 +164,8 @@ def _cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
     cluster = Cluster(setting.job, "-w", str(setting.workers), *options)
     cluster.start()
     with closing(cluster):
-        cluster.wait_for_log("ready on", START_TIMEOUT_S)
-        cluster.wait_for_workers(setting.workers, START_TIMEOUT_S)
+        cluster.wait_for_log("ready on")
+        cluster.wait_for_workers(setting.workers)
         yield cluster
 
 
@@ -207,7 +207,10 @@ def usable() -> tuple[list[str], list[str]]:
 
 def _takes(*options: str) -> bool:
     command = run_cluster_command(ECHO, *options, "--print-config")
-    return subprocess.run(command, cwd=PROJECT, capture_output=True, timeout=20).returncode == 0
+    return (
+        subprocess.run(command, cwd=PROJECT, capture_output=True, timeout=PATIENCE_S).returncode
+        == 0
+    )
 
 
 BATCH_OPTIONS = ("--batch-max", "32")

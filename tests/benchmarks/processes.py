@@ -95,11 +95,11 @@ class Peer:
             self._process.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
-            self._process.wait(STOP_TIMEOUT_S)
+            self._process.wait()
         for pid in filter(is_alive, tree):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        wait_until(lambda: not any(map(is_alive, tree)), STOP_TIMEOUT_S, f"{self._module} is gone")
+        wait_until(lambda: not any(map(is_alive, tree)), what=f"{self._module} is gone")
 
 
 class PeerFailed(Exception):

@@ -11,8 +11,8 @@ from tests.benchmarks.plans import Plan
 from tests.benchmarks.processes import PeerFailed, pss_bytes
 from tests.benchmarks.rounds import Column, Figures, Row, Sections, Turn
 from tests.support.cluster import Cluster
+from tests.support.waiting import PATIENCE_S
 
-START_TIMEOUT_S = 30.0
 PAUSE_S = 0.005
 _USUAL = {"PYTHONDONTWRITEBYTECODE": ""}
 """Python keeps what it has compiled, as it does unless it is told otherwise."""
@@ -26,7 +26,7 @@ def measure_start(turn: Turn) -> Sections:
     cluster.start()
     try:
         first_s = _wait_for_answer(cluster)
-        cluster.wait_for_workers(turn.setting.workers, START_TIMEOUT_S)
+        cluster.wait_for_workers(turn.setting.workers)
         all_s = time.monotonic() - cluster.started_at
     finally:
         cluster.close()
@@ -43,9 +43,9 @@ def _wait_for_answer(cluster: Cluster) -> float:
     with zmq.Context() as context, context.socket(zmq.DEALER) as client:
         client.linger = 0
         client.reconnect_ivl = 5
-        client.rcvtimeo = int(START_TIMEOUT_S * 1000)
+        client.rcvtimeo = int(PATIENCE_S * 1000)
         client.connect(cluster.address)
-        while time.monotonic() < cluster.started_at + START_TIMEOUT_S:
+        while time.monotonic() < cluster.started_at + PATIENCE_S:
             client.send_multipart([b"", msgpack.packb("first")])
             answer = msgpack.unpackb(client.recv_multipart()[-1])
             if answer.get("body") == "first":

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tests.benchmarks.contestants import START_TIMEOUT_S, Running, Setting
+from tests.benchmarks.contestants import Running, Setting
 from tests.benchmarks.plans import Plan
 from tests.benchmarks.processes import PeerFailed, deadline, peer
 from tests.benchmarks.rounds import Column, Figures, Row, Sections, Turn
 from tests.benchmarks.rows_of_echo import CPU, RATE, figures_of
+from tests.support.waiting import PATIENCE_S
 
 FEW = 4
 MANY = 256
@@ -44,7 +45,7 @@ def measure_flat(turn: Turn) -> Sections:
 @contextmanager
 def _idle_clients(running: Running, clients: int) -> Iterator[None]:
     with peer("tests.benchmarks.idle_clients", running.endpoint, str(clients)) as process:
-        with deadline(START_TIMEOUT_S, f"{clients} clients"):
+        with deadline(PATIENCE_S, f"{clients} clients"):
             process.hear()
         yield
 

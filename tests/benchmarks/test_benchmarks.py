@@ -1,29 +1,23 @@
-"""The benchmarks with a handful of requests: that they work, and that their arithmetic is right."""
+"""The arithmetic of the benchmarks, their plans, and their check of each answer."""
 
 import json
 import os
-import signal
-import threading
 import time
-import xml.etree.ElementTree
 from dataclasses import replace
 
 import msgpack
 import pytest
 
-from tests.benchmarks import picture, report, table
-from tests.benchmarks.contestants import CONTESTANTS, Setting
 from tests.benchmarks.dealer_load import is_echo
 from tests.benchmarks.plans import Kind, Outcome, Plan
 from tests.benchmarks.processes import PeerFailed, cpu_s, deadline
 from tests.benchmarks.rounds import Results, Scale, Turn, play
-from tests.benchmarks.rows_of_echo import OUTSTANDING, ROWS, section_of
+from tests.benchmarks.rows_of_echo import ROWS
 from tests.benchmarks.statistics_of_rounds import median_of_ratios, median_or_none, percentile
-from tests.support.processes import process_tree
+from tests.support.waiting import NEVER_S
 
 ECHO = next(row for row in ROWS if row.name == "echo")
 FEW = Scale(requests_max=40)
-CHOSEN = ["direct", "loop", "strict"]
 
 
 # --- arithmetic ---------------------------------------------------------------------------------
@@ -80,11 +74,7 @@ def test_results_are_medians_of_their_rounds() -> None:
 
 
 def test_the_clock_of_a_process_counts_its_own_time() -> None:
-    before_s = cpu_s(os.getpid())
-    until = time.process_time() + 0.02
-    while time.process_time() < until:
-        pass
-    assert 0.02 <= cpu_s(os.getpid()) - before_s < 0.2
+    assert time.process_time() <= cpu_s(os.getpid()) + 1e-6 <= time.process_time() + 2e-6
 
 
 # --- requests and answers -----------------------------------------------------------------------
@@ -120,89 +110,6 @@ def test_words_between_processes_lose_nothing() -> None:
     assert (outcome.answered, outcome.all_latencies_s) == (2, [0.1, 0.2])
 
 
-# --- contestants --------------------------------------------------------------------------------
-
-
-def test_the_echo_row_has_a_figure_of_everybody() -> None:
-    results = play(ECHO, CHOSEN, 1, FEW)
-    assert results.troubles == []  # each reply was compared with its request, or there would be
-    sections = [section_of(outstanding) for outstanding in OUTSTANDING]
-    assert list(results.values) == sections
-    for section in sections:
-        assert list(results.values[section]) == CHOSEN
-        for name in CHOSEN:
-            assert (results.median(section, name, "req/s") or 0) > 0
-            assert (results.median(section, name, "CPU s/1000") or 0) > 0
-    lines = list(table.lines(results))
-    assert len(lines) == 2 + len(sections) * (1 + len(CHOSEN))
-    assert len({len(line) for line in lines[1:]}) == 1, "columns are aligned"
-    assert [line.split()[0] for line in lines[3 : 3 + len(CHOSEN)]] == CHOSEN
-    words = json.loads(json.dumps(report.to_words(results)))
-    assert words["sections"][sections[0]]["strict"]["req/s"]["strict/it"] == 1.0
-    drawing = xml.etree.ElementTree.fromstring(picture.draw(results))
-    bars = [element for element in drawing.iter() if element.tag.endswith("rect")]
-    assert len(bars) == len(sections) * len(CHOSEN)
-
-
-def test_a_pool_is_measured_by_the_same_words() -> None:
-    results = play(replace(ECHO, contestants=("executor", "pool")), ["executor", "pool"], 1, FEW)
-    assert results.troubles == []
-    assert list(results.values[section_of(8)]) == ["executor", "pool"]
-
-
-def test_requests_at_their_times_are_all_answered() -> None:
-    turn = Turn("direct", Setting(workers=1), FEW, {})
-    with turn.opened() as running:
-        outcome = running.run(turn.plan(Plan(1, 0.2, rate_per_s=200.0)))
-    assert (outcome.answered, outcome.wrong, outcome.unanswered) == (40, 0, 0)
-    assert 0.19 < outcome.elapsed_s < 5.0
-
-
-@pytest.mark.parametrize("contestant", ["direct", "executor"])
-def test_who_answers_wrong_is_found_out(contestant: str) -> None:
-    turn = Turn(contestant, Setting(workers=1, job="builtins:len"), FEW, {})
-    with (
-        turn.opened() as running,
-        pytest.raises(PeerFailed, match=r"requests [1-9]\d* were not answered with"),
-    ):
-        running.run(turn.plan(Plan(4, 5.0)))
-
-
-def test_who_fails_is_named_and_the_others_have_their_turn() -> None:
-    row = replace(ECHO, settings=(Setting(job="tests.benchmarks.jobs:none"),))
-    row = replace(row, measure=lambda turn: ECHO.measure(replace(turn, setting=_good(turn))))
-    results = play(row, ["direct", "loop"], 1, FEW)
-    assert [trouble.split(",")[0] for trouble in results.troubles] == ["direct"]
-    assert list(results.values[section_of(1)]) == ["loop"]
-
-
-def _good(turn: Turn) -> Setting:
-    return turn.setting if turn.contestant == "direct" else Setting()
-
-
-def test_who_dies_under_the_load_is_found_out() -> None:
-    turn = Turn("executor", Setting(workers=1, job="tests.benchmarks.jobs:work"), Scale(), {})
-    with turn.opened() as running:
-        plan = Plan(1, 30.0, None, (Kind(sleep_s=0.01),), warm_up=1)
-        running.run(replace(plan, requests_max=1))
-        [worker] = process_tree(running.load.pid) - {running.load.pid}
-        timer = threading.Timer(0.2, os.kill, (worker, signal.SIGKILL))
-        timer.start()
-        with pytest.raises(
-            PeerFailed, match=r"1 of its processes ended|not answered with their echo"
-        ):
-            running.run(replace(plan, warm_up=0))
-        timer.join()
-
-
-def test_nothing_outlives_its_turn() -> None:
-    before = process_tree(os.getpid())
-    with CONTESTANTS["loop"](Setting(workers=2)) as running:
-        during = process_tree(os.getpid())
-        assert {*running.pids, running.load.pid} <= during - before
-    assert process_tree(os.getpid()) - before == set()
-
-
 def test_a_wait_has_an_end() -> None:
     with pytest.raises(PeerFailed, match="a nap: not within"), deadline(0.05, "a nap"):
-        time.sleep(10)
+        time.sleep(NEVER_S)

@@ -31,6 +31,7 @@ def main() -> int:
     seconds, seed, pace = arguments.seconds, arguments.seed, arguments.pace
     batch_max = arguments.batch_max or random.Random(f"batches {seed}").choice(BATCH_SIZES)
     has_overtime = arguments.overtime or random.Random(f"overtime {seed}").random() < 0.5
+    has_overtime |= "long" in (kinds or ())  # a run without overtime leaves that fault out
     print(f"a free worker may be handed {batch_max} at once; overtime is {has_overtime}")
     playing = run(directory, seconds, seed, kinds, pace, batch_max, has_overtime=has_overtime)
     verdict = asyncio.run(playing)
@@ -53,13 +54,15 @@ def _arguments() -> argparse.Namespace:
     arguments = parser.parse_args()
     if unknown := set((arguments.faults or "").split(",")) - {"", *FAULTS}:
         parser.error(f"no faults of ours: {', '.join(sorted(unknown))}")
+    if arguments.seconds <= 0 or arguments.pace <= 0:
+        parser.error("--seconds and --pace must be above 0")
     if arguments.keep and list(Path(arguments.keep).glob("*.jsonl")):
         parser.error(f"{arguments.keep} holds the histories of another run")
     return arguments
 
 
 def report(verdict: Verdict) -> int:
-    """Print what there is to tell; the exit status tells whether a promise was broken."""
+    """Print what there is to tell; the exit status tells whether a promise or the run failed."""
     history = verdict.history
     endings = Counter(
         f"{operation.kind}: {outcome.label}" for operation, outcome in history.endings()
@@ -78,8 +81,10 @@ def report(verdict: Verdict) -> int:
     for violation in verdict.violations[:VIOLATIONS_SHOWN]:
         print(f"  {violation}")
     found = len(verdict.violations)
+    if missed := [kind for kind, count in verdict.injected.items() if not count]:
+        print(f"faults that could not be injected: {', '.join(missed)}")
     print(f"{found} violation{'s' * (found > 1)}" if found else "no promise broken")
-    return 1 if found else 0
+    return 1 if found or missed else 0
 
 
 def _print_counts(title: str, counts: Counter[str]) -> None:

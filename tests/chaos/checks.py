@@ -3,14 +3,16 @@
 It knows nothing of what the cluster says of itself.
 """
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from tests.chaos.excuses import LATE, STRIKES, STRIKES_MAX, Faults
-from tests.chaos.history import History, Operation, Outcome, Run
-from tests.chaos.wishes import LONG_MAX_S
+from tests.chaos.allowed_failures import LATE, STRIKES, STRIKES_MAX, Faults
+from tests.chaos.configuration import TRY_TIMEOUT_S
+from tests.chaos.history import Fault, History, Operation, Outcome, Run
+from tests.chaos.request_kinds import LONG_MAX_S
 
 REPLY_MARGIN_S = 0.5
 """How long past its deadline a reply may arrive: two busy cores serve everybody."""
@@ -189,6 +191,31 @@ CHECKS: dict[str, Callable[[History], Found]] = {
 def violations(history: History) -> list[Violation]:
     """All that is wrong, check by check."""
     return [Violation(name, *found) for name, check in CHECKS.items() for found in check(history)]
+
+
+def violations_at_any_speed(history: History) -> list[Violation]:
+    """Return the violations that a slow or stalled machine cannot cause.
+
+    C7 and C8 are left out. A fault excuses failures until the end of the run, and a stall may have
+    frozen a worker or cut a connection at any time. C9 judges only the requests that ended before
+    any timeout could.
+    """
+    faults = [replace(fault, ended_at=math.inf) for fault in history.faults]
+    faults += [Fault(kind, 0.0, math.inf) for kind in ("stop", "kill-balancer")]
+    history = replace(history, faults=faults)
+    quick = {
+        operation.op: operation
+        for operation, outcome in history.endings()
+        if operation.kind != "hurried" and outcome.at < operation.invoked_at + TRY_TIMEOUT_S
+    }
+    return [
+        Violation(name, *found)
+        for name, check in CHECKS.items()
+        if check not in (in_time, not_begun_late)
+        for found in check(
+            replace(history, operations=quick) if check is failed_for_a_reason else history
+        )
+    ]
 
 
 def _executions(runs: Iterator[Run] | list[Run] | tuple[Run, ...]) -> list[str]:

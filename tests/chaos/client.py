@@ -22,9 +22,9 @@ import zmq
 
 from balancer.client import AsyncClient, Client
 from balancer.wire.reply import Reply, Try
-from tests.chaos import wishes
+from tests.chaos import request_kinds
 from tests.chaos.history import Journal, Operation, Outcome, digest
-from tests.chaos.wishes import Wish
+from tests.chaos.request_kinds import Request
 
 THREADS = 2
 TASKS = 4
@@ -49,8 +49,8 @@ class Recorder:
         self._via_proxy = via_proxy
         self._numbers = itertools.count(1)
 
-    def invoke(self, wish: Wish) -> tuple[str, dict[str, Any]]:
-        """Write down that the wish is being sent; the name of the operation, and its payload."""
+    def invoke(self, request: Request) -> tuple[str, dict[str, Any]]:
+        """Write down that the request is being sent; the name of the operation, and its payload."""
         op = f"{self._name}-{next(self._numbers)}"
         self._journal.invoke(
             Operation(
@@ -58,13 +58,13 @@ class Recorder:
                 client=self._name,
                 shell=self._shell,
                 via_proxy=self._via_proxy,
-                kind=wish.kind,
-                once=wish.once,
-                timeout_s=wish.timeout_s,
+                kind=request.kind,
+                once=request.once,
+                timeout_s=request.timeout_s,
                 invoked_at=time.monotonic(),
             )
         )
-        return op, wish.payload(op)
+        return op, request.payload(op)
 
     def complete(self, op: str, reply: Reply) -> None:
         at = time.monotonic()
@@ -127,9 +127,9 @@ def ask_in_threads(address: str, recorder: Recorder, dice: random.Random, stop: 
 
         def ask(dice: random.Random) -> None:
             while not stop.is_due:
-                wish = wishes.ordinary(dice)
-                op, payload = recorder.invoke(wish)
-                reply = client.send(payload, timeout=wish.timeout_s, once=wish.once)
+                request = request_kinds.ordinary(dice)
+                op, payload = recorder.invoke(request)
+                reply = client.send(payload, timeout=request.timeout_s, once=request.once)
                 recorder.complete(op, reply)
                 time.sleep(think_s(dice, reply))
 
@@ -141,10 +141,10 @@ def ask_in_threads(address: str, recorder: Recorder, dice: random.Random, stop: 
             thread.join()
 
 
-async def send(client: AsyncClient, recorder: Recorder, wish: Wish) -> Reply:
-    """Carry out one wish, and write it down."""
-    op, payload = recorder.invoke(wish)
-    reply = await client.send(payload, timeout=wish.timeout_s, once=wish.once)
+async def send(client: AsyncClient, recorder: Recorder, request: Request) -> Reply:
+    """Carry out one request, and write it down."""
+    op, payload = recorder.invoke(request)
+    reply = await client.send(payload, timeout=request.timeout_s, once=request.once)
     recorder.complete(op, reply)
     return reply
 
@@ -154,7 +154,7 @@ async def ask_in_tasks(address: str, recorder: Recorder, dice: random.Random, st
 
         async def ask() -> None:
             while not stop.is_due:
-                reply = await send(client, recorder, wishes.ordinary(dice))
+                reply = await send(client, recorder, request_kinds.ordinary(dice))
                 await asyncio.sleep(think_s(dice, reply))
 
         await asyncio.gather(*(ask() for _ in range(TASKS)))
@@ -163,8 +163,8 @@ async def ask_in_tasks(address: str, recorder: Recorder, dice: random.Random, st
 # --- clients that were written with pyzmq alone -------------------------------------------------
 
 
-def header_of(wish: Wish) -> bytes:
-    header = {"timeout_ms": int(wish.timeout_s * 1000), "once": wish.once}
+def header_of(request: Request) -> bytes:
+    header = {"timeout_ms": int(request.timeout_s * 1000), "once": request.once}
     return bytes(msgpack.packb(header))
 
 
@@ -173,10 +173,10 @@ def ask_by_req(address: str, recorder: Recorder, dice: random.Random, stop: Stop
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
     socket = _connect(context, zmq.REQ, address)
     while not stop.is_due:
-        wish = wishes.ordinary(dice)
-        op, payload = recorder.invoke(wish)
-        socket.send_multipart([header_of(wish), msgpack.packb(payload)])
-        until = time.monotonic() + wish.timeout_s + GIVE_UP_AFTER_S
+        request = request_kinds.ordinary(dice)
+        op, payload = recorder.invoke(request)
+        socket.send_multipart([header_of(request), msgpack.packb(payload)])
+        until = time.monotonic() + request.timeout_s + GIVE_UP_AFTER_S
         while not socket.poll(STOP_CHECK_MS):
             if time.monotonic() > min(until, stop.gives_up_at):
                 break
@@ -199,10 +199,10 @@ def ask_by_dealer(address: str, recorder: Recorder, dice: random.Random, stop: S
     asks_at = 0.0
     while open_until or not stop.is_due:
         if len(open_until) < WINDOW and not stop.is_due and time.monotonic() >= asks_at:
-            wish = wishes.ordinary(dice)
-            op, payload = recorder.invoke(wish)
-            open_until[op] = time.monotonic() + wish.timeout_s + GIVE_UP_AFTER_S
-            socket.send_multipart([op.encode(), b"", header_of(wish), msgpack.packb(payload)])
+            request = request_kinds.ordinary(dice)
+            op, payload = recorder.invoke(request)
+            open_until[op] = time.monotonic() + request.timeout_s + GIVE_UP_AFTER_S
+            socket.send_multipart([op.encode(), b"", header_of(request), msgpack.packb(payload)])
         if socket.poll(int(think_s(dice) * 1000)):
             id, _, frame = socket.recv_multipart()
             reply = recorder.complete_raw(id.decode(), frame)

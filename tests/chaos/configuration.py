@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 WORKERS = 4
+TRY_TIMEOUT_S = 1.0
 REVIVE_GRACE_S = 3.0
 """Where everybody shares two cores, five interpreters may take more than the usual second."""
 

@@ -8,10 +8,10 @@ import socket
 import time
 from collections.abc import Awaitable, Callable
 
-from tests.chaos import wishes
+from tests.chaos import request_kinds
 from tests.chaos.processes import held
 from tests.chaos.reloading import reload
-from tests.chaos.wishes import Wish
+from tests.chaos.request_kinds import Request
 from tests.chaos.world import World, until
 
 IDLE_CONNECTIONS = 60
@@ -114,7 +114,7 @@ async def take_descriptors(world: World, dice: random.Random) -> bool:
 async def turn_deaf(world: World, dice: random.Random) -> bool:
     """Leave the log unread, while there is much to be written."""
     world.cluster.is_heard = False
-    chatter = asyncio.create_task(world.ask(wishes.chatter(dice)))
+    chatter = asyncio.create_task(world.ask(request_kinds.chatter(dice)))
     try:
         await asyncio.sleep(dice.uniform(0.5, 2.0))
     finally:
@@ -147,11 +147,11 @@ async def reset(world: World, dice: random.Random) -> bool:
 
 async def swallow(world: World, dice: random.Random) -> bool:
     """Nothing comes through; then all of it does, or the connections are cut."""
-    world.proxy.swallow()
+    world.proxy.freeze()
     await asyncio.sleep(dice.uniform(0.1, 2.5))
     if dice.random() < 0.5:
         world.proxy.reset()
-    world.proxy.release()
+    world.proxy.thaw()
     return True
 
 
@@ -165,9 +165,9 @@ async def kill_client(world: World, dice: random.Random) -> bool:
     return True
 
 
-def asking(wish: Callable[[random.Random], Wish]) -> Deed:
+def asking(request: Callable[[random.Random], Request]) -> Deed:
     async def ask(world: World, dice: random.Random) -> bool:
-        await world.ask(wish(dice))
+        await world.ask(request(dice))
         return True
 
     return ask
@@ -188,14 +188,14 @@ FAULTS: dict[str, Deed] = {
     "reset": reset,
     "blackhole": swallow,
     "kill-client": kill_client,
-    "crash": asking(wishes.crash),
-    "hang": asking(wishes.hang),
-    "leak": asking(wishes.leak),
-    "empty": asking(wishes.empty),
-    "garbage": asking(wishes.garbage),
-    "large": asking(wishes.large),
-    "slow": asking(wishes.slow),
-    "long": asking(wishes.long),
-    "raise": asking(wishes.raising),
-    "chatter": asking(wishes.chatter),
+    "crash": asking(request_kinds.crash),
+    "hang": asking(request_kinds.hang),
+    "leak": asking(request_kinds.leak),
+    "empty": asking(request_kinds.empty),
+    "garbage": asking(request_kinds.garbage),
+    "large": asking(request_kinds.large),
+    "slow": asking(request_kinds.slow),
+    "long": asking(request_kinds.long),
+    "raise": asking(request_kinds.raising),
+    "chatter": asking(request_kinds.chatter),
 }

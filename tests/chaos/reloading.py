@@ -33,13 +33,15 @@ async def _offer_bad(world: World, kind: str) -> None:
     refusals = world.count_log(REFUSED)
     world.configuration.spoil(kind)
     world.cluster.launcher.send_signal(signal.SIGHUP)
-    if not await until(lambda: world.count_log(REFUSED) > refusals, REFUSE_TIMEOUT_S):
+    limit_s = world.limit_s(REFUSE_TIMEOUT_S)
+    if not await until(lambda: world.count_log(REFUSED) > refusals, limit_s):
         world.violations.append(Violation(CHECK, kind, "no line says that it was refused"))
 
 
 async def _wait_until_followed(world: World, edition: int) -> None:
     """Ask again where it was stopped: a successor that is killed before it is ready does that."""
-    deadline = time.monotonic() + FOLLOW_TIMEOUT_S
+    limit_s = world.limit_s(FOLLOW_TIMEOUT_S)
+    deadline = time.monotonic() + limit_s
     stops = world.count_log(STOPPED)
 
     def is_followed() -> bool:
@@ -48,9 +50,7 @@ async def _wait_until_followed(world: World, edition: int) -> None:
 
     while not is_followed():
         if time.monotonic() > deadline:
-            text = (
-                f"workers follow editions {world.cluster.editions()} after {FOLLOW_TIMEOUT_S:g} s"
-            )
+            text = f"workers follow editions {world.cluster.editions()} after {limit_s:g} s"
             world.violations.append(Violation(CHECK, f"edition {edition}", text))
             return
         if world.count_log(STOPPED) > stops:

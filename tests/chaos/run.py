@@ -9,18 +9,19 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from balancer.control.runtime_directory import path_of
-from tests.chaos.checks import Violation, violations
+from tests.chaos.checks import Violation, violations, violations_at_any_speed
 from tests.chaos.configuration import WORKERS
 from tests.chaos.faults import FAULTS, inject
 from tests.chaos.growth import SAMPLE_INTERVAL_S, Growth, watch
 from tests.chaos.history import History, load
 from tests.chaos.processes import Size, marked, size_of
+from tests.chaos.request_kinds import Request
 from tests.chaos.schedule import Due, plan
-from tests.chaos.wishes import Wish
 from tests.chaos.world import BY_HAND, PROXIED_SHELLS, SHELLS, World, until
 
 HEAL_TIMEOUT_S = 15.0
 GOODS = 1000
+UNTIMED_GOODS = 200
 GOODS_IN_FLIGHT = 50
 GROWTH_MAX_BYTES = 96 * 2**20
 """What malloc keeps of some answers of 10 MiB at a time: about 40 MiB."""
@@ -52,11 +53,15 @@ async def run(
     batch_max: int = 1,
     *,
     has_overtime: bool = False,
+    is_timed: bool = True,
 ) -> Verdict:
-    """Play it in this directory, which keeps the histories and the cluster's log."""
+    """Play it in this directory, which keeps the histories and the cluster's log.
+
+    Without ``is_timed`` no promise of time is judged, so the verdict holds on any machine.
+    """
     found: list[Violation] = []
     verdict = Verdict(seed, History(), found)
-    world = World(directory, seed, batch_max, has_overtime=has_overtime)
+    world = World(directory, seed, batch_max, has_overtime=has_overtime, is_timed=is_timed)
     if not has_overtime:
         kinds = set(kinds or FAULTS) - {"long"}  # there it is the same as a hang
     async with world:
@@ -80,7 +85,7 @@ async def run(
     verdict.history = load(sorted(directory.glob("*.jsonl")))
     verdict.history.has_batches = batch_max > 1
     verdict.history.has_overtime = has_overtime
-    found += violations(verdict.history)
+    found += (violations if is_timed else violations_at_any_speed)(verdict.history)
     return verdict
 
 
@@ -91,7 +96,7 @@ async def _play(world: World, schedule: Iterable[Due]) -> Counter[str]:
 
     async def play(due: Due) -> None:
         await asyncio.sleep(started_at + due.at_s - time.monotonic())
-        deadline = time.monotonic() + HEAL_TIMEOUT_S
+        deadline = time.monotonic() + world.limit_s(HEAL_TIMEOUT_S)
         # Another fault may just have ended the process that this one is meant for.
         while not (has_happened := await inject(world, due.kind, due.seed)):
             if time.monotonic() > deadline:
@@ -115,13 +120,14 @@ async def _prove_well(world: World, verdict: Verdict, when: str) -> None:
     def complain(text: str) -> None:
         verdict.violations.append(Violation("C11 well again", when, text))
 
-    if not await until(is_whole, HEAL_TIMEOUT_S):
+    limit_s = world.limit_s(HEAL_TIMEOUT_S)
+    if not await until(is_whole, limit_s):
         complain(f"{len(world.cluster.workers())} of {WORKERS} workers")
     if (states := await _states_at_last(world)) is not None:
-        complain(f"not in rotation after {HEAL_TIMEOUT_S:g} s: {states}")
+        complain(f"not in rotation after {limit_s:g} s: {states}")
     if (answering := await _wait_for_all_to_answer(world)) < WORKERS:
-        complain(f"only {answering} of {WORKERS} workers answer after {HEAL_TIMEOUT_S:g} s")
-    left = [Wish("echo")] * GOODS
+        complain(f"only {answering} of {WORKERS} workers answer after {limit_s:g} s")
+    left = [Request("echo")] * (GOODS if world.is_timed else UNTIMED_GOODS)
     endings: Counter[int] = Counter()
 
     async def ask() -> None:
@@ -129,13 +135,13 @@ async def _prove_well(world: World, verdict: Verdict, when: str) -> None:
             endings[(await world.ask(left.pop())).status] += 1
 
     await asyncio.gather(*(ask() for _ in range(GOODS_IN_FLIGHT)))
-    if endings != {200: GOODS}:
+    if world.is_timed and set(endings) != {200}:  # else C9 judges the failures
         complain(f"{dict(endings)}")
 
 
 async def _states_at_last(world: World) -> dict[str, str] | None:
     """None once every slot is in rotation, those of endpoints, too."""
-    deadline = time.monotonic() + HEAL_TIMEOUT_S
+    deadline = time.monotonic() + world.limit_s(HEAL_TIMEOUT_S)
     while not is_in_rotation(states := await asyncio.to_thread(world.states)):
         if time.monotonic() > deadline:
             return states
@@ -155,11 +161,11 @@ def is_in_rotation(states: Mapping[str, str]) -> bool:
 async def _wait_for_all_to_answer(world: World) -> int:
     """How many do, at last: a worker in rotation has not yet proved that it works."""
     dice = random.Random(0)
-    deadline = time.monotonic() + HEAL_TIMEOUT_S
+    deadline = time.monotonic() + world.limit_s(HEAL_TIMEOUT_S)
     pids: set[str] = set()
     while len(pids) < WORKERS and time.monotonic() < deadline:
-        wishes = [Wish("echo", sleep_s=dice.uniform(0.005, 0.01)) for _ in range(2 * WORKERS)]
-        replies = await asyncio.gather(*map(world.ask, wishes))
+        requests = [Request("echo", sleep_s=dice.uniform(0.005, 0.01)) for _ in range(2 * WORKERS)]
+        replies = await asyncio.gather(*map(world.ask, requests))
         pids |= {reply.body["run"].split(".")[0] for reply in replies if reply.status == 200}
     return len(pids)
 

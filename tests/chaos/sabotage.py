@@ -11,10 +11,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.support.processes import PROJECT
+from tests.support.waiting import NEVER_S
 
 SECONDS = 5.0
 PACE = 8.0
-PLAY_TIMEOUT_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class Sabotage:
     edits: tuple[Edit, ...]
 
 
-_HURRY = Edit("tests/chaos/run.py", "GOODS = 1000\n", "GOODS = 200\n")
+_HURRY = Edit("tests/chaos/run.py", "\nGOODS = 1000\n", "\nGOODS = 200\n")
 """What is to be found is found before the last good requests, or by a few of them."""
 _IMPATIENT = Edit("tests/chaos/run.py", "HEAL_TIMEOUT_S = 15.0", "HEAL_TIMEOUT_S = 4.0")
 _JOBS = "tests/chaos/jobs.py"
@@ -92,7 +92,7 @@ SABOTAGES: dict[str, Sabotage] = {
         "C4",
         "crash",
         (
-            Edit("tests/chaos/wishes.py", "0.005, dice.random() < 0.3", "0.005, True"),
+            Edit("tests/chaos/request_kinds.py", "0.005, dice.random() < 0.3", "0.005, True"),
             Edit(
                 "balancer/core/request_lifecycle.py",
                 "self.once and why not in SAFE_FOR_ONCE",
@@ -134,7 +134,7 @@ SABOTAGES: dict[str, Sabotage] = {
                 "        deadline = now + timeout_s\n",
                 "        deadline = now + timeout_s + 2.0\n",
             ),
-            Edit("tests/chaos/wishes.py", "dice.uniform(0.02, 0.3)", "0.9"),
+            Edit("tests/chaos/request_kinds.py", "dice.uniform(0.02, 0.3)", "0.9"),
         ),
     ),
     "stale-work": Sabotage(
@@ -146,8 +146,8 @@ SABOTAGES: dict[str, Sabotage] = {
                 "time.monotonic() >= task.expires_at:",
                 "time.monotonic() >= task.expires_at + 60.0:",
             ),
-            Edit("tests/chaos/wishes.py", "throw < 0.02", "True"),
-            Edit("tests/chaos/wishes.py", "dice.uniform(0.02, 0.3)", "0.002"),
+            Edit("tests/chaos/request_kinds.py", "throw < 0.02", "True"),
+            Edit("tests/chaos/request_kinds.py", "dice.uniform(0.02, 0.3)", "0.002"),
             # Too short for the worker to be given up, long enough for most deadlines to pass.
             Edit("tests/chaos/faults.py", "dice.uniform(0.1, 4.0)", "1.3"),
             Edit(
@@ -211,7 +211,7 @@ SABOTAGES: dict[str, Sabotage] = {
                 _FRONTEND,
                 "        body = reply_encoding.encode_answer(",
                 "        self.__dict__.setdefault('_kept', []).append(b'x' * 60_000)\n"
-                "        body = reply_encoding.encode_answer(",
+                "            body = reply_encoding.encode_answer(",
             ),
         ),
     ),
@@ -236,13 +236,14 @@ SABOTAGES: dict[str, Sabotage] = {
 }
 
 
-def apply(sabotage: Sabotage, project: Path) -> None:
-    """Break the project in this directory."""
+def edited_files(sabotage: Sabotage) -> dict[str, str]:
+    """Return the new text of each file that the bug changes."""
+    texts: dict[str, str] = {}
     for edit in (_HURRY, *sabotage.edits):
-        path = project / edit.file
-        text = path.read_text()
+        text = texts.get(edit.file) or (PROJECT / edit.file).read_text()
         assert text.count(edit.old) == 1, f"{edit.file} has changed: {edit.old!r}"
-        path.write_text(text.replace(edit.old, edit.new))
+        texts[edit.file] = text.replace(edit.old, edit.new)
+    return texts
 
 
 def play(name: str, seconds: float = SECONDS, seed: int = 1) -> tuple[bool, str]:
@@ -250,10 +251,11 @@ def play(name: str, seconds: float = SECONDS, seed: int = 1) -> tuple[bool, str]
     sabotage = SABOTAGES[name]
     with TemporaryDirectory(prefix="sabotaged-") as directory:
         copy = Path(directory)
-        for part in ("balancer", "tests"):
+        for part in ("balancer", "workers", "tests"):
             shutil.copytree(PROJECT / part, copy / part, ignore=shutil.ignore_patterns("*.so"))
         shutil.copy(PROJECT / "run_cluster.py", copy)
-        apply(sabotage, copy)
+        for file, text in edited_files(sabotage).items():
+            (copy / file).write_text(text)
         options = ["--seconds", str(seconds), "--seed", str(seed), "--faults", sabotage.faults]
         options += ["--pace", str(PACE), "--keep", str(copy / "histories")]
         done = subprocess.run(
@@ -261,7 +263,7 @@ def play(name: str, seconds: float = SECONDS, seed: int = 1) -> tuple[bool, str]
             cwd=copy,
             capture_output=True,
             text=True,
-            timeout=PLAY_TIMEOUT_S,
+            timeout=NEVER_S,
         )
     output = done.stdout + done.stderr
     counts = next((line for line in output.splitlines() if line.startswith("violations: ")), "")

@@ -4,18 +4,19 @@
 it are answered, and its latency counts from that time.
 """
 
-import asyncio
 import os
 import signal
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.chaos.processes import children_of, held
-from tests.cluster.load import WORKERS, Fault, Figures, happening, offer, offer_by_client
+from tests.cluster.load import WORKERS, Fault, offer
 from tests.support.clients import Asker, Record, asker
 from tests.support.cluster import Cluster
+from tests.support.load import Load
 from tests.support.waiting import wait_until
 
 SECONDS = 12.0
@@ -129,53 +130,46 @@ ROWS = [
 @dataclass(frozen=True, slots=True)
 class Result:
     row: Row
-    figures: Figures
+    load: Load
     broken: list[str]
     bad_endings: list[str]
 
     def __str__(self) -> str:
-        figures = self.figures
+        load = self.load
         shares = (0.5, 0.99, 1.0)
-        times = " ".join(f"{figures.percentile_s(share) * 1000:8.1f}" for share in shares)
+        times = " ".join(f"{load.percentile_s(share) * 1000:8.1f}" for share in shares)
         p99 = f"{self.row.p99_s * 1000:.0f}" if self.row.p99_s else "-"
         bounds = f"{p99:>5} {self.row.longest_s * 1000:5.0f}"
         said = f"; bad: {', '.join(sorted(set(self.bad_endings)))}" if self.bad_endings else ""
         verdict = "; ".join(self.broken) or "holds"
-        answered = f"{figures.ok}/{figures.requests}"
+        answered = f"{load.endings['200']}/{load.sent}"
         return f"{self.row.name:44} {answered:>9} {times} {bounds}  {verdict}{said}"
 
 
 def measure(row: Row, seconds: float = SECONDS) -> Result:
     """Play one row on a cluster of its own."""
-    figures = Figures()
     arguments = ("tests.cluster.jobs:work", "-w", str(WORKERS), "--try-timeout", "1s")
     with TemporaryDirectory() as directory, Cluster(*arguments) as cluster:
         cluster.wait_for_workers(WORKERS)
         with asker(cluster.address) as stranger:
             bench = Bench(cluster, stranger, Record(Path(directory) / "runs"))
-            faults = row.faults(bench)
-            if row.by_client:
-                with happening(faults):
-                    asyncio.run(offer_by_client(cluster.address, seconds, figures))
-            else:
-                with asker(cluster.address) as client, happening(faults):
-                    offer(client, seconds, figures)
+            load = offer(cluster, seconds, row.faults(bench), by_client=row.by_client)
             broken = _judge_bad(bench)
             endings = [bench.stranger.reply(number).reason for number in bench.bad]
-        try:
-            cluster.wait_for_workers(WORKERS, RECOVERY_S)
-        except AssertionError:
+        began_at = time.monotonic()
+        cluster.wait_for_workers(WORKERS)
+        if time.monotonic() - began_at > RECOVERY_S:
             broken.append(f"no {WORKERS} workers within {RECOVERY_S:g} s")
-    return Result(row, figures, _judge(row, figures) + broken, endings)
+    return Result(row, load, _judge(row, load) + broken, endings)
 
 
-def _judge(row: Row, figures: Figures) -> list[str]:
+def _judge(row: Row, load: Load) -> list[str]:
     broken = []
-    if figures.ok != figures.requests:
-        broken.append(f"NOT ALL ANSWERED: {dict(figures.endings)}, none {figures.unanswered}")
-    if row.p99_s is not None and figures.percentile_s(0.99) > row.p99_s:
+    if load.endings != {"200": load.sent}:
+        broken.append(f"NOT ALL ANSWERED: {dict(load.endings)}")
+    if row.p99_s is not None and load.percentile_s(0.99) > row.p99_s:
         broken.append("P99 TOO LONG")
-    if figures.percentile_s(1.0) > row.longest_s:
+    if load.percentile_s(1.0) > row.longest_s:
         broken.append("LONGEST TOO LONG")
     return broken
 
@@ -184,7 +178,10 @@ def _judge_bad(bench: Bench) -> list[str]:
     """Every bad request gets its own error, and takes no more workers than it may."""
     broken = []
     for number, request in enumerate(bench.bad):
-        reply = bench.stranger.reply(request, ENDS_WITHIN_S)
+        began_at = time.monotonic()
+        reply = bench.stranger.reply(request)
+        if reply.at - began_at > ENDS_WITHIN_S:
+            broken.append(f"BAD {number} ENDED LATE")
         if (reply.status, reply.reason) != (500, "poisoned"):
             broken.append(f"BAD {number} ENDED IN {reply.status} {reply.reason}")
         if (runs := len(bench.record.runs(f"bad {number}"))) > STRIKES:

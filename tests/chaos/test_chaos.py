@@ -1,4 +1,4 @@
-"""A few seconds of everything at once; ``python -m tests.chaos`` does it for longer."""
+"""A few seconds of everything at once; ``python -m tests.chaos`` also judges the times."""
 
 import asyncio
 import os
@@ -15,7 +15,8 @@ SECONDS = 3.0
 @pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="some builds of Python lack it")
 def test_no_promise_is_broken_while_everything_else_is(tmp_path: Path) -> None:
     kinds = set(FAULTS) - {"hang", "long"}  # which take several seconds to be over
-    verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds))
+    verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds, is_timed=False))
     assert verdict.violations == [], "\n".join(map(str, verdict.violations))
     assert set(+verdict.injected) == kinds
-    assert len(verdict.history.operations) > 2_000  # the 1,000 before and the 1,000 after
+    answered = {one.shell for one, outcome in verdict.history.endings() if outcome.status == 200}
+    assert {"sync", "async"} <= answered

@@ -1,95 +1,69 @@
-"""The proxy does to connections what a run of chaos asks of it, and nothing else."""
+"""The proxy does to a connection what it is told, and nothing else."""
 
-import asyncio
+import select
+import socket
 import time
-from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.chaos.proxy import Proxy
+from tests.support.proxy import Proxy
+from tests.support.waiting import PATIENCE_S
 
 HELLO = b"hello, are you there?"
-PATIENCE_S = 5.0
-
-Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-def through_proxy(play: Callable[[Proxy, Streams], Awaitable[None]]) -> None:
-    """Play with a connection by a proxy to somebody who sends back what comes."""
-
-    async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        try:
-            while data := await reader.read(1 << 16):
-                writer.write(data)
-        except ConnectionResetError:
-            pass
-        writer.close()
-
-    async def main() -> None:
-        server = await asyncio.start_server(echo, "127.0.0.1", 0)
-        proxy = Proxy(("127.0.0.1", server.sockets[0].getsockname()[1]))
-        host, _, port = (await proxy.open()).removeprefix("tcp://").partition(":")
-        reader, writer = await asyncio.open_connection(host, int(port))
-        async with asyncio.timeout(PATIENCE_S):
-            await play(proxy, (reader, writer))
-        writer.close()
-        await proxy.close()
-        server.close()
-
-    asyncio.run(main())
+@pytest.fixture
+def link():
+    """A proxy, and both ends of a connection through it."""
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        Proxy(f"tcp://127.0.0.1:{listener.getsockname()[1]}") as proxy,
+        socket.create_connection(("127.0.0.1", int(proxy.address.split(":")[2]))) as client,
+    ):
+        listener.settimeout(PATIENCE_S)
+        with listener.accept()[0] as server:
+            for end in (client, server):
+                end.settimeout(PATIENCE_S)
+            yield proxy, client, server
 
 
-async def ask(streams: Streams, data: bytes = HELLO) -> float:
-    """How many seconds it took to come back."""
-    reader, writer = streams
-    sent_at = time.monotonic()
-    writer.write(data)
-    assert await reader.readexactly(len(data)) == data
-    return time.monotonic() - sent_at
+def receive(end):
+    with end.makefile("rb") as file:
+        return file.read(len(HELLO))
 
 
-def test_it_passes_everything_on() -> None:
-    async def play(proxy: Proxy, streams: Streams) -> None:
-        await ask(streams)
-        await ask(streams, bytes(1 << 20))
-
-    through_proxy(play)
-
-
-def test_latency_is_added_in_each_direction() -> None:
-    async def play(proxy: Proxy, streams: Streams) -> None:
-        proxy.latency_s = 0.1
-        assert await ask(streams) >= 0.2
-
-    through_proxy(play)
+@pytest.mark.parametrize(
+    ("setting", "value", "seconds_min"),
+    [("latency_s", 0.05, 0.1), ("is_slicing", True, 0.004), ("bytes_per_s", 200, 0.1)],
+)
+def test_bytes_arrive_whole_but_not_sooner_than_is_set(link, setting, value, seconds_min):
+    proxy, client, server = link
+    setattr(proxy, setting, value)
+    began_at = time.monotonic()
+    for source, target in ((client, server), (server, client), (client, server)):
+        source.sendall(HELLO)
+        assert receive(target) == HELLO
+    assert time.monotonic() - began_at >= seconds_min
 
 
-def test_slices_arrive_whole() -> None:
-    async def play(proxy: Proxy, streams: Streams) -> None:
-        proxy.is_slicing = True
-        await ask(streams)
-
-    through_proxy(play)
-
-
-def test_what_is_swallowed_arrives_after_the_release() -> None:
-    async def play(proxy: Proxy, streams: Streams) -> None:
-        await ask(streams)
-        proxy.swallow()
-        answer = asyncio.create_task(ask(streams))
-        done, _ = await asyncio.wait([answer], timeout=0.2)
-        assert not done
-        proxy.release()
-        assert await answer >= 0.2
-
-    through_proxy(play)
+def test_a_frozen_proxy_holds_bytes_back_until_it_thaws(link):
+    proxy, client, server = link
+    proxy.freeze()
+    client.sendall(HELLO)
+    assert not select.select([server], [], [], 0.05)[0]
+    proxy.thaw()
+    assert receive(server) == HELLO
 
 
-def test_a_reset_cuts_the_connection() -> None:
-    async def play(proxy: Proxy, streams: Streams) -> None:
-        await ask(streams)
-        proxy.reset()
+def test_the_end_of_a_connection_is_passed_on(link):
+    _, client, server = link
+    client.close()
+    assert server.recv(1) == b""
+
+
+def test_a_reset_reaches_both_ends(link):
+    proxy, *ends = link
+    proxy.reset()
+    for end in ends:
         with pytest.raises(ConnectionResetError):
-            await streams[0].read(1)
-
-    through_proxy(play)
+            end.recv(1)

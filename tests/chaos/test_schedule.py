@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from tests.chaos.excuses import EXCUSES, EXPECTED
+from tests.chaos.allowed_failures import EXCUSES, EXPECTED
 from tests.chaos.faults import FAULTS
 from tests.chaos.schedule import RATES_PER_S, plan
 

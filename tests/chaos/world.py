@@ -18,25 +18,24 @@ from balancer.control.runtime_directory import path_of
 from balancer.wire.reply import Reply
 from tests.chaos.checks import Violation
 from tests.chaos.client import Recorder, send
-from tests.chaos.configuration import REVIVE_GRACE_S, Configuration, edition_of
+from tests.chaos.configuration import REVIVE_GRACE_S, TRY_TIMEOUT_S, Configuration, edition_of
 from tests.chaos.history import Journal
 from tests.chaos.jobs import RUNS_VARIABLE
 from tests.chaos.processes import arguments_of, children_of
-from tests.chaos.proxy import Proxy
-from tests.chaos.wishes import Wish
+from tests.chaos.request_kinds import Request
 from tests.support.cluster import Cluster
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT
+from tests.support.proxy import Proxy
+from tests.support.waiting import PATIENCE_S, wait_until_async
 
 BY_HAND = ("garble", "answer")
 """The deeds of the workers written by hand."""
-TRY_TIMEOUT_S = 1.0
 DRAIN_TIMEOUT_S = 1.5
 MAX_REQUESTS = 600
 """A worker is replaced every other second or so."""
 BATCH_BUDGET_S = 0.2
 """Far above the default: these jobs take some milliseconds and are to be batched all the same."""
-STOP_TIMEOUT_S = 20.0
 SHELLS = [("sync", False), ("async", False), ("req", False), ("dealer", False)]
 PROXIED_SHELLS = [("sync", True), ("async", True), ("dealer", True)]
 
@@ -82,8 +81,9 @@ class World:
     """Use it as an asynchronous context manager; everything that it started ends with it."""
 
     def __init__(
-        self, directory: Path, seed: int, batch_max: int = 1, *, has_overtime: bool = False
+        self, directory: Path, seed: int, batch_max: int, *, has_overtime: bool, is_timed: bool
     ) -> None:
+        self.is_timed = is_timed
         self.directory = directory
         self.runs = directory / "runs.jsonl"
         self.runs.touch()
@@ -114,15 +114,14 @@ class World:
         self.log = directory / "cluster.log"
         self.log.touch()
         self.cluster = ChaosCluster(*arguments, log=self.log, env=dict(self._environment))
-        host, _, port = self.cluster.address.removeprefix("tcp://").partition(":")
-        self.proxy = Proxy((host, int(port)))
+        self.proxy = Proxy(self.cluster.address)
 
     async def __aenter__(self) -> "World":
         for endpoint, deed in zip(self._endpoints, BY_HAND, strict=True):
-            self._by_hand.append(self._start("by_hand", endpoint, deed))
+            self._by_hand.append(self._start("pyzmq_worker", endpoint, deed))
         self.cluster.start()
         self._reader = asyncio.create_task(self._read_log())
-        self.proxy_address = await self.proxy.open()
+        self.proxy.__enter__()
         self.client = AsyncClient(self.cluster.address)
         self.recorder = Recorder(str(self.history), "chaos", "async", via_proxy=False)
         return self
@@ -133,7 +132,7 @@ class World:
             process.wait()
             self.journal.append("client killed", client=name)
         await self.client.close()
-        await self.proxy.close()
+        self.proxy.__exit__()
         await self.stop_cluster()
         for process in self._by_hand:
             process.kill()
@@ -146,13 +145,17 @@ class World:
     def history(self) -> Path:
         return self.directory / "clients.jsonl"
 
-    async def ask(self, wish: Wish) -> Reply:
-        """Send a wish of our own, as our client does."""
-        return await send(self.client, self.recorder, wish)
+    def limit_s(self, promised_s: float) -> float:
+        """Return how long to wait for something that a timed run must see within ``promised_s``."""
+        return promised_s if self.is_timed else PATIENCE_S
+
+    async def ask(self, request: Request) -> Reply:
+        """Send a request of our own, as our client does."""
+        return await send(self.client, self.recorder, request)
 
     async def wait_until_serving(self) -> None:
         """Wait until a small request is answered."""
-        deadline = time.monotonic() + STOP_TIMEOUT_S
+        deadline = time.monotonic() + PATIENCE_S
         while (reply := await self.client.send(PROBE, timeout=5.0)).status != 200:
             assert time.monotonic() < deadline, reply
             await asyncio.sleep(0.02)
@@ -161,7 +164,7 @@ class World:
         """Ask it to stop, and kill it if it does not; its exit code if it stopped by itself."""
         launcher = self.cluster.launcher
         launcher.send_signal(signal.SIGTERM)
-        if await until(lambda: launcher.poll() is not None, STOP_TIMEOUT_S):
+        if await until(lambda: launcher.poll() is not None, PATIENCE_S):
             return launcher.returncode
         launcher.kill()
         launcher.wait()
@@ -183,7 +186,7 @@ class World:
 
     def start_client(self, shell: str, via_proxy: bool) -> None:
         name = f"{shell}{'-proxied' if via_proxy else ''}-{next(self._numbers)}"
-        address = self.proxy_address if via_proxy else self.cluster.address
+        address = self.proxy.address if via_proxy else self.cluster.address
         seed = str(self._dice.randrange(1 << 32))
         arguments = [shell, address, str(self.history), name, seed, *["proxy"][: int(via_proxy)]]
         self.clients[shell, via_proxy] = (name, self._start("client", *arguments))
@@ -203,7 +206,7 @@ class World:
             history = self.history.read_text()
             return all(f'"client": "{name}"' in history for name, _ in self.clients.values())
 
-        assert await until(have_asked, STOP_TIMEOUT_S), "a client does not ask"
+        await wait_until_async(have_asked, what="a request of each client")
 
     async def stop_clients(self) -> None:
         """Let them finish what is in flight."""
@@ -211,14 +214,15 @@ class World:
         processes = [process for _, process in self.clients.values()]
         for process in processes:
             process.terminate()
-        ended = await until(lambda: all(p.poll() is not None for p in processes), STOP_TIMEOUT_S)
-        assert ended, "a client does not end"
+        await wait_until_async(
+            lambda: all(p.poll() is not None for p in processes), what="the end of the clients"
+        )
         assert all(p.returncode == 0 for p in processes), "a client has failed"
         self.clients.clear()
 
     def _start(self, module: str, *arguments: str) -> subprocess.Popen[bytes]:
         # Not marked, for it is no part of the cluster: whoever is marked must end with it.
-        environment = {**os.environ, **self._environment} if module == "by_hand" else None
+        environment = {**os.environ, **self._environment} if module == "pyzmq_worker" else None
         command = [sys.executable, "-m", f"tests.chaos.{module}", *arguments]
         return subprocess.Popen(command, cwd=PROJECT, env=environment)
 
@@ -233,7 +237,7 @@ PROBE = {"op": "probe", "do": "echo", "sleep_s": 0.0}
 
 
 async def until(condition: Callable[[], bool], timeout_s: float) -> bool:
-    """Wait for the condition; False if it does not come true in time."""
+    """Wait for a promise of time. Return False if it is broken."""
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:

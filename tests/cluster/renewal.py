@@ -10,12 +10,12 @@ import os
 import signal
 import sys
 import tempfile
-from collections import Counter
 from pathlib import Path
 
-from tests.cluster.load import WORKERS, Figures, happening, offer
-from tests.support.clients import Record, asker
+from tests.cluster.load import WORKERS, moved, offer
+from tests.support.clients import Record
 from tests.support.cluster import Cluster
+from tests.support.load import Load
 
 RATE_PER_S = 160
 SLEEP_S = 0.02
@@ -24,9 +24,8 @@ RELOAD_EVERY_S = 1.5
 P99_FACTOR_MAX = 3.0
 
 
-def measure(seconds: float, *options: str, reload: bool = False) -> tuple[Figures, int, int]:
-    """Its figures, how many requests ran twice, and how many processes have served."""
-    figures = Figures()
+def measure(seconds: float, *options: str, reload: bool = False) -> tuple[Load, int, int]:
+    """The load, how many requests ran twice, and how many processes have served."""
     with tempfile.TemporaryDirectory() as directory:
         record = Record(Path(directory) / "runs")
         job = {"sleep_s": SLEEP_S, "record": record.path}
@@ -38,10 +37,9 @@ def measure(seconds: float, *options: str, reload: bool = False) -> tuple[Figure
 
             reloads = int(seconds / RELOAD_EVERY_S) if reload else 0
             dates = [(RELOAD_EVERY_S * (number + 0.5), hang_up) for number in range(reloads)]
-            with asker(cluster.address) as client, happening(dates):
-                offer(client, seconds, figures, RATE_PER_S, job)
+            load = offer(cluster, seconds, dates, rate_per_s=RATE_PER_S, job=job)
         runs = record.runs()
-    return figures, len(runs) - figures.requests, len(Counter(run["pid"] for run in runs))
+    return load, len(runs) - load.sent, len({run["pid"] for run in runs})
 
 
 def main() -> int:
@@ -61,13 +59,14 @@ def main() -> int:
         (f"SIGHUP every {RELOAD_EVERY_S:g} s", (), True),
         ("both", recycling, True),
     ):
-        figures, twice, processes = measure(seconds, *options, reload=reload)
-        p50_s, p99_s, longest_s = (figures.percentile_s(share) for share in (0.5, 0.99, 1.0))
+        load, twice, processes = measure(seconds, *options, reload=reload)
+        p50_s, p99_s, longest_s = (load.percentile_s(share) for share in (0.5, 0.99, 1.0))
         undisturbed_s = undisturbed_s or p99_s
-        is_lossy = figures.ok != figures.requests or figures.moved > 0 or twice != 0
+        ok = load.endings["200"]
+        is_lossy = ok != load.sent or moved(load) > 0 or twice != 0
         is_broken = is_broken or is_lossy or p99_s > P99_FACTOR_MAX * undisturbed_s
         print(
-            f"{name:26} {figures.ok:>4}/{figures.requests:<4} {figures.moved:>6} {twice:>6} "
+            f"{name:26} {ok:>4}/{load.sent:<4} {moved(load):>6} {twice:>6} "
             f"{processes:>9} {p50_s * 1000:>7.1f} {p99_s * 1000:>7.1f} {longest_s * 1000:>8.1f}"
             f"  {p99_s / undisturbed_s:.1f} x{'  BROKEN' if is_lossy else ''}",
             flush=True,

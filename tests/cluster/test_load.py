@@ -1,28 +1,53 @@
-"""Steady load while workers are killed; ``python -m tests.cluster.load`` does it for longer."""
+"""Load while processes are killed. ``python -m tests.cluster.load`` measures the latencies."""
 
-from tests.cluster.load import run
+import os
+import signal
 
-SECONDS = 2.5
+import pytest
 
-
-def test_every_request_is_answered_while_workers_are_killed() -> None:
-    figures = run(SECONDS, freeze=False, kill_balancer=False, seed=1)
-    print(figures)
-    assert figures.ok == figures.requests == 250
-    assert figures.killed == 4
-    assert figures.percentile_s(1.0) < 1.5  # 60 ms
-
-
-def test_every_request_is_answered_while_workers_are_killed_and_one_is_frozen() -> None:
-    figures = run(SECONDS, freeze=True, kill_balancer=False, seed=2)
-    print(figures)
-    assert figures.ok == figures.requests == 250
-    assert figures.moved >= 1
-    assert 1.0 < figures.percentile_s(1.0) < 4.5  # what the frozen worker held: 2 s
+from balancer import Client
+from tests.cluster.load import JOB, moved
+from tests.support.cluster import Cluster
+from tests.support.load import Load, plain_sender
+from tests.support.processes import is_alive
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
-def test_every_call_is_answered_while_workers_are_killed_and_the_balancer_too() -> None:
-    figures = run(SECONDS, freeze=False, kill_balancer=True, seed=3)
-    print(figures)
-    assert figures.ok == figures.requests == 250
-    assert figures.percentile_s(1.0) < 3.0  # what waited for the balancer to be back: 0.5 s
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster("tests.cluster.jobs:work", "-w", "2", "--deadline", f"{PATIENCE_S}s") as cluster:
+        yield cluster
+
+
+def hit_a_request(cluster, load, number):
+    """Send the signal to busy workers until a request has moved."""
+    before = moved(load)
+
+    def hit():
+        cluster.wait_for_workers(2)
+        pid = cluster.wait_for_holder()["pid"]
+        os.kill(pid, number)
+        wait_until(lambda: not is_alive(pid), what="the end of the worker")
+        load.wait_for_open()  # a request that loses three workers counts as poison
+
+    wait_until(lambda: moved(load) > before, what="a request that moved", step=hit)
+
+
+def test_every_request_is_answered_while_workers_are_killed_and_frozen(cluster):
+    with plain_sender(cluster.address) as ask, Load(lambda _: ask(JOB)) as load:
+        for number in (signal.SIGKILL, signal.SIGSTOP, signal.SIGKILL):
+            hit_a_request(cluster, load, number)
+    assert load.endings == {"200": load.sent}
+
+
+def test_every_call_is_answered_while_workers_are_killed_and_the_balancer_too(cluster):
+    with (
+        Client(cluster.address, timeout=PATIENCE_S) as client,
+        Load(lambda _: client.send(JOB)) as load,
+    ):
+        hit_a_request(cluster, load, signal.SIGKILL)
+        os.kill(cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
+        wait_until(lambda: cluster.look()["cluster"]["balancer_restarts"] == 1)
+        load.wait_for_open()
+        hit_a_request(cluster, load, signal.SIGKILL)
+    assert load.endings == {"200": load.sent}

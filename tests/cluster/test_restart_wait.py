@@ -16,15 +16,21 @@ def handle(folder):
         while os.path.exists(held): time.sleep(0.01)
     return "old"
 """
-SLOW_IMPORT = "import time; time.sleep(0.5)\n"
+SLOW_IMPORT = "import time; time.sleep(0.2)\n"
 
 
 @pytest.fixture
-def cluster(tmp_path):
+def cluster(tmp_path, workers):
     (tmp_path / "release.py").write_text(OLD_RELEASE)
-    with Cluster("release:handle", "-w", "2", env={"PYTHONPATH": str(tmp_path)}) as cluster:
-        cluster.wait_for_workers(2, 60)
+    options = ("-w", str(workers), "--try-timeout", "200s", "--deadline", "300s")
+    with Cluster("release:handle", *options, env={"PYTHONPATH": str(tmp_path)}) as cluster:
+        cluster.wait_for_workers(workers)
         yield cluster
+
+
+@pytest.fixture
+def workers():
+    return 2
 
 
 def restart(cluster, *words):
@@ -38,6 +44,8 @@ def test_the_exit_code_says_whether_the_new_code_runs(cluster, tmp_path):
         failed = restart(cluster, "--wait")
         assert (failed.returncode, failed.stdout, client.call(1)) == (1, "", "old")
         assert "cannot be restarted (ValueError: broken)" in failed.stderr
+        cluster.wait_for_log("cannot be restarted (ValueError: broken); the remaining")
+        assert [worker["pid"] for worker in cluster.look()["workers"]] == old_pids
 
         (tmp_path / "release.py").write_text(f"{SLOW_IMPORT}def handle(request): return 'newer'")
         done = restart(cluster, "--wait")
@@ -53,9 +61,10 @@ def begin_import(cluster, folder, ending):
         f"while not os.path.exists('gate'): time.sleep(0.01)\n{ending}"
     )
     restart(cluster)
-    wait_until((folder / "begun").exists, 60)
+    wait_until((folder / "begun").exists)
 
 
+@pytest.mark.parametrize("workers", [1])
 @pytest.mark.parametrize("ending", ["def handle(request): return 'between'", "raise ValueError"])
 def test_a_process_that_began_earlier_does_not_count(cluster, tmp_path, ending):
     def restart_older(since):
@@ -65,23 +74,21 @@ def test_a_process_that_began_earlier_does_not_count(cluster, tmp_path, ending):
     (tmp_path / "release.py").write_text("def handle(request): return 'newer'")
     since = restart_older(None)["since"]
     (tmp_path / "gate").touch()
-    wait_until(lambda: restart_older(since)["done"], 60)
-    ask(cluster.name, "drain", worker="handle-2")
-    wait_until(lambda: cluster.worker("handle-2")["state"] == "drained", 60)
+    wait_until(lambda: restart_older(since)["done"])
     with Client(cluster.address) as client:
         assert client.call(1) == "newer"
 
 
 def test_a_worker_that_leaves_its_pool_is_not_restarted(cluster, tmp_path):
     pids = [worker["pid"] for worker in cluster.look()["workers"]]
-    with Client(cluster.address) as client:
+    with Client(cluster.address, timeout=200) as client:
         calls = [client.submit(str(tmp_path)) for _ in pids]
-        wait_until(lambda: len(list(tmp_path.glob("held-*"))) == 2, 60)
+        wait_until(lambda: len(list(tmp_path.glob("held-*"))) == 2)
         restart(cluster)
         ask(cluster.name, "scale", pool="handle", workers=1)
         assert cluster.worker("handle-2")["state"] == "draining"
         for pid in pids:
             (tmp_path / f"held-{pid}").unlink()
-            wait_until(lambda pid=pid: not is_alive(pid), 60)
+            wait_until(lambda pid=pid: not is_alive(pid))
         assert [call.result() for call in calls] == ["old", "old"]
-    wait_until(lambda: len(cluster.look()["workers"]) == 1, 20)
+    wait_until(lambda: len(cluster.look()["workers"]) == 1)

@@ -4,31 +4,26 @@ import json
 import os
 import signal
 import subprocess
-import threading
 from collections.abc import Iterator
-from pathlib import Path
+from contextlib import contextmanager
 
 import pytest
 
 from balancer import Client
 from balancer.control.queries import ask
 from tests.chaos.processes import children_of
+from tests.support.clients import Record, asker
 from tests.support.cluster import Cluster, command_here
+from tests.support.load import Load
 from tests.support.processes import is_alive
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
-
-@pytest.fixture
-def cluster() -> Iterator[Cluster]:
-    """For whoever ends it, or counts on what has happened in it."""
-    with Cluster("workers.demo:slow", "-w", "2") as cluster:
-        cluster.wait_for_workers(2)
-        yield cluster
+JOBS = ("tests.cluster.jobs:work", "--try-timeout", "200s", "--deadline", "300s")
 
 
 @pytest.fixture(scope="module")
 def started() -> Iterator[Cluster]:
-    with Cluster("workers.demo:slow", "-w", "2") as cluster:
+    with Cluster(*JOBS, "-w", "2") as cluster:
         yield cluster
 
 
@@ -36,12 +31,12 @@ def started() -> Iterator[Cluster]:
 def shared(started: Cluster) -> Cluster:
     """One that others have steered before: its two workers are back in rotation, and nobody else
     is there."""
-    ask(started.name, "scale", pool="slow", workers=2)
+    ask(started.name, "scale", pool="work", workers=2)
     for worker in started.look()["workers"]:
         if worker["state"] in ("draining", "drained"):
             ask(started.name, "ready", worker=worker["name"])
     started.wait_for_workers(2)
-    wait_until(lambda: worker_names(started) == ["slow-1", "slow-2"])
+    wait_until(lambda: worker_names(started) == ["work-1", "work-2"])
     wait_until(lambda: pids_of_workers(started) == pids_shown(started))
     return started
 
@@ -64,196 +59,165 @@ def worker_names(cluster: Cluster) -> list[str]:
     return [worker["name"] for worker in cluster.look()["workers"]]
 
 
-class Load:
-    """Requests of some sleep without end, four at a time; ``stop`` gives how each ended."""
-
-    def __init__(self, address: str, sleep_s: float = 0.02) -> None:
-        self._sleep_s = sleep_s
-        self._client = Client(address, timeout=20)
-        self._is_over = threading.Event()
-        self._statuses: list[int] = []
-        self._threads = [threading.Thread(target=self._ask) for _ in range(4)]
-        for thread in self._threads:
-            thread.start()
-
-    def _ask(self) -> None:
-        while not self._is_over.is_set():
-            self._statuses.append(self._client.send(self._sleep_s).status)
-
-    def __len__(self) -> int:
-        return len(self._statuses)
-
-    def stop(self) -> list[int]:
-        self._is_over.set()
-        for thread in self._threads:
-            thread.join()
-        self._client.close()
-        return self._statuses
+@contextmanager
+def under_load(cluster):
+    """Send requests from before the block until after it. All must be answered."""
+    with (
+        Client(cluster.address, timeout=PATIENCE_S) as client,
+        Load(lambda _: client.send({"sleep_s": 0.02})) as load,
+    ):
+        load.wait_for_more(8)
+        yield load
+        load.wait_for_more(8)
+    assert load.endings == {"200": load.sent}
 
 
-def under_load(cluster: Cluster, load: Load) -> None:
-    """Wait until some more requests were answered."""
-    goal = len(load) + 8
-    wait_until(lambda: len(load) >= goal)
+@contextmanager
+def holding(cluster, folder, workers):
+    """Keep so many workers in a request. Yield a list that gets the replies after the block."""
+    record, release, replies = Record(folder / "runs"), folder / "release", []
+    with asker(cluster.address) as client:
+        job = {"until": str(release), "record": record.path}
+        numbers = [client.send(job) for _ in range(workers)]
+        try:
+            record.wait_for_runs(workers)
+            yield replies
+        finally:
+            release.touch()
+        replies += map(client.reply, numbers)
+    assert {reply.status for reply in replies} == {200}
 
 
 # --- drain and ready ------------------------------------------------------------------------------
 
 
-def test_a_drained_worker_finishes_takes_nothing_new_and_stops(cluster: Cluster) -> None:
-    with Client(cluster.address) as client:
-        answer: list[object] = []
-        # Long enough for three commands on a machine with much else to do.
-        asker = threading.Thread(target=lambda: answer.append(client.call(4.0)))
-        asker.start()
-        name = cluster.wait_for_holder()["name"]
-        pid = cluster.worker(name)["pid"]
-        assert "finishes its current request" in do(cluster, "drain", name)
-        assert state(cluster, name) == "draining"
-        others = {client.call(0.001)["pid"] for _ in range(4)}
-        assert pid not in others
-        asker.join()
-        assert answer == [{"slept_s": 4.0, "pid": pid}]
-    wait_until(lambda: state(cluster, name) == "drained")
+def test_a_drained_worker_finishes_takes_nothing_new_and_stops(shared, tmp_path):
+    logged = len(shared.log())
+    with holding(shared, tmp_path, 1) as replies, Client(shared.address) as client:
+        name = shared.wait_for_holder()["name"]
+        pid = shared.worker(name)["pid"]
+        assert "finishes its current request" in do(shared, "drain", name)
+        assert state(shared, name) == "draining"
+        assert pid not in {client.call({})["pid"] for _ in range(4)}
+    assert replies[0].body["pid"] == pid
+    wait_until(lambda: state(shared, name) == "drained")
     wait_until(lambda: not is_alive(pid))
-    assert cluster.worker(name)["why"] == "drained by hand"
-    cluster.wait_for_log(f"{name}      drained: finished its last request and exited")
+    assert shared.worker(name)["why"] == "drained by hand"
+    line = f"{name}      drained: finished its last request and exited"
+    wait_until(lambda: line in shared.log()[logged:], what=line)
 
 
-def test_to_drain_twice_changes_nothing_and_ready_brings_it_back(shared: Cluster) -> None:
-    do(shared, "drain", "slow-1")
-    done = json.loads(do(shared, "drain", "slow-1", "--json"))
+def test_to_drain_twice_changes_nothing_and_ready_brings_it_back(shared):
+    do(shared, "drain", "work-1")
+    wait_until(lambda: state(shared, "work-1") == "drained")
+    done = json.loads(do(shared, "drain", "work-1", "--json"))
     assert done == {
-        "did": "slow-1 is drained already: 'ready slow-1' brings it back",
+        "did": "work-1 is drained already: 'ready work-1' brings it back",
         "changed": False,
     }
-    assert do(shared, "ready", "slow-1") == "slow-1 is starting"
+    assert do(shared, "ready", "work-1") == "work-1 is starting"
     shared.wait_for_workers(2)
-    assert "already" in do(shared, "ready", "slow-1")
+    assert "already" in do(shared, "ready", "work-1")
 
 
-def test_what_is_drained_stays_so_when_others_die_the_balancer_too(cluster: Cluster) -> None:
-    do(cluster, "drain", "slow-1")
-    wait_until(lambda: state(cluster, "slow-1") == "drained")
-    cluster.kill("slow-2")
-    os.kill(cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
-    wait_until(lambda: cluster.look()["cluster"]["balancer_restarts"] == 1)
-    wait_until(lambda: state(cluster, "slow-2") == "idle")
-    assert state(cluster, "slow-1") == "drained"
-    os.kill(cluster.launcher.pid, signal.SIGHUP)
-    cluster.wait_for_log("reloaded:")
-    assert state(cluster, "slow-1") == "drained"
-    do(cluster, "ready", "slow-1")
-    cluster.wait_for_workers(2)
+def test_what_is_drained_stays_so_when_others_die_the_balancer_too():
+    with Cluster(*JOBS, "-w", "2") as cluster:
+        cluster.wait_for_workers(2)
+        do(cluster, "drain", "work-1")
+        wait_until(lambda: state(cluster, "work-1") == "drained")
+        cluster.kill("work-2")
+        os.kill(cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
+        wait_until(lambda: cluster.look()["cluster"]["balancer_restarts"] == 1)
+        wait_until(lambda: state(cluster, "work-2") == "idle")
+        assert state(cluster, "work-1") == "drained"
+        os.kill(cluster.launcher.pid, signal.SIGHUP)
+        cluster.wait_for_log("reloaded:")
+        assert state(cluster, "work-1") == "drained"
+        do(cluster, "ready", "work-1")
+        cluster.wait_for_workers(2)
 
 
-def test_what_is_drained_while_a_restart_goes_round_is_passed_over(shared: Cluster) -> None:
+def test_what_is_drained_while_a_restart_goes_round_is_passed_over(shared):
     before = {worker["name"]: worker["pid"] for worker in shared.look()["workers"]}
     ask(shared.name, "restart")
-    assert ask(shared.name, "drain", worker="slow-2")["changed"]
-    wait_until(lambda: shared.worker("slow-1")["pid"] not in (None, before["slow-1"]))
-    wait_until(lambda: not is_alive(before["slow-1"]) and not is_alive(before["slow-2"]))
-    wait_until(lambda: state(shared, "slow-2") == "drained")
-    now = shared.worker("slow-1")["pid"]
+    assert ask(shared.name, "drain", worker="work-2")["changed"]
+    wait_until(lambda: shared.worker("work-1")["pid"] not in (None, before["work-1"]))
+    wait_until(lambda: not is_alive(before["work-1"]) and not is_alive(before["work-2"]))
+    wait_until(lambda: state(shared, "work-2") == "drained")
+    now = shared.worker("work-1")["pid"]
     ask(shared.name, "restart")  # the turns go on
-    wait_until(lambda: shared.worker("slow-1")["pid"] not in (None, now))
-    assert state(shared, "slow-2") == "drained"
+    wait_until(lambda: shared.worker("work-1")["pid"] not in (None, now))
+    assert state(shared, "work-2") == "drained"
 
 
-def test_with_everybody_drained_there_is_an_honest_503(shared: Cluster) -> None:
-    for name in ("slow-1", "slow-2"):
+def test_with_everybody_drained_there_is_an_honest_503(shared):
+    for name in ("work-1", "work-2"):
         do(shared, "drain", name)
+        wait_until(lambda name=name: state(shared, name) == "drained")
     with Client(shared.address) as client:
-        reply = client.send(0.001)
+        reply = client.send({})
     assert (reply.status, reply.reason) == (503, "no_workers")
 
 
 # --- restart, kill and scale ----------------------------------------------------------------------
 
 
-def test_a_restart_under_load_loses_nothing(shared: Cluster) -> None:
+def test_a_restart_under_load_loses_nothing(shared):
     before = {worker["pid"] for worker in shared.look()["workers"]}
     failovers = shared.look()["totals"]["failovers"]
-    load = Load(shared.address)
-    assert do(shared, "restart") == "2 workers to be replaced, one at a time in each pool"
-    wait_until(lambda: not before & {worker["pid"] for worker in shared.look()["workers"]})
-    wait_until(lambda: not any(map(is_alive, before)))
-    under_load(shared, load)
-    assert set(load.stop()) == {200}
+    with under_load(shared):
+        assert do(shared, "restart") == "2 workers to be replaced, one at a time in each pool"
+        wait_until(lambda: not before & pids_shown(shared))
+        wait_until(lambda: not any(map(is_alive, before)))
     assert shared.look()["totals"]["failovers"] == failovers
 
 
-def test_one_worker_can_be_restarted_and_the_others_stay(shared: Cluster) -> None:
+def test_one_worker_can_be_restarted_and_the_others_stay(shared):
     before = {worker["name"]: worker["pid"] for worker in shared.look()["workers"]}
-    do(shared, "restart", "slow-2")
-    wait_until(lambda: shared.worker("slow-2")["pid"] not in (None, before["slow-2"]))
-    assert shared.worker("slow-1")["pid"] == before["slow-1"]
+    do(shared, "restart", "work-2")
+    wait_until(lambda: shared.worker("work-2")["pid"] not in (None, before["work-2"]))
+    assert shared.worker("work-1")["pid"] == before["work-1"]
 
 
-def test_a_restart_whose_new_process_cannot_start_leaves_the_old_ones(tmp_path: Path) -> None:
-    release = tmp_path / "brittle.py"
-    release.write_text("import os\ndef handle(request): return os.getpid()\n")
-    with Cluster("brittle:handle", "-w", "2", env={"PYTHONPATH": str(tmp_path)}) as cluster:
-        cluster.wait_for_workers(2)
-        before = {worker["pid"] for worker in cluster.look()["workers"]}
-        release.write_text("raise ValueError('broken release')\n")
-        do(cluster, "restart")
-        cluster.wait_for_log("cannot be restarted (ValueError: broken release); the remaining")
-        assert {worker["pid"] for worker in cluster.look()["workers"]} == before
-        with Client(cluster.address) as client:
-            assert client.call("x") in before
-
-
-def test_a_killed_worker_costs_no_request_and_comes_back(shared: Cluster) -> None:
-    load = Load(shared.address)
-    under_load(shared, load)
-    pid, restarts = shared.worker("slow-1")["pid"], shared.worker("slow-1")["restarts"]
+def test_a_killed_worker_costs_no_request_and_comes_back(shared):
+    pid, restarts = shared.worker("work-1")["pid"], shared.worker("work-1")["restarts"]
     by_hand = shared.look()["restarts"].get("by_hand", 0)
-    assert do(shared, "kill", "slow-1") == f"slow-1 (pid {pid}) is killed"
-    wait_until(lambda: shared.worker("slow-1")["pid"] not in (None, pid))
-    under_load(shared, load)
-    assert set(load.stop()) == {200}
-    worker = shared.worker("slow-1")
+    with under_load(shared):
+        assert do(shared, "kill", "work-1") == f"work-1 (pid {pid}) is killed"
+        wait_until(lambda: shared.worker("work-1")["pid"] not in (None, pid))
+    worker = shared.worker("work-1")
     assert (worker["last_death"], worker["restarts"]) == ("killed by hand", restarts + 1)
     assert shared.look()["restarts"]["by_hand"] == by_hand + 1
 
 
-def test_a_pool_grows_and_shrinks_under_load(shared: Cluster) -> None:
-    load = Load(shared.address)
-    assert do(shared, "scale", "slow", "4") == "pool slow goes from 2 to 4 workers"
-    shared.wait_for_workers(4)
-    under_load(shared, load)
-    assert "already" in do(shared, "scale", "slow", "4")
-    do(shared, "scale", "slow", "1")
-    wait_until(lambda: worker_names(shared) == ["slow-1"])
-    do(shared, "scale", "slow", "2")
-    shared.wait_for_workers(2)
-    under_load(shared, load)
-    assert set(load.stop()) == {200}
+def test_a_pool_grows_and_shrinks_under_load(shared):
+    with under_load(shared) as load:
+        assert do(shared, "scale", "work", "4") == "pool work goes from 2 to 4 workers"
+        shared.wait_for_workers(4)
+        load.wait_for_more(8)
+        assert "already" in do(shared, "scale", "work", "4")
+        do(shared, "scale", "work", "1")
+        wait_until(lambda: worker_names(shared) == ["work-1"])
+        do(shared, "scale", "work", "2")
+        shared.wait_for_workers(2)
 
 
-def test_a_slot_that_is_still_leaving_is_filled_again(shared: Cluster) -> None:
+def test_a_slot_that_is_still_leaving_is_filled_again(shared, tmp_path):
     """Scaled down and up again while the last request of its worker goes on."""
-    with Client(shared.address) as client:
-        askers = [threading.Thread(target=client.call, args=(1.0,)) for _ in range(2)]
-        for asker in askers:
-            asker.start()
-        wait_until(lambda: all(w["state"] == "busy" for w in shared.look()["workers"]))
-        pid = shared.worker("slow-2")["pid"]
-        do(shared, "scale", "slow", "1")
-        do(shared, "scale", "slow", "2")
-        for asker in askers:
-            asker.join()
-    wait_until(lambda: shared.worker("slow-2")["pid"] not in (None, pid))
+    pid = shared.worker("work-2")["pid"]
+    with holding(shared, tmp_path, 2):
+        do(shared, "scale", "work", "1")
+        do(shared, "scale", "work", "2")
+    wait_until(lambda: shared.worker("work-2")["pid"] not in (None, pid))
     shared.wait_for_workers(2)
 
 
-def test_signals_add_and_remove_one_worker(shared: Cluster) -> None:
+def test_signals_add_and_remove_one_worker(shared):
     os.kill(shared.launcher.pid, signal.SIGTTIN)
     shared.wait_for_workers(3)
     for left in (2, 1):
         os.kill(shared.launcher.pid, signal.SIGTTOU)
-        wait_until(lambda left=left: len(worker_names(shared)) == left)  # type: ignore[misc]
+        wait_until(lambda left=left: len(worker_names(shared)) == left)
     os.kill(shared.launcher.pid, signal.SIGTTOU)
     shared.wait_for_log("not scaled: 0 workers are not possible: 1 to 4096 are")
 
@@ -265,9 +229,9 @@ def pids_of_workers(cluster: Cluster) -> set[int]:
     return set(children_of(cluster.launcher.pid, "balancer.worker"))
 
 
-def test_to_restart_what_is_just_starting_starts_it_once(shared: Cluster) -> None:
-    ask(shared.name, "scale", pool="slow", workers=3)
-    ask(shared.name, "restart", worker="slow-3")
+def test_to_restart_what_is_just_starting_starts_it_once(shared):
+    ask(shared.name, "scale", pool="work", workers=3)
+    ask(shared.name, "restart", worker="work-3")
     ask(shared.name, "restart")
     shared.wait_for_workers(3)
     known = {worker["pid"] for worker in shared.look()["workers"]}
@@ -279,58 +243,45 @@ def pids_shown(cluster: Cluster) -> set[int]:
     return {worker["pid"] for worker in cluster.look()["workers"]}
 
 
-def test_to_drain_what_is_just_starting_drains_it(shared: Cluster) -> None:
-    ask(shared.name, "drain", worker="slow-1")
-    wait_until(lambda: state(shared, "slow-1") == "drained")
-    assert ask(shared.name, "ready", worker="slow-1")["changed"]
-    assert ask(shared.name, "drain", worker="slow-1")["changed"]
+def test_to_drain_what_is_just_starting_drains_it(shared):
+    ask(shared.name, "drain", worker="work-1")
+    wait_until(lambda: state(shared, "work-1") == "drained")
+    assert ask(shared.name, "ready", worker="work-1")["changed"]
+    assert ask(shared.name, "drain", worker="work-1")["changed"]
     wait_until(lambda: len(pids_of_workers(shared)) == 1)
-    wait_until(lambda: state(shared, "slow-1") == "drained")
+    wait_until(lambda: state(shared, "work-1") == "drained")
 
 
-def test_the_last_word_on_the_size_of_a_pool_holds(shared: Cluster) -> None:
+def test_the_last_word_on_the_size_of_a_pool_holds(shared, tmp_path):
     """Whoever is leaving meanwhile."""
-    with Client(shared.address) as client:
-        askers = [threading.Thread(target=client.call, args=(2.0,)) for _ in range(2)]
-        for asker in askers:
-            asker.start()
-        wait_until(lambda: all(w["state"] == "busy" for w in shared.look()["workers"]))
+    with holding(shared, tmp_path, 2):
         for size in (1, 2, 1):
-            ask(shared.name, "scale", pool="slow", workers=size)
-        assert "is leaving its pool" in ask(shared.name, "kill", worker="slow-2")["error"]
-        assert "leaves its pool" in shared.worker("slow-2")["why"]
-        for asker in askers:
-            asker.join()
-    wait_until(lambda: worker_names(shared) == ["slow-1"])
+            ask(shared.name, "scale", pool="work", workers=size)
+        assert "is leaving its pool" in ask(shared.name, "kill", worker="work-2")["error"]
+        assert "leaves its pool" in shared.worker("work-2")["why"]
+    wait_until(lambda: worker_names(shared) == ["work-1"])
     wait_until(lambda: len(pids_of_workers(shared)) == 1)
 
 
-def test_a_draining_worker_can_be_killed(cluster: Cluster) -> None:
-    with Client(cluster.address) as client:
-        asker = threading.Thread(target=client.send, args=(5.0,))
-        asker.start()
-        name = cluster.wait_for_holder()["name"]
-        pid = cluster.worker(name)["pid"]
-        ask(cluster.name, "drain", worker=name)
-        assert ask(cluster.name, "kill", worker=name)["did"] == f"{name} (pid {pid}) is killed"
-        wait_until(lambda: state(cluster, name) == "drained")
-        cluster.wait_for_holder(but=name)
-        cluster.launcher.send_signal(signal.SIGKILL)
-        client.close()
-        asker.join()
+def test_a_draining_worker_can_be_killed(shared, tmp_path):
+    with holding(shared, tmp_path, 1) as replies:
+        name = shared.wait_for_holder()["name"]
+        pid = shared.worker(name)["pid"]
+        ask(shared.name, "drain", worker=name)
+        assert ask(shared.name, "kill", worker=name)["did"] == f"{name} (pid {pid}) is killed"
+        wait_until(lambda: state(shared, name) == "drained")
+    assert replies[0].tried == [(name, "died")]
 
 
-def test_who_is_killed_by_hand_again_and_again_is_started_again_and_again(
-    shared: Cluster,
-) -> None:
-    restarts = shared.worker("slow-1")["restarts"]
+def test_who_is_killed_by_hand_again_and_again_is_started_again_and_again(shared):
+    restarts = shared.worker("work-1")["restarts"]
     for _ in range(8):
-        wait_until(lambda: ask(shared.name, "kill", worker="slow-1")["changed"])
+        wait_until(lambda: ask(shared.name, "kill", worker="work-1")["changed"])
+    wait_until(lambda: shared.worker("work-1")["restarts"] == restarts + 8)
     shared.wait_for_workers(2)
-    assert shared.worker("slow-1")["restarts"] == restarts + 8
 
 
-def test_a_reload_that_stops_leaves_nobody_who_starts_for_ever(tmp_path: Path) -> None:
+def test_a_reload_that_stops_leaves_nobody_who_starts_for_ever(tmp_path):
     """The new handler can be imported, but not be set up."""
     job = tmp_path / "job.py"
     job.write_text("class Job:\n    def __call__(self, request): return request\n")
@@ -350,7 +301,7 @@ def test_a_reload_that_stops_leaves_nobody_who_starts_for_ever(tmp_path: Path) -
         cluster.wait_for_workers(3)
 
 
-def test_who_is_brought_back_runs_what_is_configured_by_now(tmp_path: Path) -> None:
+def test_who_is_brought_back_runs_what_is_configured_by_now(tmp_path):
     (tmp_path / "jobs.py").write_text(
         'def old(request): return "old"\ndef new(request): return "new"\n'
     )
@@ -368,6 +319,7 @@ def test_who_is_brought_back_runs_what_is_configured_by_now(tmp_path: Path) -> N
         do(cluster, "ready", "p-1")
         cluster.wait_for_workers(2)
         do(cluster, "drain", "p-2")
+        wait_until(lambda: state(cluster, "p-2") == "drained")
         assert client.send("who?").worker == "p-1"
         assert client.call("who?") == "new"
 
@@ -376,15 +328,15 @@ def test_who_is_brought_back_runs_what_is_configured_by_now(tmp_path: Path) -> N
 
 
 IMPOSSIBLE = {
-    ("drain", "slow-9"): "there is no worker 'slow-9' here, but slow-1, slow-2",
-    ("kill", "nobody"): "there is no worker 'nobody' here, but slow-1, slow-2",
-    ("scale", "fast", "2"): "there is no pool 'fast' of ours here, but slow",
-    ("scale", "slow", "0"): "0 workers are not possible: 1 to 4096 are",
-    ("scale", "slow", "5000"): "5000 workers are not possible: 1 to 4096 are",
+    ("drain", "work-9"): "there is no worker 'work-9' here, but work-1, work-2",
+    ("kill", "nobody"): "there is no worker 'nobody' here, but work-1, work-2",
+    ("scale", "fast", "2"): "there is no pool 'fast' of ours here, but work",
+    ("scale", "work", "0"): "0 workers are not possible: 1 to 4096 are",
+    ("scale", "work", "5000"): "5000 workers are not possible: 1 to 4096 are",
 }
 
 
-def test_the_impossible_is_refused_with_what_is_possible(shared: Cluster) -> None:
+def test_the_impossible_is_refused_with_what_is_possible(shared):
     for words, complaint in IMPOSSIBLE.items():
         done = command(shared, *words)
         assert (done.returncode, done.stdout) == (1, "")
@@ -393,29 +345,27 @@ def test_the_impossible_is_refused_with_what_is_possible(shared: Cluster) -> Non
         assert (done.returncode, json.loads(done.stdout)["error"]) == (1, complaint)
 
 
-def test_nothing_is_steered_once_the_cluster_stops(cluster: Cluster) -> None:
-    with Client(cluster.address) as client:
-        asker = threading.Thread(target=client.call, args=(1.0,))
-        asker.start()
-        cluster.wait_for_holder()
+def test_nothing_is_steered_once_the_cluster_stops(tmp_path):
+    with (
+        Cluster(*JOBS, "-w", "1", "--drain-timeout", "200s") as cluster,
+        holding(cluster, tmp_path, 1),
+    ):
         ask(cluster.name, "stop")
         for op in ("drain", "ready", "restart", "kill"):
-            assert ask(cluster.name, op, worker="slow-1")["error"] == "the cluster is stopping"
-        assert ask(cluster.name, "scale", pool="slow", workers=3)["error"] == (
-            "the cluster is stopping"
-        )
-        asker.join()
+            assert ask(cluster.name, op, worker="work-1")["error"] == "the cluster is stopping"
+        refusal = ask(cluster.name, "scale", pool="work", workers=3)
+        assert refusal["error"] == "the cluster is stopping"
 
 
-def test_questions_that_make_no_sense_are_answered_and_hurt_nobody(shared: Cluster) -> None:
+def test_questions_that_make_no_sense_are_answered_and_hurt_nobody(shared):
     before = shared.look()["workers"]
-    for fields in ({}, {"worker": 7}, {"worker": None}, {"worker": ["slow-1"]}):
+    for fields in ({}, {"worker": 7}, {"worker": None}, {"worker": ["work-1"]}):
         assert "does not know 'drain'" in ask(shared.name, "drain", **fields)["error"]
     assert "does not know 'restart'" in ask(shared.name, "restart", worker=7)["error"]
-    assert "error" in ask(shared.name, "scale", pool="slow", workers=True)
+    assert "error" in ask(shared.name, "scale", pool="work", workers=True)
     long = ask(shared.name, "x" * 5000)["error"]
     assert len(long) < 200
-    for odd in ({"pool": "slow"}, {"pool": "slow", "workers": "4"}, {"workers": 4}):
+    for odd in ({"pool": "work"}, {"pool": "work", "workers": "4"}, {"workers": 4}):
         assert "does not know 'scale'" in ask(shared.name, "scale", **odd)["error"]
     for last in (-1, 1 << 70, "x", None, 0):
         assert "requests" in ask(shared.name, "trace", last=last, troubled="maybe")
@@ -423,13 +373,13 @@ def test_questions_that_make_no_sense_are_answered_and_hurt_nobody(shared: Clust
     assert [worker["pid"] for worker in shared.look()["workers"]] == [w["pid"] for w in before]
 
 
-def test_an_endpoint_is_not_ours_to_steer(tmp_path: Path) -> None:
+def test_an_endpoint_is_not_ours_to_steer(tmp_path):
     file = tmp_path / "far.toml"
-    far = '[[pool]]\nname = "far"\nendpoints = ["ipc:///tmp/nobody-there"]\n'
+    far = f'[[pool]]\nname = "far"\nendpoints = ["ipc://{tmp_path}/nobody"]\n'
     file.write_text('[[pool]]\nhandler = "workers.demo:echo"\nworkers = 1\n' + far)
     with Cluster("--config", str(file)) as cluster:
         for op in ("drain", "kill", "restart", "ready"):
             error = ask(cluster.name, op, worker="far-1")["error"]
             assert error == "far-1 is an endpoint: stop it where it was started"
-        assert cluster.worker("far-1")["why"] == "no process listens at its address"
+        wait_until(lambda: cluster.worker("far-1")["why"] == "no process listens at its address")
         assert "a pool of endpoints" in ask(cluster.name, "scale", pool="far", workers=2)["error"]

@@ -14,6 +14,8 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=3, help="runs of each cluster (3)")
     parser.add_argument("--seconds", type=float, default=30, help="length of each load (30)")
     arguments = parser.parse_args()
+    if arguments.rounds < 1 or arguments.seconds < 1:
+        parser.error("--rounds and --seconds must be at least 1")
     if steps := programs.missing():
         print(f"The comparison needs more programs: {steps}", file=sys.stderr)
         return 2
@@ -27,7 +29,7 @@ def main() -> int:
             print(f"round {number + 1}, {name}: {figures}", file=sys.stderr, flush=True)
             rounds[name].append(figures)
     print("\n".join([*table.lines(rounds), "", table.LEGEND]), end="")
-    return 0
+    return int(not all(figures.killed for each in rounds.values() for figures in each))
 
 
 if __name__ == "__main__":

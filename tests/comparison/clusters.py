@@ -6,21 +6,20 @@ import signal
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from tests.benchmarks.processes import cpu_s_of
 from tests.comparison import configurations, programs
-from tests.comparison.load import HttpClient, OwnClient, Send
+from tests.comparison.load import Send, by_http, by_own_client
 from tests.comparison.schedule import Request
 from tests.support.cluster import Cluster
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, is_alive, process_tree
 from tests.support.waiting import wait_until
 
-START_TIMEOUT_S = 30.0
 STOP_TIMEOUT_S = 5.0
 STOPPED_WITH_US = ("setpriv", "--pdeathsig", "TERM")
 """The kernel stops the command that follows if this process is killed."""
@@ -56,10 +55,10 @@ def open_own() -> Iterator[Running]:
         file.write_text(configurations.OWN)
         with (
             Cluster("--config", str(file), prefix=STOPPED_WITH_US) as cluster,
-            closing(OwnClient(cluster.address)) as client,
+            by_own_client(cluster.address) as send,
         ):
-            cluster.wait_for_workers(sum(configurations.SLOTS.values()), START_TIMEOUT_S)
-            yield Running(client.send, [cluster.launcher.pid])
+            cluster.wait_for_workers(sum(configurations.SLOTS.values()))
+            yield Running(send, [cluster.launcher.pid])
 
 
 @contextmanager
@@ -72,9 +71,9 @@ def open_proxy(name: str, configure: Callable[[Path, int], str]) -> Iterator[Run
         commands = [_gunicorn(folder, slot) for slot in configurations.slots("old", "new", "text")]
         commands.append([*programs.command(name), str(file)])
         roots = [stack.enter_context(_started(command, folder)) for command in commands]
-        client = stack.enter_context(closing(HttpClient(port)))
-        _wait_for_answers(client.send, folder)
-        yield Running(client.send, roots)
+        send = stack.enter_context(by_http(port))
+        _wait_for_answers(send, folder)
+        yield Running(send, roots)
 
 
 def _gunicorn(folder: Path, slot: str) -> list[str]:
@@ -109,13 +108,13 @@ def _wait_for_answers(send: Send, folder: Path) -> None:
     def is_ready() -> bool:
         with contextlib.suppress(Exception):
             for number in range(16):
-                send(Request(0.0, f"images/{number}"))
-                send(Request(0.0, f"texts/{number}", key=f"user-{number}"))
+                send(Request(f"images/{number}"))
+                send(Request(f"texts/{number}", key=f"user-{number}"))
             return True
         return False
 
     try:
-        wait_until(is_ready, START_TIMEOUT_S)
+        wait_until(is_ready)
     except AssertionError as error:
         raise RuntimeError((folder / "output.log").read_text()[-2000:]) from error
 

@@ -1,19 +1,16 @@
 """Send requests at their times and note what became of each."""
 
-import http.client
-import json
-import threading
-import time
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any
 
 from balancer import Client
 from tests.comparison.counting import Answer
-from tests.comparison.schedule import Request
+from tests.comparison.schedule import RATE_PER_S, Request
+from tests.support.load import Load, Result, http_sender
+from tests.support.waiting import PATIENCE_S
 
 THREADS = 64
-TIMEOUT_S = 10.0
 
 Send = Callable[[Request], dict[str, Any]]
 """Returns the function's result with the name of the worker's slot. Raises an exception if there is
@@ -22,76 +19,41 @@ no result."""
 
 def offer(requests: Sequence[Request], send: Send) -> list[Answer]:
     """Send each request when it is due, whether or not the earlier ones are answered."""
-    with ThreadPoolExecutor(THREADS) as threads:
-        started_at = time.monotonic()
-        answers = []
-        for request in requests:
-            due_at = started_at + request.due_s
-            time.sleep(max(0.0, due_at - time.monotonic()))
-            answers.append(threads.submit(_ask, request, due_at, send))
-        return [answer.result() for answer in answers]
+    with Load(
+        lambda number: send(requests[number]),
+        at_once=THREADS,
+        rate_per_s=RATE_PER_S,
+        count=len(requests),
+    ) as load:
+        load.wait()
+    return [_answer(requests[result.number], result) for result in load.results]
 
 
-def _ask(request: Request, due_at: float, send: Send) -> Answer:
-    """The latency counts from the time at which the request was due."""
-    try:
-        result = send(request)
-    except Exception as error:
-        return Answer(request.key, due_at, time.monotonic(), error=f"{error!r}")
-    now = time.monotonic()
-    return Answer(request.key, due_at, now, result["pid"], result["slot"], result["function"])
+def _answer(request: Request, result: Result) -> Answer:
+    fields = {"error": repr(result.error)} if result.error else result.reply
+    return Answer(request.key, result.due_at, result.ended_at, **fields)
 
 
-class OwnClient:
-    """This project's client, shared by all threads."""
-
-    def __init__(self, address: str) -> None:
-        self._client = Client(address, timeout=TIMEOUT_S)
-
-    def send(self, request: Request) -> dict[str, Any]:
-        reply = self._client.send(request.payload, route=request.path, key=request.key)
+@contextmanager
+def by_own_client(address: str) -> Iterator[Send]:
+    def send(request: Request) -> dict[str, Any]:
+        reply = client.send(request.payload, route=request.path, key=request.key)
         if reply.status != 200:
             raise RuntimeError(f"{reply.status} {reply.reason}")
         return {**reply.body, "slot": reply.worker}
 
-    def close(self) -> None:
-        self._client.close()
+    with Client(address, timeout=PATIENCE_S) as client:
+        yield send
 
 
-class HttpClient:
-    """A persistent HTTP connection for each thread."""
+@contextmanager
+def by_http(port: int) -> Iterator[Send]:
+    def send(request: Request) -> dict[str, Any]:
+        headers = {"X-Key": request.key} if request.key else {}
+        answer = post(f"/{request.path}", request.payload, headers)
+        if answer.status != 200:
+            raise RuntimeError(answer.status)
+        return dict(answer.json)
 
-    def __init__(self, port: int) -> None:
-        self._port = port
-        self._own = threading.local()
-        self._connections: list[http.client.HTTPConnection] = []
-
-    def send(self, request: Request) -> dict[str, Any]:
-        connection = self._connection()
-        headers = {"Content-Type": "application/json"}
-        if request.key:
-            headers["X-Key"] = request.key
-        try:
-            connection.request("POST", f"/{request.path}", json.dumps(request.payload), headers)
-            response = connection.getresponse()
-            body = response.read()
-        except BaseException:
-            connection.close()  # it connects again for the next request
-            raise
-        if response.status != 200:
-            raise RuntimeError(f"{response.status} {response.reason}")
-        result: dict[str, Any] = json.loads(body)
-        return result
-
-    def _connection(self) -> http.client.HTTPConnection:
-        if not hasattr(self._own, "connection"):
-            self._own.connection = http.client.HTTPConnection(
-                "127.0.0.1", self._port, timeout=TIMEOUT_S
-            )
-            self._connections.append(self._own.connection)
-        connection: http.client.HTTPConnection = self._own.connection
-        return connection
-
-    def close(self) -> None:
-        for connection in self._connections:
-            connection.close()
+    with http_sender(port) as post:
+        yield send

@@ -40,7 +40,7 @@ class Figures:
 
 
 def measure(running: Running, seconds: float, seed: int) -> Figures:
-    offer(plan(WARM_UP_S, seed), running.send)
+    offer(plan(min(WARM_UP_S, seconds), seed), running.send)
     steady, steady_answers = _load(running, seconds, seed)
     with tempfile.TemporaryDirectory(prefix="compare-") as folder:
         killing, answers = _load(running, seconds, seed, Path(folder))

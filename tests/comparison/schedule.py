@@ -11,8 +11,6 @@ KILL_EVERY_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    due_s: float
-    """When to send it, in seconds from the start."""
     path: str
     """The path of the URL, and the route in this project."""
     key: str | None = None
@@ -36,7 +34,6 @@ def plan(seconds: float, seed: int, kill_folder: Path | None = None) -> list[Req
         key = f"user-{source.randrange(KEYS)}"
         requests.append(
             Request(
-                due_s=number / RATE_PER_S,
                 path=f"texts/{number}" if is_text else f"images/{number}",
                 key=key if is_text else None,
                 kill_file=kill_file if number % per_kill == per_kill // 2 else None,

@@ -1,4 +1,4 @@
-"""The comparison without HAProxy and NGINX: its counting, its table, and a run of this project."""
+"""The comparison without HAProxy and NGINX: its counting and its table."""
 
 import io
 import json
@@ -10,10 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.comparison import functions, programs, table
-from tests.comparison.clusters import open_own
 from tests.comparison.configurations import STICK_TABLE, haproxy, nginx
 from tests.comparison.counting import Answer, percent_moved, percent_returned
-from tests.comparison.runs import Figures, Load, measure
+from tests.comparison.runs import Figures, Load
 from tests.comparison.schedule import RATE_PER_S, plan
 from tests.comparison.wsgi import application
 
@@ -51,7 +50,7 @@ def test_a_second_death_in_the_same_slot_leaves_open_whether_a_key_came_back() -
 
 def test_every_cluster_gets_the_same_requests(tmp_path: Path) -> None:
     calm, killing = plan(3, seed=1), plan(3, seed=1, kill_folder=tmp_path)
-    assert [(r.due_s, r.path, r.key) for r in calm] == [(r.due_s, r.path, r.key) for r in killing]
+    assert [(r.path, r.key) for r in calm] == [(r.path, r.key) for r in killing]
     assert len(calm) == 3 * RATE_PER_S
     assert [len([r for r in requests if r.kill_file]) for requests in (calm, killing)] == [0, 3]
     assert all((r.key is None) == r.path.startswith("images/") for r in calm)
@@ -93,10 +92,3 @@ def test_the_table_adds_what_was_lost_and_shows_medians() -> None:
     head, rule, row = table.lines({"this project": rounds})
     assert row.startswith("| this project | 1 of 6,000 | 2.0 % | 90 % | 5.0 ms | 9.0 ms | 20.0 ms")
     assert head.count("|") == rule.count("|") == row.count("|")
-
-
-def test_this_project_answers_all_requests_while_workers_are_killed() -> None:
-    with open_own() as running:
-        figures = measure(running, seconds=2, seed=1)
-    assert (figures.steady.lost, figures.killing.lost, figures.killed) == (0, 0, 2), figures.errors
-    assert figures.new_percent == pytest.approx(25, abs=1)

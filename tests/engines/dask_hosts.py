@@ -1,11 +1,13 @@
 """Run a cluster on a real Dask cluster of three hosts, and change both under load.
 
-The hosts are network namespaces, which need root. The exit code is 1 if a request is lost.
+The hosts are network namespaces, which need root. The exit code is 1 if a request is lost, and 2
+if this machine cannot make hosts.
 """
 
 import argparse
 import shutil
 import subprocess
+import sys
 import tempfile
 import time
 from collections import Counter
@@ -20,7 +22,6 @@ from tests.hosts.network import Network, why_unavailable
 from tests.support.cluster import Cluster
 from tests.support.waiting import wait_until
 
-TIMEOUT_S = 120
 RATE_PER_S = 50
 
 
@@ -36,7 +37,7 @@ class DaskHosts:
             self.head.start(scheduler_command(self.head.address, 8786), cwd=folder, stderr=output)
         for _ in range(3):
             self.add()
-        wait_until(lambda: log.read_text().count("Register worker") == 3, TIMEOUT_S)
+        wait_until(lambda: log.read_text().count("Register worker") == 3)
 
     def add(self):
         host = self._network.add_host()
@@ -76,7 +77,7 @@ def change(cluster, dask, load):
             numbers = tuple(sorted(workers_by_host(cluster, dask).values()))
             return numbers == expected and sum(map(runs_handler, dask.processes())) == sum(expected)
 
-        wait_until(is_settled, TIMEOUT_S, f"workers on the hosts: {expected}")
+        wait_until(is_settled, what=f"workers on the hosts: {expected}")
 
     def busiest_host():
         pid = load.pids[-1]
@@ -98,32 +99,32 @@ def change(cluster, dask, load):
     with step("restart"):
         old = set(dask.processes())
         ask(cluster.name, "restart")
-        wait_until(lambda: old.isdisjoint(dask.processes()), TIMEOUT_S)
+        wait_until(lambda: old.isdisjoint(dask.processes()))
         settle(0, 1, 1)
 
 
 def play(cluster, dask, folder):
     with stream(cluster.address, folder / "runs", RATE_PER_S) as load:
         with step("first answer"):
-            wait_until(lambda: load.replies, TIMEOUT_S)
+            wait_until(lambda: load.replies)
         change(cluster, dask, load)
-    lost = load.sent - sum(reply.status == 200 for reply in load.replies)
+    lost = load.sent - load.endings["200"]
     runs = Counter(run["name"] for run in load.record.every_run())
     repeated = runs.total() - len(runs)
     print(f"{load.sent} requests, {lost} lost, {repeated} run twice")
-    assert lost == 0
+    assert lost == 0, load.endings
     assert repeated <= 3, "more than one for each worker of the host that vanished"
     assert len(dask.files()) == 3
     with step("kill -9 of the launcher, until the hosts are clean"):
         cluster.launcher.kill()
-        wait_until(lambda: not dask.processes() and not dask.files(), TIMEOUT_S)
+        wait_until(lambda: not dask.processes() and not dask.files())
 
 
 def main():
     argparse.ArgumentParser(description=__doc__).parse_args()
     if reason := why_unavailable():
-        print(f"Dask on several hosts is not tested: {reason}")
-        return
+        print(f"Dask on several hosts is not tested: {reason}", file=sys.stderr)
+        sys.exit(2)
     with tempfile.TemporaryDirectory() as directory, Network() as network:
         folder = Path(directory)
         (project := folder / "project").mkdir()

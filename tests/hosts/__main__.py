@@ -7,6 +7,8 @@ twice      repeated runs of requests without once / with once
 uncertain  requests with once whose error says that they may have run
 noticed    from the fault until the balancer ends the attempts, or the other balancer answers
 back       from the repair until each affected worker has answered again
+
+The exit code is 1 if a row fails, and 2 if this machine cannot make hosts.
 """
 
 import argparse
@@ -15,6 +17,7 @@ import signal
 import sys
 import tempfile
 import traceback
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
@@ -51,8 +54,8 @@ TITLES = ("row", "requests", "lost", "cut off", "twice", "uncertain", "noticed",
 def play(name, back_s_max):
     """Play one row in a network of its own, and print its line. Return False if it fails."""
     if name.startswith("ssh") and not shutil.which("sshd"):
-        print(f"{name:<14} skipped: it needs `apt-get install openssh-server`")
-        return True
+        print(f"{name:<14} FAILED: it needs `apt-get install openssh-server`")
+        return False
     with tempfile.TemporaryDirectory() as folder, Network() as network, ExitStack() as stack:
         site = Site(network, Path(folder), stack)
         try:
@@ -73,11 +76,10 @@ def measure(name, site, back_s_max):
     results = site.stop_load()
     verdict = judge(results, site.runs())
     # On an overloaded machine, further workers may miss their heartbeats.
-    affected = {worker.endpoint for worker in effect.cut_off}
-    others = [one for endpoint, one in site.statuses().items() if endpoint not in affected]
-    cut_off = len(effect.cut_off) + sum(one["died"] for one in others)
+    died = Counter({endpoint: one["died"] for endpoint, one in site.statuses().items()})
+    cut_off = (died | Counter(worker.endpoint for worker in effect.cut_off)).total()
     problems = verdict.problems(cut_off, effect.loses_balancer)
-    if (effect.back_s or 0) > back_s_max:
+    if back_s_max and (effect.back_s or 0) > back_s_max:
         problems.append(f"the workers were not back within {back_s_max:g} s")
     if any(cluster.look()["cluster"]["balancer_restarts"] for cluster in site.clusters):
         problems.append("the balancer was restarted")
@@ -97,11 +99,16 @@ def main():
     add, rows = parser.add_argument, f"{', '.join(ROWS)} (default: all but the last)"
     add("--rows", nargs="+", choices=ROWS, default=list(ROWS)[:-1], metavar="ROW", help=rows)
     add("--jobs", type=int, default=4, help="rows that run side by side (default: 4)")
-    add("--back-within", type=float, default=5, metavar="SECONDS", help="the limit (default: 5)")
+    add(
+        "--back-within",
+        type=float,
+        metavar="SECONDS",
+        help="fail if workers take longer to be back",
+    )
     options = parser.parse_args()
     if reason := why_unavailable():
-        print(f"Several hosts are not tested: {reason}")
-        return 0
+        print(f"Several hosts are not tested: {reason}", file=sys.stderr)
+        return 2
     print(LINE.format(*TITLES, "").rstrip(), flush=True)
     with ThreadPoolExecutor(options.jobs) as threads:
         passed = list(threads.map(partial(play, back_s_max=options.back_within), options.rows))

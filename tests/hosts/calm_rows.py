@@ -10,9 +10,9 @@ from zmq.utils import z85
 from balancer.keys.curve import public_key
 from balancer.keys.key_file import read_secrets
 from tests.hosts.load import TEXT
-from tests.hosts.site import PATIENCE_S, Worker, start_workers
+from tests.hosts.site import Worker, start_workers
 from tests.hosts.verdict import Effect
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 CAPTURED_REQUESTS = 200
 PART_BYTES = 6
@@ -53,7 +53,7 @@ def _capture_session(site, host, workers, bind=None, client_host=None):
         site.add_cluster(host, workers, bind)
         site.start_load(client_host)
         try:
-            wait_until(lambda: len(site.results()) >= CAPTURED_REQUESTS, PATIENCE_S, "answers")
+            wait_until(lambda: len(site.results()) >= CAPTURED_REQUESTS, what="answers")
         finally:
             requests = len(site.stop_load())
     # The text passes the host four times: from and to the client, and to and from the worker.

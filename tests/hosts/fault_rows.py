@@ -6,7 +6,7 @@ import sys
 import time
 from contextlib import suppress
 
-from tests.hosts.site import PATIENCE_S, start_workers
+from tests.hosts.site import start_workers
 from tests.hosts.verdict import Effect
 from tests.support.waiting import wait_until
 
@@ -31,7 +31,7 @@ def wait_for_notice(site, workers, before):
         now = site.statuses()
         return all(failures(now[one]) > failures(before[one]) for one in endpoints)
 
-    wait_until(has_noticed, PATIENCE_S, "the balancer notices the fault")
+    wait_until(has_noticed, what="the balancer notices the fault")
     return time.monotonic() - began_at
 
 
@@ -94,7 +94,7 @@ _ASK_TO_SPIN = """
 import sys
 from balancer.client import Client
 with Client(sys.argv[1], key=sys.argv[2]) as client:
-    print(client.send("spin", timeout=8, try_timeout=1).reason)
+    print(client.send("spin", timeout=60, try_timeout=1).reason)
 """
 
 
@@ -109,7 +109,7 @@ def spin(site):
     def have_stacks():
         return all("jobs.py" in worker.file("log").read_text() for worker in hung)
 
-    wait_until(have_stacks, PATIENCE_S, "the stack of each hung worker is in its log")
+    wait_until(have_stacks, what="the stack of each hung worker is in its log")
     note = f"{len(hung)} workers restarted; the request ended as {reason}"
     return Effect(back_s=site.wait_for_answers(workers), note=note)
 
@@ -121,7 +121,7 @@ def lose_balancer(site, fault):
     site.add_cluster(hosts[0], first)
     site.add_cluster(hosts[1], second)
     site.start_load()
-    wait_until(site.results, PATIENCE_S, "a first answer")
+    wait_until(site.results, what="a first answer")
     used = int(site.results()[-1]["worker"] in [worker.label for worker in second])
     pair, others = (second, first) if used else (first, second)
     with pair[0].holding(once=True), pair[1].holding(once=False):

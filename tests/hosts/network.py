@@ -109,7 +109,7 @@ class Namespace:
         self._send_kill()
         for child in self._children:  # it may not have entered the namespace yet
             child.kill()
-        wait_until(lambda: not self._send_kill(), 60, "the processes of a host have ended")
+        wait_until(lambda: not self._send_kill(), what="the processes of a host have ended")
         for child in self._children:
             child.wait()
 

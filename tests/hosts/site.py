@@ -10,9 +10,8 @@ from contextlib import contextmanager
 from balancer.keys.curve import new_secret
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
-PATIENCE_S = 120
 HANDLER = "tests.hosts.jobs:work"
 
 
@@ -50,7 +49,7 @@ class Worker:
         hold, pid = self.file(f"hold-{once}"), self.file("pid")
         pid.write_text("")
         hold.touch()
-        yield int(wait_until(pid.read_text, PATIENCE_S, f"{self.label} has a request"))
+        yield int(wait_until(pid.read_text, what=f"{self.label} has a request"))
         hold.unlink()
 
 
@@ -59,7 +58,7 @@ def start_workers(workers):
     for worker in workers:
         worker.start()
     for worker in workers:
-        wait_until(worker.is_listening, PATIENCE_S, f"{worker.label} listens")
+        wait_until(worker.is_listening, what=f"{worker.label} listens")
     return workers
 
 
@@ -91,8 +90,8 @@ class Site:
         cluster.start()
         self._stack.callback(cluster.close)
         self.clusters.append(cluster)
-        cluster.wait_for_log("ready on", PATIENCE_S)
-        cluster.wait_for_workers(len(workers), PATIENCE_S)
+        cluster.wait_for_log("ready on")
+        cluster.wait_for_workers(len(workers))
         return cluster
 
     def start_load(self, host=None):
@@ -116,7 +115,7 @@ class Site:
     def stop_load(self):
         """Wait for the open requests, and return all results."""
         self._load.stdin.close()
-        self._load.wait(PATIENCE_S)
+        self._load.wait(2 * PATIENCE_S)  # a request may take PATIENCE_S
         return self.results()
 
     def runs(self):
@@ -135,5 +134,5 @@ class Site:
         def have_answered():
             return labels <= {one["worker"] for one in self.results() if one["sent_at"] > began_at}
 
-        wait_until(have_answered, PATIENCE_S, f"answers from {sorted(labels)[:4]}")
+        wait_until(have_answered, what=f"answers from {sorted(labels)[:4]}")
         return time.monotonic() - began_at

@@ -6,9 +6,9 @@ import shutil
 import subprocess
 
 from tests.hosts.fault_rows import BOOT_S, interrupt
-from tests.hosts.site import PATIENCE_S, Worker, start_workers
+from tests.hosts.site import Worker, start_workers
 from tests.support.processes import PROJECT
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 class SshWorker(Worker):
@@ -39,7 +39,7 @@ def _start_sshd(site, host):
     command = [shutil.which("sshd"), "-De", "-f", os.devnull, *[f"-o{one}" for one in settings]]
     with open(log := site.folder / "sshd.log", "w") as output:
         host.start(command, stderr=output)
-    wait_until(lambda: "listening" in log.read_text(), PATIENCE_S, "sshd listens")
+    wait_until(lambda: "listening" in log.read_text(), what="sshd listens")
 
 
 def _start(site):
@@ -63,7 +63,7 @@ def kill_ssh(site):
     pair = _start(site)
 
     def restart():
-        wait_until(lambda: len(pair[0].host.pids()) == 1, PATIENCE_S, "only sshd is left")
+        wait_until(lambda: len(pair[0].host.pids()) == 1, what="only sshd is left")
         start_workers(pair)
 
     return interrupt(site, pair, lambda: [worker.process.kill() for worker in pair], restart)

@@ -20,7 +20,8 @@ from pathlib import Path
 from statistics import median
 
 from tests.benchmarks.processes import cpu_s_of
-from tests.http_gateway.running import API, Gateway, gateway
+from tests.http_gateway.running import API, gateway
+from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, process_tree
 from tests.support.waiting import wait_until
@@ -98,7 +99,7 @@ def gunicorn(workers: int) -> Iterator[Server]:
 
         def answers() -> bool:
             with suppress(OSError):
-                return Gateway(None, port).post("/sleep", 0).status == 200  # type: ignore[arg-type]
+                return HttpClient(port).post("/sleep", 0).status == 200
             return False
 
         try:
@@ -174,6 +175,8 @@ def count_losses(name: str, start: Start, arguments: argparse.Namespace) -> None
         f"{figures.not_200} of them not 200, {figures.unanswered} requests without an answer",
         flush=True,
     )
+    if not killed or not figures.answers:
+        sys.exit(f"{name}: nothing was measured")
 
 
 def main() -> None:

@@ -7,6 +7,7 @@ outlasts the heartbeat timeout. The exit code is 1 if a reply is wrong or lost.
 import argparse
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.interop import peers, runs
@@ -26,9 +27,12 @@ def parse(arguments):
             flag, nargs="+", action="extend", default=[], metavar="PATH", help=meaning
         )
     parser.add_argument("--requests", type=int, default=1000, help="for each library and role")
+    parser.add_argument("--jobs", type=int, default=2, help="runs side by side (default: 2)")
     options = parser.parse_args(arguments)
     if not (options.libzmq or options.czmq or options.jeromq or options.zeromq_js):
         parser.error("name at least one library, for example: --libzmq libzmq.so.5")
+    if options.requests < runs.KILL_EVERY:
+        parser.error(f"--requests must be at least {runs.KILL_EVERY}, so that a worker is killed")
     return options
 
 
@@ -40,23 +44,31 @@ def commands(options, directory):
     yield from ((path, peers.node_command(path)) for path in options.zeromq_js)
 
 
-def main(arguments=None):
-    options, has_failed = parse(arguments), False
-    print(ROW.format("LIBRARY", "ROLE", "RIGHT", "WRONG", "LOST", "KILLS"))
+def play(path, command, role, requests):
+    """Run one library in one role, and print its row. Return False if it fails."""
+    tally, has_ended = runs.Tally(path), True
+    run = runs.as_client if role == "client" else runs.as_worker
     with tempfile.TemporaryDirectory() as directory:
-        for path, command in commands(options, directory):
-            for role, run in (("client", runs.as_client), ("worker", runs.as_worker)):
-                tally = runs.Tally(path)
-                try:
-                    run(command, options.requests, Path(directory), tally)
-                except (OSError, AssertionError) as error:
-                    print(f"{path} as {role} stopped: {error}")
-                    has_failed = True
-                has_failed |= tally.right != options.requests
-                lost = options.requests - tally.right - tally.wrong
-                figures = tally.right, tally.wrong, lost, tally.kills
-                print(ROW.format(tally.library, role, *figures), flush=True)
-    return int(has_failed)
+        try:
+            run(command, requests, Path(directory), tally)
+        except (OSError, AssertionError) as error:
+            print(f"{path} as {role} stopped: {error}")
+            has_ended = False
+    figures = tally.right, tally.wrong, requests - tally.right - tally.wrong, tally.kills
+    print(ROW.format(tally.library, role, *figures) + "\n", end="", flush=True)
+    return has_ended and tally.right == requests
+
+
+def main(arguments=None):
+    options = parse(arguments)
+    print(ROW.format("LIBRARY", "ROLE", "RIGHT", "WRONG", "LOST", "KILLS"))
+    with tempfile.TemporaryDirectory() as directory, ThreadPoolExecutor(options.jobs) as threads:
+        plays = [
+            threads.submit(play, path, command, role, options.requests)
+            for path, command in list(commands(options, directory))
+            for role in ("client", "worker")
+        ]
+        return int(not all(one.result() for one in plays))
 
 
 if __name__ == "__main__":

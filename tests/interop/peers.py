@@ -12,8 +12,9 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.support.waiting import PATIENCE_S
+
 HERE = Path(__file__).parent
-TIMEOUT_S = 40
 
 
 def c_command(kind, library):
@@ -70,8 +71,8 @@ class Peer:
 
     def _read_line(self):
         while b"\n" not in self._unread:
-            if not select.select([self], [], [], TIMEOUT_S)[0]:
-                raise TimeoutError(f"the peer printed nothing for {TIMEOUT_S} s")
+            if not select.select([self], [], [], PATIENCE_S)[0]:
+                raise TimeoutError(f"the peer printed nothing for {PATIENCE_S} s")
             if not (data := os.read(self.fileno(), 1 << 16)):
                 raise OSError(f"the peer ended with code {self._process.wait()}")
             self._unread += data

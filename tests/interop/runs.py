@@ -9,14 +9,15 @@ import zmq
 
 from balancer.server.worker_socket import HEARTBEAT_IVL_MS, HEARTBEAT_TIMEOUT_MS
 from tests.interop.jobs import result_of
-from tests.interop.peers import TIMEOUT_S, Peer
+from tests.interop.peers import Peer
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster
 from tests.support.ports import free_address
+from tests.support.waiting import PATIENCE_S
 
 KILL_EVERY = 100
 LONG_JOB_S = 1.5 * (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000
-OPTIONS = ("--try-timeout", "20s")
+OPTIONS = ("--try-timeout", f"{PATIENCE_S}s", "--deadline", f"{2 * PATIENCE_S}s")
 
 
 @dataclass
@@ -52,14 +53,12 @@ def requests(count):
 def as_client(command, count, directory, tally):
     """Send the requests through the library to workers that the launcher starts."""
     kill_file = directory / "kill"
-    with (
-        Cluster("tests.interop.jobs:handle", "--workers", "3", *OPTIONS) as cluster,
-        Peer(command, "client", cluster.address) as client,
-    ):
+    cluster = Cluster("tests.interop.jobs:handle", "--workers", "3", *OPTIONS)
+    with Peer(command, "client", cluster.address) as client, cluster:
         tally.library = client.library
         for request in requests(count):
             if is_killing(request):
-                cluster.wait_for_workers(2, TIMEOUT_S)
+                cluster.wait_for_workers(2)
                 kill_file.touch()
                 request["kill_file"] = str(kill_file)
             client.send(msgpack.packb(request))
@@ -77,14 +76,14 @@ def as_worker(command, count, directory, tally):
         plain_client(cluster.address) as client,
     ):
         tally.library = first.library
-        cluster.wait_for_workers(2, TIMEOUT_S)
+        cluster.wait_for_workers(2)
         for request in requests(count):
             client.send(request)
             killed = _serve([first, second], client, must_kill=is_killing(request))
             tally.judge(request, client.receive())
             if killed is not None:
                 killed.start()
-                cluster.wait_for_workers(2, TIMEOUT_S)
+                cluster.wait_for_workers(2)
 
 
 def _serve(workers, client, must_kill):
@@ -92,9 +91,9 @@ def _serve(workers, client, must_kill):
     killed = None
     while True:
         alive = {worker.fileno(): worker for worker in workers if worker is not killed}
-        readable, _, _ = zmq.select([*alive, client.socket], [], [], TIMEOUT_S)
+        readable, _, _ = zmq.select([*alive, client.socket], [], [], PATIENCE_S)
         if not readable:
-            raise TimeoutError(f"no task and no reply for {TIMEOUT_S} s")
+            raise TimeoutError(f"no task and no reply for {PATIENCE_S} s")
         if client.socket in readable:
             return killed
         worker = alive[readable[0]]

@@ -22,3 +22,9 @@ def test_a_reply_that_differs_is_wrong(change):
 def test_a_library_that_does_not_load_fails_the_run(tmp_path, capsys):
     assert main(["--libzmq", str(tmp_path / "missing.so")]) == 1
     assert "as worker stopped: the peer ended with code 1" in capsys.readouterr().out
+
+
+def test_a_run_without_a_kill_is_refused(capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main(["--libzmq", "libzmq.so.5", "--requests", "0"])
+    assert "--requests must be at least 100" in capsys.readouterr().err

@@ -89,6 +89,14 @@ class Load:
         goal = len(self.results) + number
         wait_until(lambda: len(self.results) >= goal, what=f"{number} more replies")
 
+    def wait_for_open(self) -> None:
+        """Wait until the requests that are open now have ended."""
+        sent = self.sent
+        wait_until(
+            lambda: sum(result.number < sent for result in self.results) == sent,
+            what="the end of the open requests",
+        )
+
     @property
     def replies(self) -> list[Any]:
         return [result.reply for result in self.results if result.error is None]
@@ -149,11 +157,11 @@ def plain_sender(address: str) -> Iterator[Callable[..., Reply]]:
 
 
 @contextmanager
-def http_sender(port: int, timeout_s: float = PATIENCE_S) -> Iterator[Callable[..., Answer]]:
+def http_sender(port: int) -> Iterator[Callable[..., Answer]]:
     """Yield ``post(path, value, headers)`` for threads. It sends JSON and keeps its connections."""
 
     def connect() -> closing[http.client.HTTPConnection]:
-        return closing(http.client.HTTPConnection("127.0.0.1", port, timeout=timeout_s))
+        return closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S))
 
     with _pool(connect) as borrow:
 

@@ -1,4 +1,4 @@
-"""``python -m tests.benchmarks.beside COMMIT``: compare the throughput with that of other commits.
+"""``python -m tests.benchmarks.compare_commits COMMIT``: compare the throughput of commits.
 
 All clusters run at the same time and get the load in short turns, so a slow second of the machine
 affects all of them. Each start has a speed of its own, so the clusters are started several times.
@@ -38,7 +38,7 @@ def checkout(commit: str) -> Iterator[Path]:
 def cluster_of(tree: Path, contestant: str) -> Iterator[Running]:
     port = free_port()
     address = f"tcp://127.0.0.1:{port}"
-    options = ["-w", "4", "--bind", address, "--name", f"beside-{port}", *options_of(contestant)]
+    options = ["-w", "4", "--bind", address, "--name", f"compare-{port}", *options_of(contestant)]
     command = [sys.executable, "run_cluster.py", ECHO, *options]
     with (
         tempfile.NamedTemporaryFile() as log,
@@ -70,11 +70,15 @@ def ratios_of_start(trees: list[Path], contestant: str) -> dict[tuple[int, Path]
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.beside", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.benchmarks.compare_commits", description=__doc__
+    )
     parser.add_argument("commits", nargs="+", metavar="COMMIT")
     parser.add_argument("--starts", type=int, default=10, help="at least 2 (default: 10)")
     parser.add_argument("--only", choices=["strict", "batch"])
     arguments = parser.parse_args()
+    if arguments.starts < 2:
+        parser.error("--starts must be at least 2")
     with ExitStack() as stack:
         trees = {stack.enter_context(checkout(commit)): commit for commit in arguments.commits}
         for contestant in [arguments.only] if arguments.only else ["strict", "batch"]:

@@ -5,7 +5,7 @@ import signal
 from dataclasses import dataclass, field
 from typing import Any
 
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 LONG_MAX_S = 3.0
 """Of a job that takes longer than a try should, and ends well."""
 WORK_MAX_S = 0.008
@@ -13,73 +13,73 @@ ALL_POOL = 1_000
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class Request:
     """One request that is still to be sent."""
 
     kind: str
     do: str = "echo"
     sleep_s: float = 0.0
     once: bool = False
-    timeout_s: float = PATIENCE_S
+    timeout_s: float = TIMEOUT_S
     more: dict[str, Any] = field(default_factory=dict)
 
     def payload(self, op: str) -> dict[str, Any]:
         return {"op": op, "do": self.do, "sleep_s": self.sleep_s, **self.more}
 
 
-def ordinary(dice: random.Random) -> Wish:
+def ordinary(dice: random.Random) -> Request:
     """What clients send all the time: small good requests, some to be run once, few in a hurry."""
     sleep_s = dice.uniform(0.001, WORK_MAX_S)
     throw = dice.random()
     if throw < 0.02:
         # It may be late, and then it must be told so in time.
-        return Wish(
+        return Request(
             "hurried", sleep_s=dice.uniform(0.02, 0.3), timeout_s=dice.choice((0.1, 0.2, 0.3))
         )
-    return Wish("echo", sleep_s=sleep_s, once=throw < 0.14)
+    return Request("echo", sleep_s=sleep_s, once=throw < 0.14)
 
 
-def crash(dice: random.Random) -> Wish:
+def crash(dice: random.Random) -> Request:
     number = int(dice.choice((signal.SIGKILL, signal.SIGSEGV, signal.SIGABRT)))
-    return Wish("crash", "crash", 0.005, dice.random() < 0.3, more={"signal": number})
+    return Request("crash", "crash", 0.005, dice.random() < 0.3, more={"signal": number})
 
 
-def hang(dice: random.Random) -> Wish:
-    return Wish("hang", "hang", once=dice.random() < 0.3, more={"spins": dice.random() < 0.5})
+def hang(dice: random.Random) -> Request:
+    return Request("hang", "hang", once=dice.random() < 0.3, more={"spins": dice.random() < 0.5})
 
 
-def leak(_: random.Random) -> Wish:
-    return Wish("leak", "leak")
+def leak(_: random.Random) -> Request:
+    return Request("leak", "leak")
 
 
-def empty(dice: random.Random) -> Wish:
+def empty(dice: random.Random) -> Request:
     """Declined by some workers, or by all."""
     declines = dice.choice((1, 2, 3, ALL_POOL))
     kind = "nobody" if declines == ALL_POOL else "empty"
-    return Wish(kind, "decline", once=dice.random() < 0.3, more={"declines": declines})
+    return Request(kind, "decline", once=dice.random() < 0.3, more={"declines": declines})
 
 
-def garbage(_: random.Random) -> Wish:
+def garbage(_: random.Random) -> Request:
     """Declined by the pool that knows nothing of it, for the one written by hand to answer."""
-    return Wish("garbage", "decline", more={"declines": ALL_POOL, "garbage": True})
+    return Request("garbage", "decline", more={"declines": ALL_POOL, "garbage": True})
 
 
-def large(_: random.Random) -> Wish:
-    return Wish("large", "large")
+def large(_: random.Random) -> Request:
+    return Request("large", "large")
 
 
-def slow(dice: random.Random) -> Wish:
-    return Wish("slow", sleep_s=dice.uniform(0.2, 0.8))
+def slow(dice: random.Random) -> Request:
+    return Request("slow", sleep_s=dice.uniform(0.2, 0.8))
 
 
-def long(dice: random.Random) -> Wish:
+def long(dice: random.Random) -> Request:
     """A job that takes longer than a try should, and ends well."""
-    return Wish("long", sleep_s=dice.uniform(1.5, LONG_MAX_S), once=dice.random() < 0.3)
+    return Request("long", sleep_s=dice.uniform(1.5, LONG_MAX_S), once=dice.random() < 0.3)
 
 
-def raising(_: random.Random) -> Wish:
-    return Wish("raise", "raise")
+def raising(_: random.Random) -> Request:
+    return Request("raise", "raise")
 
 
-def chatter(_: random.Random) -> Wish:
-    return Wish("chatter", "chatter")
+def chatter(_: random.Random) -> Request:
+    return Request("chatter", "chatter")

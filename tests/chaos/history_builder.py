@@ -1,13 +1,13 @@
-"""A history told by hand, for tests of the checker: its clock starts at 1,000 s."""
+"""Build a history for a test of the checker. Its clock starts at 1,000 s."""
 
-from tests.chaos.checks import violations
+from tests.chaos.checks import violations, violations_at_any_speed
 from tests.chaos.history import Fault, History, Operation, Outcome, Run
 
 START = 1_000.0
 
 
-class Tale:
-    """Every method tells one thing that was seen; instants are seconds after the start."""
+class HistoryBuilder:
+    """Each method adds one observation. Times are seconds after the start."""
 
     def __init__(self) -> None:
         self.history = History()
@@ -63,6 +63,7 @@ class Tale:
     def client_was_killed(self, shell: str = "sync") -> None:
         self.history.killed_clients.add(shell)
 
-    def found(self) -> list[str]:
+    def found(self, *, is_timed: bool = True) -> list[str]:
         """The numbers of the checks that are not content, each as often as it found something."""
-        return [violation.check.split()[0] for violation in violations(self.history)]
+        check = violations if is_timed else violations_at_any_speed
+        return [violation.check.split()[0] for violation in check(self.history)]

@@ -1,4 +1,4 @@
-"""A hand-written worker: ``python -m tests.chaos.by_hand ADDRESS DEED`` with DEED garble or answer.
+"""A worker with pyzmq alone: ``python -m tests.chaos.pyzmq_worker ADDRESS garble|answer``.
 
 It knows only what asks for garbage, and says *not mine* to all else. It outlives launchers, and
 ends with whoever started it.
