@@ -4,6 +4,7 @@
 """
 
 import socketserver
+import sys
 import threading
 import time
 from contextlib import contextmanager, suppress
@@ -15,12 +16,20 @@ _OPENINGS = {1: (b"\x01\x7e", 10), 2: (SIGNATURE + b"\x01\x04\0\0", 14), 3: (GRE
 """By version: what a worker sends first, and how many bytes it then expects."""
 
 
+class _Server(socketserver.ThreadingTCPServer):
+    daemon_threads = True
+
+    def handle_error(self, *arguments):
+        # A client may leave at any time. The traceback would be printed after the test has ended.
+        if not isinstance(sys.exception(), OSError):
+            super().handle_error(*arguments)
+
+
 @contextmanager
 def serving(handler):
     """Yield the address of a TCP server with this handler class."""
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler) as server:
-        server.daemon_threads = True
-        threading.Thread(target=server.serve_forever, args=(0.02,)).start()
+    with _Server(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         try:
             yield f"tcp://127.0.0.1:{server.server_address[1]}"
         finally:

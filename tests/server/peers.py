@@ -6,14 +6,15 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import zmq
 
 from balancer.unix_stream import Stream
+from tests.support.processes import running
+from tests.support.waiting import PATIENCE_S
 
-PATIENCE_S = 10.0
 STREAM_BODY_BYTES_MAX = 1_000_000
 _PROCESS = """
 import sys, zmq
@@ -46,7 +47,7 @@ class Peer:
     def reply(self, *frames: bytes) -> None:
         self._socket.send_multipart(frames)
 
-    def close(self, linger_ms: int = 1000) -> None:
+    def close(self, linger_ms: int = int(PATIENCE_S * 1000)) -> None:
         """End the connections when all that was sent has left."""
         self._socket.close(linger_ms)
         self._context.term()
@@ -92,14 +93,8 @@ class PeerProcess:
 
 @contextmanager
 def peer_process() -> Iterator[PeerProcess]:
-    command = [sys.executable, "-c", _PROCESS]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
-        try:
-            assert process.stdout is not None
-            yield PeerProcess(process, process.stdout.readline().decode().strip())
-        finally:
-            with suppress(ProcessLookupError):
-                os.kill(process.pid, signal.SIGKILL)
+    with running([sys.executable, "-c", _PROCESS], stdout=subprocess.PIPE) as process:
+        yield PeerProcess(process, process.stdout.readline().decode().strip())
 
 
 def descriptors() -> int:

@@ -9,8 +9,8 @@ import pytest
 import zmq
 
 from balancer.core.events import RequestArrived, RequestCancelled
-from tests.server.peers import PATIENCE_S
 from tests.server.test_frontend import Connect, Loop
+from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture

@@ -4,8 +4,9 @@ import select
 import socket
 import struct
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,7 +18,7 @@ from balancer.wire.zmtp_frames import Message
 from balancer.wire.zmtp_handshake import Peer
 from balancer.wire.zmtp_heads import FRAMING, encode_command
 from tests.server.dealer import GREETING, READY
-from tests.server.peers import PATIENCE_S
+from tests.support.waiting import wait_until
 
 UNREAD_MAX = 8
 FRAME_BYTES_MAX = 1_000_000
@@ -35,7 +36,9 @@ class Ends:
     def receive(self, number: int = 1, most: int = 64) -> list[Message]:
         """Wait for so many messages."""
         messages: list[Message] = []
-        until(lambda: len(messages) >= number, lambda: messages.extend(self.ours.receive(most)))
+        wait_until(
+            lambda: len(messages) >= number, step=lambda: messages.extend(self.ours.receive(most))
+        )
         return messages
 
     def read(self, most_bytes: int = 1 << 20) -> bytes:
@@ -62,13 +65,6 @@ class Ends:
         return ENVELOPE + FRAMING.write(0, len(body)) + body
 
 
-def until(is_over: Callable[[], bool], act: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not is_over():
-        assert time.monotonic() < deadline, "it takes too long"
-        act()
-
-
 def request(body: bytes) -> bytes:
     return ENVELOPE + FRAMING.write(0, len(body)) + body
 
@@ -86,7 +82,7 @@ def ends() -> Iterator[Ends]:
     with client:
         ends = Ends(client, ours)
         client.sendall(GREETING + READY)
-        until(lambda: ours.is_greeted, lambda: ours.receive(64))
+        wait_until(lambda: ours.is_greeted, step=lambda: ours.receive(64))
         assert ends.read().startswith(GREETING)
         yield ends
     ours.close()
@@ -133,7 +129,7 @@ def test_a_client_that_cannot_work_here_is_told_what_this_is(said: bytes, cause:
     with client:
         client.sendall(said)
         client.shutdown(socket.SHUT_WR)
-        until(lambda: ours.has_ended, lambda: ours.receive(64))
+        wait_until(lambda: ours.has_ended, step=lambda: ours.receive(64))
         assert str(ours.refusal).startswith(cause)
         told = client.recv(1000)
         assert told.startswith(GREETING[:10])
@@ -170,7 +166,7 @@ def test_large_requests_come_in_pieces_and_what_follows_too(ends: Ends, size_byt
             sent_bytes += ends.client.send(data[sent_bytes:])
         messages.extend(ends.ours.receive(64))
 
-    until(lambda: len(messages) == 3, send_and_receive)
+    wait_until(lambda: len(messages) == 3, step=send_and_receive)
     assert [len(frames[1]) for frames, _ in messages] == [size_bytes, size_bytes, 5]
     assert {envelope for _, envelope in messages} == {ENVELOPE}
 
@@ -213,7 +209,7 @@ def test_a_reset_is_an_end_and_no_accident() -> None:
         ours = connection(server.accept()[0])
         client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         client.close()
-        until(lambda: ours.has_ended, lambda: ours.receive(64))
+        wait_until(lambda: ours.has_ended, step=lambda: ours.receive(64))
         assert not ours.queue_reply(ENVELOPE, b"too late")
         ours.flush()
         ours.close()
@@ -302,8 +298,8 @@ def test_of_a_client_that_reads_slower_than_it_is_answered_more_is_kept(
     monkeypatch.setattr(client_connection, "UNREAD_BYTES_MAX", 50_000)
     for _ in range(6):  # more than the kernel keeps, so that it is stuck again
         said += ends.say(bytes(60_000))
-    monkeypatch.setattr(client_connection, "READS_WITHIN_S", 0.3)
-    time.sleep(0.4)
+    later = time.monotonic() + client_connection.READS_WITHIN_S + 1
+    monkeypatch.setattr(client_connection, "time", SimpleNamespace(monotonic=lambda: later))
     ends.ours.flush()  # in vain
     assert not ends.ours.queue_reply(ENVELOPE, b"it does not read" * 100)
     read = ends.read()
@@ -355,7 +351,7 @@ def test_only_a_flush_finds_that_there_is_room_again(ends: Ends) -> None:
     ends.read()  # what is left is no more than fits
     assert ends.ours.receive(64) == []
     assert ends.ours.is_write_blocked, "who waits for room would not know that it need not wait"
-    until(lambda: not ends.ours.is_write_blocked, ends.ours.flush)
+    wait_until(lambda: not ends.ours.is_write_blocked, step=ends.ours.flush)
 
 
 def test_what_cannot_be_sent_is_the_end_also_if_there_is_more_to_read(ends: Ends) -> None:

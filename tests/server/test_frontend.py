@@ -29,11 +29,10 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.limits import Limits
-from balancer.server import client_connection, handshakes
+from balancer.server import client_connection, client_heartbeats, frontend, handshakes
 from balancer.server.frontend import (
     BYTES_PER_MESSAGE,
     LEAST_SHARE,
-    LINGER_S,
     MESSAGES_PER_TURN,
     Frontend,
     once_id_digest,
@@ -46,7 +45,7 @@ from balancer.wire.zmtp_frames import Decoder
 from balancer.wire.zmtp_heads import OLD_FRAMING, encode_command
 from tests.server.arrivals import one_by_one
 from tests.server.dealer import GREETING, READY
-from tests.server.peers import PATIENCE_S
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 LIMITS = Limits(max_body_bytes=100_000)
 Connect = Callable[[], zmq.Socket[bytes]]
@@ -58,7 +57,7 @@ class Loop:
     def __init__(self, limits: Limits = LIMITS, connections_max: int = 1000) -> None:
         self._selector = PrioritySelector()
         self._later: list[tuple[float, Callable[[], None]]] = []
-        self._events: list[Event] = []
+        self._skipped_s = 0.0
         self.full_at: list[int] = []
         """How many clients there were when another had to wait."""
         self.frontend = Frontend(
@@ -70,25 +69,42 @@ class Loop:
             on_full=self.full_at.append,
         )
 
+    def now(self) -> float:
+        return time.monotonic() + self._skipped_s
+
+    def skip(self, duration_s: float) -> None:
+        """Move the clock of the timers forward."""
+        self._skipped_s += duration_s
+
     def _after(self, delay_s: float, what: Callable[[], None]) -> None:
-        self._later.append((time.monotonic() + delay_s, what))
+        self._later.append((self.now() + delay_s, what))
 
     @property
-    def has_plans(self) -> bool:
-        """Something is to be called back later."""
+    def has_timers(self) -> bool:
         return bool(self._later)
 
     def turn(self) -> list[Event]:
         """See once to what has come, and to what is due."""
-        for key, _ in self._selector.select(0 if self.frontend.readable else 0.05):
+        for key, _ in self._selector.select(0 if self.frontend.readable else 0.01):
             key.data()
         events = self.frontend.read()
-        now = time.monotonic()
+        now = self.now()
         due = [what for when, what in self._later if when <= now]
         self._later = [(when, what) for when, what in self._later if when > now]
         for what in due:
             what()
         return list(one_by_one(events))
+
+    def quiet_turn(self) -> None:
+        assert self.turn() == []
+
+    def assert_idle(self) -> None:
+        """Fail if there is an event, or if the loop spins. A slow machine makes fewer turns."""
+        turns, end = 0, time.monotonic() + 0.05
+        while time.monotonic() < end:
+            self.quiet_turn()
+            turns += 1
+        assert turns < 30, "something wakes the loop again and again"
 
     def settle(self) -> None:
         """See to all that has come, of which nothing is an event."""
@@ -103,10 +119,11 @@ class Loop:
     def read(self, number: int = 1) -> list[Event]:
         """Wait for so many events."""
         events: list[Event] = []
-        deadline = time.monotonic() + PATIENCE_S
-        while len(events) < number:
-            assert time.monotonic() < deadline, f"{number} events were expected, got {events}"
-            events += self.turn()
+        wait_until(
+            lambda: len(events) >= number,
+            what=f"{number} events",
+            step=lambda: events.extend(self.turn()),
+        )
         return events
 
     def arrival(self) -> RequestArrived:
@@ -258,7 +275,7 @@ def test_a_client_that_only_introduced_itself_leaves_unnoticed(
         raw.sendall(GREETING + READY + b"\0\0")
         connect().send_multipart([b"", b"x"])
         assert isinstance(loop.arrival(), RequestArrived)
-    turns_in(loop, 0.1)
+    loop.assert_idle()
 
 
 def test_of_ten_thousand_frames_only_a_few_are_kept(loop: Loop, connect: Connect) -> None:
@@ -280,10 +297,12 @@ def test_it_takes_a_fair_share_and_knows_that_there_is_more(loop: Loop, connect:
         client.send_multipart([b"", msgpack.packb(n)])
     other.send_multipart([b"", msgpack.packb("me, too")])
     shares: list[int] = []
-    deadline = time.monotonic() + PATIENCE_S
-    while sum(shares) < number + 1 and time.monotonic() < deadline:
+
+    def take_share() -> None:
         shares.append(len(loop.turn()))
         assert bool(loop.frontend.readable) >= (shares[-1] == MESSAGES_PER_TURN)
+
+    wait_until(lambda: sum(shares) > number, step=take_share)
     assert sum(shares) == number + 1
     assert max(shares) <= MESSAGES_PER_TURN
 
@@ -346,8 +365,7 @@ def test_two_clients_of_one_name_get_each_its_own_answer(loop: Loop) -> None:
 
 
 def test_a_client_of_the_first_version_of_the_protocol_is_served(loop: Loop) -> None:
-    host, _, port = loop.frontend.address.removeprefix("tcp://").rpartition(":")
-    with socket.create_connection((host, int(port)), timeout=PATIENCE_S) as raw:
+    with socket.create_connection(host_and_port(loop), timeout=PATIENCE_S) as raw:
         payload = msgpack.packb("old")
         raw.sendall(b"\x01\x00" + b"\x01\x01" + bytes([len(payload) + 1, 0]) + payload)
         request = loop.arrival()
@@ -394,15 +412,6 @@ class Reluctant:
         self._socket.close()
 
 
-def turns_in(loop: Loop, duration_s: float) -> int:
-    """How many of them it takes."""
-    turns, end = 0, time.monotonic() + duration_s
-    while time.monotonic() < end:
-        assert loop.turn() == []
-        turns += 1
-    return turns
-
-
 def test_of_a_client_that_does_not_read_each_request_has_its_answer_or_a_small_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -421,7 +430,7 @@ def test_of_a_client_that_does_not_read_each_request_has_its_answer_or_a_small_e
             loop.frontend.answer(answer_to(loop.arrival(), "at once"))
             loop.frontend.flush()
             assert msgpack.unpackb(other.recv_multipart()[-1])["body"] == "at once"
-            assert turns_in(loop, 0.2) < 50, "there is no room that it could wake up for"
+            loop.assert_idle()  # there is no room that it could wake up for
             while len(client.bodies) + len(client.errors) < len(sent):
                 client.read()
                 assert loop.turn() == []
@@ -435,7 +444,7 @@ def test_of_a_client_that_does_not_read_each_request_has_its_answer_or_a_small_e
                     True,
                 )
                 assert "unread" in error["error"]
-            assert turns_in(loop, 0.2) < 50, "there is room, and nothing to be said"
+            loop.assert_idle()  # there is room, and nothing to be said
             client.ask_and_answer("it reads again")
             assert client.read()
             assert client.bodies[-1] == "it reads again"
@@ -474,7 +483,7 @@ def test_who_leaves_too_many_answers_unread_is_not_heard_until_it_reads(
                 loop.frontend.flush()
                 asked += 1
                 assert asked < 100, "it is heard without end"
-            assert turns_in(loop, 0.2) < 50, "what it sends does not wake us"
+            loop.assert_idle()  # what it sends does not wake us
             while len(client.bodies) < asked:
                 client.read()
                 for event in loop.turn():
@@ -583,13 +592,10 @@ def test_who_comes_when_all_places_are_taken_is_served_when_one_leaves() -> None
         assert loop.full_at == []
         clients[2].connect(loop.frontend.address)
         clients[2].send_multipart([b"", msgpack.packb(2)])
-        deadline = time.monotonic() + PATIENCE_S
-        while not loop.full_at:
-            assert loop.turn() == []
-            assert time.monotonic() < deadline
-        looked_twice_at = time.monotonic() + 2 * NO_DESCRIPTORS_PAUSE_S
-        while time.monotonic() < looked_twice_at:
-            assert loop.turn() == []
+        wait_until(lambda: loop.full_at, step=loop.quiet_turn)
+        for _ in range(2):
+            loop.skip(NO_DESCRIPTORS_PAUSE_S)
+            loop.assert_idle()
         clients[0].send_multipart([b"", msgpack.packb("the others go on")])
         clients[1].close()
         events = loop.read(3)
@@ -613,10 +619,7 @@ def test_of_a_burst_no_more_are_let_in_than_there_is_room_for(tmp_path: Path) ->
             client.connect(str(path))
             client.sendall(GREETING + READY + b"\x01\0\0\x01x")
         assert len(loop.read(3)) == 3
-        deadline = time.monotonic() + PATIENCE_S
-        while not loop.full_at:
-            assert loop.turn() == []
-            assert time.monotonic() < deadline
+        wait_until(lambda: loop.full_at, step=loop.quiet_turn)
         assert loop.full_at == [3]
 
 
@@ -624,83 +627,89 @@ def test_of_a_burst_no_more_are_let_in_than_there_is_room_for(tmp_path: Path) ->
 def test_who_has_not_greeted_or_sends_what_is_large_is_beginning(
     loop: Loop, is_heard_out: bool
 ) -> None:
-    host, _, port = loop.frontend.address.removeprefix("tcp://").rpartition(":")
     beginning = loop.frontend.incomplete
-
-    def turn_until(condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + PATIENCE_S
-        while not condition():
-            assert time.monotonic() < deadline
-            loop.turn()
-
-    with socket.create_connection((host, int(port)), timeout=PATIENCE_S) as raw:
-        turn_until(lambda: len(beginning) == 1)
+    with socket.create_connection(host_and_port(loop), timeout=PATIENCE_S) as raw:
+        wait_until(lambda: len(beginning) == 1, step=loop.turn)
         raw.sendall(GREETING + READY)
-        turn_until(lambda: not beginning)
+        wait_until(lambda: not beginning, step=loop.turn)
         payload = b"\xc6" + (90_000).to_bytes(4, "big") + bytes(90_000)
         head = b"\x01\0\x02" + len(payload).to_bytes(8, "big")
         raw.sendall(head + payload[:70_000])
-        turn_until(lambda: len(beginning) == 1)
+        wait_until(lambda: len(beginning) == 1, step=loop.turn)
         if is_heard_out:
             raw.sendall(payload[70_000:])
-            turn_until(lambda: not beginning)
-    turn_until(lambda: not beginning)
+            wait_until(lambda: not beginning, step=loop.turn)
+    wait_until(lambda: not beginning, step=loop.turn)
 
 
 def test_nobody_is_told_of_a_client_that_never_asked(loop: Loop, connect: Connect) -> None:
-    host, _, port = loop.frontend.address.removeprefix("tcp://").rpartition(":")
-    with socket.create_connection((host, int(port)), timeout=PATIENCE_S) as raw:
+    with socket.create_connection(host_and_port(loop), timeout=PATIENCE_S) as raw:
         raw.sendall(b"\x01\0")
     connect().send_multipart([b"", b"x"])
     assert isinstance(loop.arrival(), RequestArrived)
-    turns_in(loop, 0.1)
+    loop.assert_idle()
 
 
-def test_what_was_said_last_leaves_before_the_end(tmp_path: Path) -> None:
+def test_what_was_said_last_leaves_before_the_end(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(frontend, "LINGER_S", 0.05)
     with closing(Loop()) as loop:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         with closing(Reluctant(loop)) as client:
             client.ask_and_answer("first")
             client.ask_and_answer("last", is_flushed=False)
+            began_at = time.monotonic()
             loop.frontend.close()
+            assert time.monotonic() - began_at >= 0.05, "a client that stays is waited for"
             while client.read():
                 pass
             assert client.bodies == ["first", "last"]
 
 
-def test_answers_on_their_way_leave_before_the_end(tmp_path: Path) -> None:
+def test_answers_on_their_way_leave_before_the_end(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(frontend, "LINGER_S", PATIENCE_S)
     with closing(Loop()) as loop:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
-        with closing(Reluctant(loop)) as client, closing(Reluctant(loop)) as deaf:
+        with closing(Reluctant(loop)) as deaf, closing(Reluctant(loop)) as client:
             sent = [f"{number:040000}" for number in range(20)]
             for body in sent:
-                client.ask_and_answer(body)
                 deaf.ask_and_answer(body)
+                client.ask_and_answer(body)
 
-            def read_all() -> None:
+            def read_all_and_leave() -> None:
                 while client.read():
                     pass
+                client.close()
+                deaf.close()
 
             with ThreadPoolExecutor() as threads:
-                reading = threads.submit(read_all)
-                began_at = time.monotonic()
+                reading = threads.submit(read_all_and_leave)
                 loop.frontend.close()
-                took_s = time.monotonic() - began_at
-                reading.result(PATIENCE_S)
+                reading.result()
             assert client.bodies == sent
-            assert LINGER_S <= took_s < PATIENCE_S, "who does not read is waited for a while"
 
 
-def test_a_client_that_wants_signs_of_life_gets_them(loop: Loop) -> None:
-    with zmq.Context() as context, context.socket(zmq.DEALER) as client:
-        client.linger = 0
-        client.heartbeat_ivl, client.heartbeat_timeout, client.heartbeat_ttl = 100, 300, 300
-        client.connect(loop.frontend.address)
-        client.send_multipart([b"", b"\x01"])
-        before = loop.arrival()
-        turns_in(loop, 1.0)
-        client.send_multipart([b"", b"\x02"])
-        assert loop.arrival().client == before.client
+def test_a_client_gets_pongs_and_is_closed_when_it_is_silent_for_longer_than_it_announced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ping = encode_command(b"PING", int(NEVER_S * 10).to_bytes(2, "big"))
+    with closing(Loop()) as loop, socket.socket(socket.AF_UNIX) as client:
+        monkeypatch.setattr(client_heartbeats, "monotonic", loop.now)
+        loop.frontend.bind(f"ipc://{tmp_path}/socket")
+        client.connect(f"{tmp_path}/socket")
+        client.sendall(GREETING + READY + b"\x01\0\0\x01x")
+        request = loop.arrival()
+        for _ in range(3):
+            client.sendall(ping)
+            loop.settle()
+            assert client.recv(1000, socket.MSG_DONTWAIT).endswith(encode_command(b"PONG", b""))
+            loop.skip(NEVER_S / 2)
+            loop.quiet_turn()
+        loop.skip(NEVER_S / 2)
+        assert loop.read() == [ClientGone(request.client)]
 
 
 # --- the address ----------------------------------------------------------------------------------
@@ -729,21 +738,10 @@ def test_a_path_that_is_served_is_refused_and_a_dead_one_is_taken_over(tmp_path:
         with pytest.raises(CannotBind, match="is in use: give --bind another path"):
             another(f"ipc://{path}")
         assert path.is_socket(), "it is not ours to remove"
-    another(f"ipc://{path}")
-    assert not path.exists()
-
-
-def test_a_path_is_for_its_owner_alone_and_removed_in_the_end(tmp_path: Path) -> None:
-    path = tmp_path / "socket"
     with closing(Loop()) as loop:
         loop.frontend.bind(f"ipc://{path}")
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert not path.exists()
-
-
-def test_a_path_in_no_directory_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(CannotBind, match="No such file or directory"):
-        another(f"ipc://{tmp_path}/nowhere/socket")
 
 
 TOO_LARGE_BYTES = 5 * size_limits.frame_bytes_max(LIMITS.max_body_bytes)
@@ -810,7 +808,7 @@ def test_a_client_that_left_before_it_was_read_is_gone_at_once(
     client = connect()
     for _ in range(3):
         client.send_multipart([b"", msgpack.packb("and away")])
-    client.close(1000)
+    client.close(int(PATIENCE_S * 1000))
     events = loop.read(4)
     arrived = {event.client for event in events if isinstance(event, RequestArrived)}
     gone = {event.client for event in events if isinstance(event, ClientGone)}

@@ -5,22 +5,20 @@ import os
 import resource
 import socket
 import stat
-import subprocess
 import sys
-import time
-from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
-from balancer.server.listener import CannotBind, Listener, NoDescriptors, descriptors_for_clients
-from tests.server.peers import PATIENCE_S
+from balancer.server import handshakes
+from balancer.server.listener import CannotBind, Listener, descriptors_for_clients
 from tests.server.test_frontend import Loop
-from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S, wait_until
 
 SIGNATURE = b"\xff" + bytes(7) + b"\x01\x7f"
 OLD_ID = b"\x01\0"
+OLD_REQUEST = b"\x01\x01" + b"\x02\0x"
 LINUX_ONLY = pytest.mark.skipif(sys.platform != "linux", reason="it is Linux that has it")
 
 
@@ -37,10 +35,7 @@ def dial(address: str) -> socket.socket:
 
 
 def accept(listener: Listener) -> socket.socket:
-    deadline = time.monotonic() + PATIENCE_S
-    while (accepted := listener.accept()) is None:
-        assert time.monotonic() < deadline, "nobody has come"
-    return accepted
+    return wait_until(listener.accept, what="a connection")
 
 
 def check_is_met(listener: Listener) -> None:
@@ -190,24 +185,19 @@ def test_who_has_left_before_is_no_accident() -> None:
                         pass
 
 
-def test_who_says_nothing_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("balancer.server.handshakes.GREETING_TIMEOUT_S", 0.1)
+def test_who_says_nothing_is_not_waited_for() -> None:
     with closing(Loop()) as loop:
         loop.frontend.bind("tcp://127.0.0.1:*")
         dial(loop.frontend.address).close()
         with dial(loop.frontend.address) as silent, dial(loop.frontend.address) as greeted:
-            greeted.sendall(OLD_ID)
             silent.sendall(SIGNATURE)
-            turn_until(loop, lambda: is_at_end(silent))
-            greeted.sendall(b"\x01\x01" + b"\x02\0x")
+            greeted.sendall(OLD_ID + OLD_REQUEST)
+            loop.arrival()
+            assert not is_at_end(silent)
+            loop.skip(handshakes.GREETING_TIMEOUT_S)
+            wait_until(lambda: is_at_end(silent), step=loop.quiet_turn)
+            greeted.sendall(OLD_REQUEST)
             assert loop.arrival().size_bytes == 1
-
-
-def turn_until(loop: Loop, is_over: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not is_over():
-        assert time.monotonic() < deadline, "it takes too long"
-        loop.turn()
 
 
 def is_at_end(client: socket.socket) -> bool:
@@ -226,14 +216,6 @@ def is_at_end(client: socket.socket) -> bool:
 # --- descriptors --------------------------------------------------------------------------------
 
 
-def test_where_descriptors_are_used_up_the_others_wait_until_some_leave() -> None:
-    script = "from tests.server.test_listener import use_up; use_up()"
-    done = subprocess.run(
-        [sys.executable, "-c", script], cwd=PROJECT, capture_output=True, text=True, timeout=60
-    )
-    assert (done.returncode, done.stdout) == (0, "served\n"), done.stderr
-
-
 def is_met(client: socket.socket) -> bool:
     """Our signature has come to it."""
     try:
@@ -242,46 +224,40 @@ def is_met(client: socket.socket) -> bool:
         return False
 
 
-def use_up() -> None:
-    """In a process of its own."""
-    loop = Loop()
-    loop.frontend.bind("tcp://127.0.0.1:*")
-    clients = [dial(loop.frontend.address) for _ in range(8)]
-    for client in clients:
-        client.setblocking(False)
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (clients[-1].fileno() + 1 + 3, hard))
-    turn_until(loop, lambda: sum(map(is_met, clients)) == 3)
-    turns, end = 0, time.monotonic() + 0.3
-    while time.monotonic() < end:
-        loop.turn()
-        turns += 1
-    assert turns < 50, "it asks again and again"
-    assert sum(map(is_met, clients)) == 3
-    for client in clients[:3]:
-        client.close()
-    turn_until(loop, lambda: all(map(is_met, clients[3:])))
-    print("served")
-
-
-def test_that_there_is_no_descriptor_left_is_told() -> None:
-    script = "from tests.server.test_listener import ask_for_more; ask_for_more()"
-    done = subprocess.run(
-        [sys.executable, "-c", script], cwd=PROJECT, capture_output=True, text=True, timeout=60
-    )
-    assert (done.returncode, done.stdout) == (0, "told\n"), done.stderr
-
-
-def ask_for_more() -> None:
-    """In a process of its own."""
-    listener = Listener("tcp://127.0.0.1:*")
-    client = dial(listener.address)
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (client.fileno() + 1, hard))
+@contextmanager
+def descriptors_left(number: int):
+    """For the length of the block this process can open only so many more."""
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    highest = max(map(int, os.listdir("/proc/self/fd")))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (highest + 1 + number, limits[1]))
+    taken = []
     try:
-        accept(listener)
-    except NoDescriptors:
-        print("told")
+        with suppress(OSError):
+            for _ in range(highest + 1 + number):
+                taken.append(os.open(os.devnull, os.O_RDONLY))
+        for _ in range(number):
+            os.close(taken.pop())
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+        for descriptor in taken:
+            os.close(descriptor)
+
+
+def test_where_descriptors_are_used_up_the_others_wait_until_some_leave() -> None:
+    with closing(Loop()) as loop, ExitStack() as stack:
+        loop.frontend.bind("tcp://127.0.0.1:*")
+        clients = [stack.enter_context(dial(loop.frontend.address)) for _ in range(8)]
+        for client in clients:
+            client.setblocking(False)
+        with descriptors_left(3):
+            wait_until(lambda: sum(map(is_met, clients)) == 3, step=loop.turn)
+            loop.assert_idle()
+            assert loop.full_at == [3]
+            assert sum(map(is_met, clients)) == 3
+            for client in clients[:3]:
+                client.close()
+            wait_until(lambda: all(map(is_met, clients[3:])), step=loop.turn)
 
 
 @pytest.mark.parametrize(

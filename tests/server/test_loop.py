@@ -3,54 +3,27 @@
 import resource
 import subprocess
 import sys
+from contextlib import closing
 
 import pytest
 
-from tests.support.processes import PROJECT
-
-LIMITS = """
-import resource
-hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-resource.setrlimit(resource.RLIMIT_NOFILE, (64, hard))
-from balancer.descriptor_limit import raise_descriptor_limit
-assert raise_descriptor_limit() == min(hard, 1 << 20)
-assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == hard, "not raised"
-"""
-
-MANY_LINKS = """
-import time
-from balancer.core.events import WorkerConnected, WorkerId
+from balancer.core.events import WorkerId
 from balancer.core.limits import Limits
 from balancer.descriptor_limit import raise_descriptor_limit
 from balancer.server.loop import SOCKETS_MAX
 from balancer.server.transport import Transport
-
-workers = 400  # libzmq's own limit, 1023 sockets, is reached at 341
-raise_descriptor_limit()
-transport = Transport(Limits(), "many", SOCKETS_MAX)
-import zmq
-context = zmq.Context()
-peer = context.socket(zmq.REP)
-peer.bind("tcp://127.0.0.1:*")
-for number in range(workers):
-    address = peer.getsockopt_string(zmq.LAST_ENDPOINT)
-    transport.links.dial(WorkerId(f"w-{number}", 1), address, is_ours=True, must_ping=False)
-connected, deadline = 0, time.monotonic() + 20
-while connected < workers and time.monotonic() < deadline:
-    events = list(transport.poll(deadline))
-    connected += sum(isinstance(event, WorkerConnected) for event in events)
-assert connected == workers, connected
-transport.close()
-context.destroy(0)
-"""
+from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S
 
 LATE_LINK = """
 import json, socket, threading
 import zmq
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
+from balancer.server import worker_socket
 from balancer.server.loop import LauncherGone, Server
 
+worker_socket.HANDSHAKE_IVL_MS = worker_socket.HEARTBEAT_TIMEOUT_MS = 600_000
 ours, theirs = socket.socketpair()
 pool = Pool(name="w", handler="jobs:handle", workers=1)
 server = Server(Config(bind="tcp://127.0.0.1:*", pools=(pool,)), theirs)
@@ -83,7 +56,6 @@ def wait_for(op):
     return next(m for m in map(json.loads, lines) if m["op"] == op)["incarnation"]
 
 threading.Thread(target=serve, daemon=True).start()
-ours.settimeout(5.0)
 lines = ours.makefile("rb")
 context = zmq.Context()
 old, new = worker(context), worker(context)
@@ -104,21 +76,29 @@ DESCRIPTORS_MAX = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 """How many this user may have; negative if there is no limit."""
 
 
-def run(code: str) -> None:
-    done = subprocess.run(
-        [sys.executable, "-c", code], cwd=PROJECT, capture_output=True, text=True, timeout=60
-    )
-    assert done.returncode == 0, done.stderr
+@pytest.fixture
+def low_limit():
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (256, DESCRIPTORS_MAX))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
-def test_the_limit_of_descriptors_is_raised_as_far_as_allowed() -> None:
-    run(LIMITS)
+def test_the_limit_of_descriptors_is_raised_as_far_as_allowed(low_limit):
+    assert raise_descriptor_limit() == min(DESCRIPTORS_MAX, 1 << 20)
+    assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == DESCRIPTORS_MAX
 
 
 @pytest.mark.skipif(0 <= DESCRIPTORS_MAX < 3000, reason="descriptors run out before sockets do")
-def test_there_are_sockets_for_more_workers_than_libzmq_allows_by_itself() -> None:
-    run(MANY_LINKS)
+def test_there_are_sockets_for_more_workers_than_libzmq_allows_by_itself(low_limit, tmp_path):
+    workers = 400  # libzmq's own limit, 1023 sockets, is reached at 341
+    raise_descriptor_limit()
+    with closing(Transport(Limits(), "many", SOCKETS_MAX)) as transport:
+        for number in range(workers):
+            worker = WorkerId(f"w-{number}", 1)
+            transport.links.dial(worker, f"ipc://{tmp_path}/none", is_ours=True, must_ping=False)
+        assert len(transport.links.open) == workers
 
 
-def test_a_link_that_comes_about_after_a_newer_one_is_released() -> None:
-    run(LATE_LINK)
+def test_a_link_that_comes_about_after_a_newer_one_is_released():
+    subprocess.run([sys.executable, "-c", LATE_LINK], cwd=PROJECT, check=True, timeout=PATIENCE_S)

@@ -33,6 +33,7 @@ from balancer.core.events import (
 from balancer.core.limits import Limits
 from balancer.histogram import from_json, quantile_s
 from balancer.launcher.log import shortened
+from balancer.server import traces
 from balancer.server.log_filter import LINES_BURST, LINES_PER_SECOND, Throttle
 from balancer.server.log_messages import LogMessage
 from balancer.server.monitoring import UNCOUNTED_MAX, Monitoring
@@ -665,14 +666,20 @@ def left_behind_bytes(do: Callable[[], None]) -> int:
     return after - before
 
 
-def test_answers_that_nobody_asks_about_take_no_room(story: Story) -> None:
-    def answer_many() -> None:
-        for number in range(4 * TRACES_MAX):
-            story.at(NOW + number, arrived(), forward(A, 1))
-            story.at(NOW + number + 0.001, None, answer(A, 1))
+@pytest.fixture
+def forgetful(monkeypatch: pytest.MonkeyPatch) -> Story:
+    """It keeps few traces, so that few requests fill its memory."""
+    monkeypatch.setattr(traces, "TRACES_MAX", 20)
+    return Story()
 
-    answer_many()
-    assert left_behind_bytes(answer_many) < 60_000
+
+def test_answers_that_nobody_asks_about_take_no_room(forgetful: Story) -> None:
+    def answer_many() -> None:
+        for number in range(2 * UNCOUNTED_MAX):
+            forgetful.at(NOW + number, arrived(), forward(A, 1))
+            forgetful.at(NOW + number + 0.001, None, answer(A, 1))
+
+    assert left_behind_bytes(answer_many) < 8_000
 
 
 @pytest.mark.parametrize(
@@ -684,13 +691,15 @@ def test_answers_that_nobody_asks_about_take_no_room(story: Story) -> None:
         [answer(A, 1, status=500)],
     ],
 )
-def test_nothing_piles_up_where_there_is_trouble_alone(story: Story, trouble: list[Action]) -> None:
+def test_nothing_piles_up_where_there_is_trouble_alone(
+    forgetful: Story, trouble: list[Action]
+) -> None:
     def much_of_it() -> None:
-        for _ in range(3 * TRACES_MAX):
-            story.at(NOW, arrived(), forward(A, 1))
-            story.at(NOW + 0.1, None, *trouble)
+        for _ in range(2 * UNCOUNTED_MAX):
+            forgetful.at(NOW, arrived(), forward(A, 1))
+            forgetful.at(NOW + 0.1, None, *trouble)
 
-    assert left_behind_bytes(much_of_it) < 30_000
+    assert left_behind_bytes(much_of_it) < 8_000
 
 
 def test_a_batch_keeps_its_worker_busy_once(story: Story) -> None:

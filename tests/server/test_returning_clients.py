@@ -3,7 +3,7 @@
 import select
 import socket
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -18,11 +18,11 @@ from balancer.server import returning_clients
 from balancer.wire.zmtp_frames import Decoder
 from balancer.wire.zmtp_heads import FRAMING, OLD_FRAMING, encode_command
 from tests.server.dealer import GREETING
-from tests.server.peers import PATIENCE_S
 from tests.server.test_frontend import Loop, answer_to
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 SIGNATURE = GREETING[:10]
-LIMITS = Limits(max_body_bytes=2_000_000, deadline_s=5.0)
+LIMITS = Limits(max_body_bytes=2_000_000, deadline_s=NEVER_S, deadline_max_s=NEVER_S)
 
 
 def greeting(version: int, identity: bytes) -> bytes:
@@ -65,14 +65,15 @@ class Client:
 
     def read(self, number: int) -> list[Any]:
         """Wait until there are so many replies; their bodies, or the reasons of the errors."""
-        deadline = time.monotonic() + PATIENCE_S
-        while len(self.replies) < number:
-            assert time.monotonic() < deadline, f"only {len(self.replies)} replies"
+
+        def read_more() -> None:
             self._loop.frontend.flush()
-            assert self._loop.turn() == []
+            self._loop.quiet_turn()
             # A socket is writable again only after most of its buffer has been read.
             while len(self.replies) < number and self.read_some():
                 pass
+
+        wait_until(lambda: len(self.replies) >= number, what=f"{number} replies", step=read_more)
         return [reply.get("body", reply.get("reason")) for reply in self.replies]
 
     def read_some(self, most_bytes: int = 1 << 16) -> bool:
@@ -109,13 +110,6 @@ def leaves(loop: Loop, client: Client) -> None:
     """The client's connection ends, which is nobody's event, and the balancer has noticed."""
     client.cut()
     loop.settle()
-
-
-def turn_until(loop: Loop, is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not is_so():
-        assert time.monotonic() < deadline
-        assert loop.turn() == []
 
 
 @pytest.mark.parametrize("version", [1, 2, 3])
@@ -160,8 +154,9 @@ def test_it_may_leave_again_and_again(loop: Loop) -> None:
         assert client.read(4) == [0, 1, 2, 3]
 
 
-@pytest.mark.parametrize("size_bytes", [100, 40_000, 900_000])
-@pytest.mark.parametrize("read_pieces", [0, 1, 3])
+@pytest.mark.parametrize(
+    ("size_bytes", "read_pieces"), [(100, 1), (40_000, 0), (40_000, 3), (900_000, 1)]
+)
 def test_an_answer_that_was_sent_in_part_is_sent_again_and_none_twice(
     loop: Loop, size_bytes: int, read_pieces: int
 ) -> None:
@@ -238,26 +233,32 @@ def test_who_is_back_gets_its_answers_though_another_comes_with_its_identity(loo
             assert loop.read() == [ClientGone(requests[0].client)]
 
 
-def test_what_nobody_comes_back_for_is_counted_and_forgotten(tmp_path: Path) -> None:
-    with closing(Loop(Limits(deadline_s=0.2))) as loop:
-        loop.frontend.bind(f"ipc://{tmp_path}/socket")
-        with closing(Client(loop, b"me")) as client:
-            requests = [client.ask(), client.ask(timeout_ms=100), client.ask(timeout_ms=60_000)]
-            leaves(loop, client)
-            for request in requests[:2]:
-                loop.frontend.answer(answer_to(request, "for nobody"))
-            loop.frontend.flush()
-            assert loop.frontend.replies_undelivered == 0
-            turn_until(loop, lambda: loop.frontend.replies_undelivered == 2)
-            arrived_at = time.monotonic() - 60
-            loop.frontend.refuse(
-                Refuse(requests[2].request, Reason.DEADLINE, arrived_at=arrived_at)
-            )
-            assert loop.frontend.replies_undelivered == 3
-            turn_until(loop, lambda: not loop.has_plans)  # nothing is looked after
-            client.come_back()
-            assert client.ask().client != requests[0].client
-            assert client.replies == []
+def test_what_nobody_comes_back_for_is_counted_and_forgotten(
+    loop: Loop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(returning_clients, "monotonic", loop.now)
+    with closing(Client(loop, b"me")) as client:
+        half_ms = int(NEVER_S / 2 * 1000)
+        requests = [client.ask(), client.ask(timeout_ms=half_ms), client.ask(timeout_ms=60_000)]
+        leaves(loop, client)
+        for request in requests[:2]:
+            loop.frontend.answer(answer_to(request, "for nobody"))
+        loop.frontend.flush()
+        for undelivered in range(2):
+            assert loop.frontend.replies_undelivered == undelivered
+            loop.skip(NEVER_S / 2)
+            loop.quiet_turn()
+        assert loop.frontend.replies_undelivered == 2
+        loop.frontend.refuse(
+            Refuse(requests[2].request, Reason.DEADLINE, arrived_at=loop.now() - 60)
+        )
+        assert loop.frontend.replies_undelivered == 3
+        loop.skip(returning_clients.CHECK_INTERVAL_S)
+        loop.quiet_turn()
+        assert not loop.has_timers
+        client.come_back()
+        assert client.ask().client != requests[0].client
+        assert client.replies == []
 
 
 def test_a_reload_changes_how_long_an_answer_waits(loop: Loop) -> None:

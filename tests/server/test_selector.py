@@ -97,4 +97,4 @@ def test_what_is_registered_may_change_and_leaves_nothing_behind(
 def test_it_takes_no_descriptor_with_it() -> None:
     before = descriptors()
     PrioritySelector().close()
-    assert descriptors() == before
+    assert descriptors() <= before

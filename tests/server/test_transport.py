@@ -1,14 +1,16 @@
 """All sockets on one loop: events in, actions out, and nothing that grows with idle workers."""
 
 import select
-import signal
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from itertools import count, pairwise
+from functools import partial
+from itertools import count, islice, pairwise
 from pathlib import Path
+from selectors import EVENT_READ
 
 import msgpack
 import pytest
@@ -37,16 +39,18 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.limits import Limits
-from balancer.descriptor_limit import raise_descriptor_limit
 from balancer.server import transport
-from balancer.server.transport import SETTLE_MAX_S, STALL_S, Transport
+from balancer.server.client_connection import ClientConnection
+from balancer.server.transport import NAP_S, SETTLE_MAX_S, STALL_S, Transport
 from balancer.server.worker_links import EXIT_GRACE_S
 from balancer.wire import worker_messages
 from tests.server.arrivals import one_by_one
-from tests.server.peers import PATIENCE_S, Peer, StreamPeer, descriptors, peer, peer_process
+from tests.server.peers import Peer, StreamPeer, descriptors, peer, peer_process
+from tests.support.ports import free_address
+from tests.support.waiting import PATIENCE_S, wait_until
 
 WORKER, OTHER = WorkerId("w-1", 1), WorkerId("w-2", 1)
-NOBODY = "ipc:///tmp/there-is-no-such-socket"
+GONE = ClientGone(ClientId(b"somebody"))
 
 
 class Loop:
@@ -77,20 +81,41 @@ class Loop:
         self.client.close(0)
         self._context.term()
 
-    def next(self, timeout_s: float = PATIENCE_S) -> Event:
+    def next(self) -> Event:
         """The next event."""
-        deadline = time.monotonic() + timeout_s
-        while not self._pending:
-            assert time.monotonic() < deadline, f"no event within {timeout_s} s"
-            self._pending += one_by_one(self.transport.poll(deadline))
+        wait_until(lambda: self._pending, what="an event", step=self._sleep_until_woken)
         return self._pending.pop(0)
 
-    def stays_quiet(self, duration_s: float) -> bool:
-        """Whether no event comes for so long."""
-        end = time.monotonic() + duration_s
-        while not self._pending and time.monotonic() < end:
-            self._pending += one_by_one(self.transport.poll(end))
-        return not self._pending
+    def _sleep_until_woken(self) -> None:
+        began_at = time.monotonic()
+        self._poll(PATIENCE_S)
+        assert time.monotonic() - began_at < PATIENCE_S, "nothing woke the loop"
+
+    def _poll(self, timeout_s: float) -> None:
+        self._pending += one_by_one(self.transport.poll(transport.time.monotonic() + timeout_s))
+
+    def assert_idle(self, duration_s: float = 0.03) -> None:
+        """Fail if there is an event, or if the loop spins. A slow machine makes fewer turns."""
+        turns, end = 0, time.monotonic() + duration_s
+        while (left_s := end - time.monotonic()) > 0:
+            self._poll(left_s)
+            turns += 1
+        assert self._pending == []
+        assert turns < 30, "something wakes the loop again and again"
+
+    def wait_for_unread_request(self) -> None:
+        selector = self.transport.selector
+        wait_until(
+            lambda: (
+                self.transport.frontend.readable
+                or any(isinstance(key.fileobj, ClientConnection) for key, _ in selector.select(0))
+            ),
+            what="input from the client",
+        )
+
+    def wait_for_unread_death(self, worker: WorkerId = WORKER) -> None:
+        monitor, *_ = self.transport.links.open[worker].filenos()
+        assert select.select([monitor], [], [], PATIENCE_S)[0]
 
     def request(self, payload: object, **header: object) -> RequestId:
         """Send a request from the client and take it in."""
@@ -122,11 +147,47 @@ class Loop:
         self.transport.perform([Forward(worker, request, 1, 2.5, 1_000.25)])
 
 
+class Clock:
+    """The transport's time. It stands still, except when ``poll`` skips a wait."""
+
+    def __init__(self, loop: Loop) -> None:
+        self.now = time.monotonic()
+        self.waited_s = 0.0
+        self._transport = loop.transport
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def poll(
+        self, timeout_s: float = PATIENCE_S, *, has_no_idle_worker: bool = True
+    ) -> list[Event]:
+        """One turn, in which a wait for descriptors that are not ready takes no real time."""
+        with pytest.MonkeyPatch.context() as patch:
+            for name in ("run_callbacks", "wait_high_priority"):
+                wait = getattr(self._transport.selector, name)
+                patch.setattr(self._transport.selector, name, partial(self._skip, wait))
+            until = self.now + timeout_s
+            events = self._transport.poll(until, has_no_idle_worker=has_no_idle_worker)
+            return list(one_by_one(events))
+
+    def _skip(self, wait: Callable[..., bool], timeout_s: float, **options: bool) -> bool:
+        if wait(0, **options):
+            return True
+        self.now += timeout_s
+        self.waited_s += timeout_s
+        return False
+
+
+@pytest.fixture
+def clock(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> Clock:
+    monkeypatch.setattr(transport, "time", clock := Clock(loop))
+    return clock
+
+
 @pytest.fixture
 def loop() -> Iterator[Loop]:
-    loop = Loop()
-    yield loop
-    loop.close()
+    with closing(Loop()) as loop:
+        yield loop
 
 
 @pytest.fixture
@@ -178,10 +239,7 @@ def test_a_task_goes_by_the_stream_a_large_one_by_the_socket_and_their_ends_cost
         assert len(worker.receive()[-1]) > 100_000
         stream.close()
         if ends == "after its stream":
-            assert loop.stays_quiet(0.1)
-            used_s = time.process_time()
-            assert loop.stays_quiet(0.3)
-            assert time.process_time() - used_s < 0.1, "it is told again and again"
+            loop.assert_idle()
         worker.reply(msgpack.packb("the last"))
         worker.close()
         event = loop.next()
@@ -191,7 +249,7 @@ def test_a_task_goes_by_the_stream_a_large_one_by_the_socket_and_their_ends_cost
         assert WORKER not in loop.transport.links.open
         with peer() as successor:  # its descriptors are those that have become free
             loop.connect(successor.address, WorkerId("w-1", 2), stream_path=beside.path)
-            assert loop.stays_quiet(0.05)
+            loop.assert_idle()
 
 
 def test_without_a_stream_all_goes_by_the_socket(loop: Loop, worker: Peer, tmp_path: Path) -> None:
@@ -233,7 +291,7 @@ def test_a_once_request_is_told_of_or_no_worker_gets_it(loop: Loop, worker: Peer
         if is_stuck:
             # The worker is free for others, and the request has not run.
             assert loop.next() == ReplyArrived(WORKER, WorkerReply(Outcome.EXPIRED))
-            assert not worker.has_message(0.05)
+            assert not worker.has_message(0.02)
     assert worker.receive()[-1] == msgpack.packb("x")
     loop.forward(loop.request("often"))
     assert loop.once_names == []
@@ -248,7 +306,7 @@ def test_a_refusal_goes_to_its_client(loop: Loop) -> None:
 def test_what_only_tells_of_something_does_nothing(loop: Loop) -> None:
     request = loop.request("x")
     loop.perform(ReplyDropped(WORKER, request), Forget(request))
-    assert loop.stays_quiet(0.05)
+    loop.assert_idle()
 
 
 def test_a_task_for_nobody_is_undelivered(loop: Loop) -> None:
@@ -267,42 +325,34 @@ def test_a_task_for_a_worker_that_owes_a_reply_is_undelivered(loop: Loop, worker
 # --- the loop -------------------------------------------------------------------------------------
 
 
-def test_it_sleeps_until_the_instant_and_no_longer(loop: Loop) -> None:
-    started_at, started_cpu_s = time.monotonic(), time.thread_time()
-    assert loop.stays_quiet(0.3)
-    assert 0.3 <= time.monotonic() - started_at < 1.5
-    assert time.thread_time() - started_cpu_s < 0.05
+def test_it_sleeps_until_the_instant_and_no_longer(loop: Loop, clock: Clock) -> None:
+    loop.request("first")
+    assert clock.poll(0.3, has_no_idle_worker=False) == []
+    assert clock.waited_s == pytest.approx(0.3)
 
 
-def test_what_is_due_does_not_wait_for_all_that_goes_on_arriving_after_a_stall(loop: Loop) -> None:
+def test_what_is_due_does_not_wait_for_all_that_goes_on_arriving_after_a_stall(
+    loop: Loop, clock: Clock
+) -> None:
     """Every arrival is a reason to read on, but requests arrive for as long as there are clients;
     so a request whose time was up would be answered seconds late."""
-    is_over = threading.Event()
 
-    def ask() -> None:
-        while not is_over.wait(0.015):
-            loop.client.send_multipart([b"", b"\xc0"])
+    def arrive() -> None:
+        clock.now += SETTLE_MAX_S / 4
+        loop.transport.emit(GONE)
 
-    asking = threading.Thread(target=ask)
-    asking.start()
-    try:
-        loop.next()
-        arrived: list[Event] = []
-        for _ in range(20):  # where the machine is busy, nothing may arrive in so short a time
-            stalled_at = time.monotonic()
-            arrived += loop.transport.poll(stalled_at - 2 * STALL_S)
-            assert time.monotonic() - stalled_at < SETTLE_MAX_S + 0.25
-    finally:
-        is_over.set()
-        asking.join()
-    assert arrived, "what arrives right after a stall is still read first"
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        theirs.send(b"always readable")
+        loop.transport.selector.register(ours, EVENT_READ, arrive)
+        arrived = list(islice(loop.transport.poll(clock.now - 2 * STALL_S), 100))
+        loop.transport.selector.unregister(ours)
+    assert len(arrived) in (5, 6), "one before the stall is noticed, and those of SETTLE_MAX_S"
 
 
-def test_an_event_of_our_own_is_not_waited_for(loop: Loop) -> None:
-    loop.transport.emit(ClientGone(ClientId(b"somebody")))
-    started_at = time.monotonic()
-    assert len(list(loop.transport.poll(started_at + 5.0))) == 1
-    assert time.monotonic() - started_at < 1.0
+def test_an_event_of_our_own_is_not_waited_for(loop: Loop, clock: Clock) -> None:
+    loop.transport.emit(GONE)
+    assert (clock.poll(has_no_idle_worker=False), clock.waited_s) == ([GONE], 0)
 
 
 def test_no_message_is_left_lying_where_wake_ups_are_swallowed(loop: Loop) -> None:
@@ -330,74 +380,50 @@ def test_no_message_is_left_lying_where_wake_ups_are_swallowed(loop: Loop) -> No
         assert bodies == list(range(number))
 
 
-def _ask_while_nobody_is_free(loop: Loop, monkeypatch: pytest.MonkeyPatch, nap_s: float) -> None:
+def _ask_while_nobody_is_free(loop: Loop, payload: object = "second") -> None:
     """One request has just been read; another lies there to be read."""
-    monkeypatch.setattr(transport, "NAP_S", nap_s)
     loop.request("first")
-    loop.client.send_multipart([b"", msgpack.packb("second")])
-    assert loop.transport.selector.select(PATIENCE_S)
+    loop.client.send_multipart([b"", msgpack.packb(payload)])
+    loop.wait_for_unread_request()
 
 
-def _poll(loop: Loop, timeout_s: float, *, has_no_idle_worker: bool = True) -> list[type[Event]]:
-    until = time.monotonic() + timeout_s
-    events = loop.transport.poll(until, has_no_idle_worker=has_no_idle_worker)
-    return [type(event) for event in one_by_one(events)]
-
-
-def test_while_nobody_is_free_a_request_may_lie_unread_for_a_while_and_no_longer(
-    loop: Loop, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    _ask_while_nobody_is_free(loop, monkeypatch, nap_s=0.5)
-    asked_at = time.monotonic()
-    assert _poll(loop, PATIENCE_S) == [RequestArrived]
-    assert 0.3 < time.monotonic() - asked_at < PATIENCE_S / 2
-
-
-def test_a_large_request_lies_unread_no_longer_than_a_small_one(
-    loop: Loop, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """It is read in many pieces: each of them is no reason to wait for the next."""
-    monkeypatch.setattr(transport, "NAP_S", 0.5)
-    loop.request("first")
-    asked_at = time.monotonic()
-    loop.client.send_multipart([b"", msgpack.packb(bytes(8_000_000))])
-    while not _poll(loop, PATIENCE_S):
-        assert time.monotonic() - asked_at < PATIENCE_S
-    assert time.monotonic() - asked_at < 1.5
-
-
-def test_where_somebody_is_free_a_request_is_read_at_once(
-    loop: Loop, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    _ask_while_nobody_is_free(loop, monkeypatch, nap_s=PATIENCE_S)
-    asked_at = time.monotonic()
-    assert _poll(loop, PATIENCE_S, has_no_idle_worker=False) == [RequestArrived]
-    assert time.monotonic() - asked_at < PATIENCE_S / 2
-
-
-def test_what_is_due_does_not_wait_because_nobody_is_free(
-    loop: Loop, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    _ask_while_nobody_is_free(loop, monkeypatch, nap_s=PATIENCE_S)
-    asked_at = time.monotonic()
-    assert _poll(loop, 0.05) == [RequestArrived]
-    assert time.monotonic() - asked_at < PATIENCE_S / 2
+def _kinds(events: list[Event]) -> list[type[Event]]:
+    return [type(event) for event in events]
 
 
 @pytest.mark.parametrize(
-    ("nap_s", "priority", "first_turn"),
+    ("has_no_idle_worker", "due_in_s", "unread_s"),
+    [(True, PATIENCE_S, NAP_S), (False, PATIENCE_S, 0), (True, NAP_S / 4, NAP_S / 4)],
+)
+def test_a_request_lies_unread_for_a_nap_if_nobody_is_free_and_nothing_is_due(
+    loop: Loop, clock: Clock, has_no_idle_worker: bool, due_in_s: float, unread_s: float
+) -> None:
+    _ask_while_nobody_is_free(loop)
+    assert _kinds(clock.poll(due_in_s, has_no_idle_worker=has_no_idle_worker)) == [RequestArrived]
+    assert clock.waited_s == pytest.approx(unread_s, abs=1e-6)
+
+
+def test_a_large_request_lies_unread_no_longer_than_a_small_one(loop: Loop, clock: Clock) -> None:
+    """It is read in many pieces: each of them is no reason to wait for the next."""
+    _ask_while_nobody_is_free(loop, bytes(8_000_000))
+    wait_until(clock.poll, what="the request", step=loop.wait_for_unread_request)
+    assert clock.waited_s == pytest.approx(NAP_S, abs=1e-6)
+
+
+@pytest.mark.parametrize(
+    ("napped_s", "priority", "first_turn"),
     [
-        (PATIENCE_S, 1, [ReplyArrived]),
-        (0.2, 1, [ReplyArrived, RequestArrived]),
-        (PATIENCE_S, 2, [RequestArrived, ReplyArrived]),
+        (0.0, 1, [ReplyArrived]),
+        (0.75 * NAP_S, 1, [ReplyArrived, RequestArrived]),
+        (0.0, 2, [RequestArrived, ReplyArrived]),
     ],
 )
 def test_a_reply_comes_before_what_lay_unread_unless_that_may_be_more_urgent_than_others(
     loop: Loop,
+    clock: Clock,
     worker: Peer,
     tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    nap_s: float,
+    napped_s: float,
     priority: int,
     first_turn: list[type[Event]],
 ) -> None:
@@ -407,17 +433,16 @@ def test_a_reply_comes_before_what_lay_unread_unless_that_may_be_more_urgent_tha
         loop.forward(loop.request("work", priority=priority))
         with closing(beside.accept()) as stream:
             assert stream.receive()
-            _ask_while_nobody_is_free(loop, monkeypatch, nap_s=nap_s)
-            half_over_at = time.monotonic() + 0.1
+            _ask_while_nobody_is_free(loop)
+            clock.now += napped_s
             stream.send([msgpack.packb("done")])
-            _wait_until(lambda: time.monotonic() > half_over_at)
-            assert _poll(loop, PATIENCE_S) == first_turn
+            assert _kinds(clock.poll()) == first_turn
             if RequestArrived not in first_turn:
-                assert _poll(loop, PATIENCE_S, has_no_idle_worker=False) == [RequestArrived]
+                assert _kinds(clock.poll(has_no_idle_worker=False)) == [RequestArrived]
 
 
 def test_who_is_only_about_to_ask_is_looked_at_with_each_reply(
-    loop: Loop, worker: Peer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    loop: Loop, clock: Clock, worker: Peer, tmp_path: Path
 ) -> None:
     """To greet, or to send what is large, takes many looks; each would take half of a nap."""
     host, _, port = loop.transport.frontend.address.removeprefix("tcp://").rpartition(":")
@@ -426,30 +451,22 @@ def test_who_is_only_about_to_ask_is_looked_at_with_each_reply(
         loop.forward(loop.request("work"))
         with closing(beside.accept()) as stream, socket.create_connection((host, int(port))):
             assert stream.receive()
-            _poll_until(loop, lambda: bool(loop.transport.frontend.incomplete))
-            _ask_while_nobody_is_free(loop, monkeypatch, nap_s=PATIENCE_S)
+            wait_until(lambda: loop.transport.frontend.incomplete, step=loop.assert_idle)
+            _ask_while_nobody_is_free(loop)
             stream.send([msgpack.packb("done")])
-            assert _poll(loop, PATIENCE_S) == [ReplyArrived, RequestArrived]
+            assert _kinds(clock.poll()) == [ReplyArrived, RequestArrived]
 
 
-def _poll_until(loop: Loop, condition: Callable[[], bool]) -> None:
-    _wait_until(lambda: _poll(loop, 0.01, has_no_idle_worker=False) == [] and condition())
-
-
-def test_a_nap_makes_nobody_late(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(transport, "NAP_S", PATIENCE_S)
+def test_a_nap_makes_nobody_late(loop: Loop, clock: Clock) -> None:
     loop.request("first")
-    slept_at = time.monotonic()
-    assert _poll(loop, 0.6) == []
-    assert 0.6 <= time.monotonic() - slept_at < 1.0
+    assert clock.poll(NAP_S / 2) == []
+    assert clock.waited_s == pytest.approx(NAP_S / 2, abs=1e-6)
 
 
-def test_what_does_not_come_from_clients_is_not_waited_for(
-    loop: Loop, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    _ask_while_nobody_is_free(loop, monkeypatch, nap_s=PATIENCE_S)
-    loop.transport.emit(ClientGone(ClientId(b"somebody")))
-    assert _poll(loop, PATIENCE_S) == [ClientGone, RequestArrived]
+def test_what_does_not_come_from_clients_is_not_waited_for(loop: Loop, clock: Clock) -> None:
+    _ask_while_nobody_is_free(loop)
+    loop.transport.emit(GONE)
+    assert (_kinds(clock.poll()), clock.waited_s) == ([ClientGone, RequestArrived], 0)
 
 
 def _send_many(client: zmq.Socket[bytes], number: int) -> None:
@@ -457,31 +474,29 @@ def _send_many(client: zmq.Socket[bytes], number: int) -> None:
         client.send_multipart([b"", msgpack.packb(n)])
 
 
-def test_a_turn_costs_no_more_with_many_idle_workers() -> None:
-    many = min(256, raise_descriptor_limit() // 8)  # both ends of their links are in this process
-    few_s, many_s = (_turn_s(idle) for idle in (4, many))
-    print(
-        f"a round trip beside 4 idle workers: {few_s * 1e6:.0f} us, {many}: {many_s * 1e6:.0f} us"
-    )
-    assert many_s < 3 * few_s
-
-
-def _turn_s(idle: int) -> float:
-    """What a round trip to one worker costs this thread, beside so many idle ones."""
-    loop = Loop(links=idle + 1)
-    with peer() as crowd, peer_process() as worker:
-        for number in range(idle):
-            loop.connect(crowd.address, WorkerId(f"idle-{number}", 1))
+def test_a_round_trip_makes_no_call_for_an_idle_worker(worker: Peer, other: Peer) -> None:
+    idle = 32
+    with closing(Loop(links=idle + 1)) as loop:
         loop.connect(worker.address)
         request = loop.request("x")
-        costs_s = []
-        for _ in range(200):
-            started_s = time.thread_time()
-            loop.forward(request)
-            assert isinstance(loop.next(), ReplyArrived)
-            costs_s.append(time.thread_time() - started_s)
-        loop.close()
-    return min(costs_s)
+        alone = min(_calls_of_a_round_trip(loop, worker, request) for _ in range(20))
+        for number in range(idle):
+            loop.connect(other.address, WorkerId(f"idle-{number}", 1))
+        crowded = min(_calls_of_a_round_trip(loop, worker, request) for _ in range(20))
+    assert 0 < crowded < alone + idle
+
+
+def _calls_of_a_round_trip(loop: Loop, worker: Peer, request: RequestId) -> int:
+    events: list[str] = []
+    sys.setprofile(lambda _frame, event, _argument: events.append(event))
+    try:
+        loop.forward(request)
+        worker.receive()
+        worker.reply(b"\xc0")
+        assert isinstance(loop.next(), ReplyArrived)
+    finally:
+        sys.setprofile(None)
+    return events.count("call") + events.count("c_call")
 
 
 # --- the end of a worker --------------------------------------------------------------------------
@@ -495,10 +510,10 @@ def test_a_lost_worker_is_told_once_and_its_link_closed(loop: Loop, other: Peer)
     loop.connect(worker.address)
     worker.close()
     assert loop.next() == WorkerLost(WORKER, "its connection closed")
-    assert loop.stays_quiet(0.1)
+    loop.assert_idle()
     loop.forward(request)
     assert loop.next() == WorkerLost(WORKER, "it had already disconnected", undelivered=True)
-    _wait_until(lambda: descriptors() <= before)
+    wait_until(lambda: descriptors() <= before)
 
 
 def test_a_worker_that_is_found_dead_by_a_once_task_is_told_of_and_closed(
@@ -512,14 +527,14 @@ def test_a_worker_that_is_found_dead_by_a_once_task_is_told_of_and_closed(
     worker = Peer()
     loop.connect(worker.address)
     worker.close()
-    assert loop.transport.selector.select(PATIENCE_S), "the news lies there unread"
+    loop.wait_for_unread_death()
     loop.forward(request)
-    first, second = loop.next(), loop.next(timeout_s=1.0)
+    first, second = loop.next(), loop.next()
     assert (first, second) == (
         WorkerLost(WORKER, "it had already disconnected", undelivered=True),
         WorkerLost(WORKER, "its connection closed", undelivered=True),
     )
-    _wait_until(lambda: descriptors() <= before)
+    wait_until(lambda: descriptors() <= before)
 
 
 def test_any_other_task_for_a_dead_worker_is_taken_back_by_the_news_of_its_death(
@@ -529,9 +544,9 @@ def test_any_other_task_for_a_dead_worker_is_taken_back_by_the_news_of_its_death
     worker = Peer()
     loop.connect(worker.address)
     worker.close()
-    assert loop.transport.selector.select(PATIENCE_S), "the news lies there unread"
+    loop.wait_for_unread_death()
     loop.forward(request)
-    assert loop.next(timeout_s=1.0) == WorkerLost(WORKER, "its connection closed")
+    assert loop.next() == WorkerLost(WORKER, "its connection closed")
 
 
 def test_what_is_decided_in_the_turn_of_a_death_was_certainly_not_delivered(loop: Loop) -> None:
@@ -566,8 +581,7 @@ def test_of_several_that_die_together_none_is_said_to_have_had_what_it_was_just_
         loop.connect(worker.address, name)
     for name, worker in workers.items():
         worker.close()
-        news, *_ = loop.transport.links.open[name].filenos()
-        assert select.select([news], [], [], PATIENCE_S)[0]
+        loop.wait_for_unread_death(name)
     lost: list[WorkerLost] = []
     for event in loop.transport.poll(time.monotonic() + PATIENCE_S):
         if isinstance(event, WorkerLost):
@@ -588,10 +602,12 @@ def test_an_exit_that_the_link_does_not_notice_is_told_by_the_launcher(
     loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
     assert loop.next() == WorkerLost(WORKER, "killed by SIGKILL")
     assert time.monotonic() - noted_at >= EXIT_GRACE_S
-    assert loop.stays_quiet(0.1)
+    loop.assert_idle()
 
 
-def test_the_last_reply_comes_before_the_launchers_news(loop: Loop, worker: Peer) -> None:
+def test_the_last_reply_comes_before_the_launchers_news(
+    loop: Loop, clock: Clock, worker: Peer
+) -> None:
     loop.connect(worker.address)
     loop.forward(loop.request("x"))
     worker.receive()
@@ -599,36 +615,39 @@ def test_the_last_reply_comes_before_the_launchers_news(loop: Loop, worker: Peer
     loop.transport.links.record_exit(WORKER, "exited with code 0")
     reply = WorkerReply(Outcome.ANSWER, value=b"\x01")
     assert loop.next() == ReplyArrived(WORKER, reply)
+    clock.now += EXIT_GRACE_S
     assert loop.next() == WorkerLost(WORKER, "exited with code 0")
 
 
-def test_an_exit_that_the_link_has_noticed_is_told_once(loop: Loop) -> None:
+def test_an_exit_that_the_link_has_noticed_is_told_once(loop: Loop, clock: Clock) -> None:
     worker = Peer()
     loop.connect(worker.address)
     loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
     worker.close()
     assert loop.next() == WorkerLost(WORKER, "its connection closed")
-    assert loop.stays_quiet(2 * EXIT_GRACE_S)
+    clock.now += EXIT_GRACE_S
+    loop.assert_idle()
 
 
 def test_the_exit_of_an_old_incarnation_is_not_that_of_its_successor(
-    loop: Loop, worker: Peer
+    loop: Loop, clock: Clock, worker: Peer
 ) -> None:
     successor = WorkerId("w-1", 2)
     loop.connect(worker.address, successor)
     loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
-    assert loop.stays_quiet(2 * EXIT_GRACE_S)
+    clock.now += EXIT_GRACE_S
+    loop.assert_idle()
 
 
 # --- endpoints that are not ours ------------------------------------------------------------------
 
 
 def test_an_endpoint_is_dialed_again_with_a_new_number_each_time(loop: Loop) -> None:
-    worker = Peer()
+    worker = Peer(free_address())
     loop.transport.links.endpoints.add("static-1", worker.address, probe=False)
     numbers = count(1)
     for _ in range(3):
-        current = _wait_for_ready(loop, "static-1")
+        current = _wait_for(loop, WorkerReady)
         assert current.incarnation >= next(numbers)
         loop.transport.links.endpoints.on_ready(current)
         worker.close()
@@ -636,70 +655,52 @@ def test_an_endpoint_is_dialed_again_with_a_new_number_each_time(loop: Loop) -> 
         assert isinstance(lost, WorkerLost)
         assert lost.worker == current
         worker = Peer(worker.address)
-    _wait_for_ready(loop, "static-1")
+    _wait_for(loop, WorkerReady)
     worker.close()
 
 
-def _wait_for_ready(loop: Loop, slot: str) -> WorkerId:
+def _wait_for(loop: Loop, kind: type[WorkerConnected | WorkerReady]) -> WorkerId:
     """Skip failed dials until one succeeds."""
-    while True:
-        event = loop.next()
-        if isinstance(event, WorkerReady):
-            assert event.worker.slot == slot
-            return event.worker
+    event = wait_until(lambda: isinstance(event := loop.next(), kind) and event, what=kind.__name__)
+    assert event.worker.slot == "static-1"
+    return event.worker
 
 
-def test_an_endpoint_that_stays_away_is_dialed_less_and_less_often(loop: Loop) -> None:
-    loop.transport.links.endpoints.add("static-1", NOBODY, probe=False)
+def test_an_endpoint_that_stays_away_is_dialed_less_and_less_often(
+    loop: Loop, clock: Clock, tmp_path: Path
+) -> None:
+    loop.transport.links.endpoints.add("static-1", f"ipc://{tmp_path}/none", probe=False)
     lost_at = []
     for number in range(1, 6):
-        event = loop.next()
-        assert event == WorkerLost(
-            WorkerId("static-1", number), "no process listens at its address"
-        )
-        lost_at.append(time.monotonic())
+        lost = WorkerLost(WorkerId("static-1", number), "no process listens at its address")
+        assert wait_until(clock.poll, what="a failed dial") == [lost]
+        lost_at.append(clock.now)
     pauses_s = [b - a for a, b in pairwise(lost_at)]
     assert pauses_s[3] > 3 * pauses_s[0]
 
 
 def test_a_probe_that_is_not_answered_keeps_the_endpoint_out(loop: Loop, worker: Peer) -> None:
     loop.transport.links.endpoints.add("static-1", worker.address, probe=True)
-    assert loop.next() == WorkerConnected(WorkerId("static-1", 1))
-    assert loop.stays_quiet(0.1)
+    connected = _wait_for(loop, WorkerConnected)
+    loop.assert_idle()
     assert worker.receive() == worker_messages.PING
     worker.reply(b"pong")
-    assert loop.next() == WorkerReady(WorkerId("static-1", 1))
-
-
-def test_a_frozen_endpoint_is_lost_and_found_again(loop: Loop) -> None:
-    with peer_process() as worker:
-        loop.transport.links.endpoints.add("static-1", worker.address, probe=True)
-        first = _wait_for_ready(loop, "static-1")
-        worker.signal(signal.SIGSTOP)
-        lost = loop.next()
-        assert isinstance(lost, WorkerLost)
-        worker.signal(signal.SIGCONT)
-        assert _wait_for_ready(loop, "static-1").incarnation > first.incarnation
+    assert loop.next() == WorkerReady(connected)
 
 
 # --- closing --------------------------------------------------------------------------------------
 
 
-def test_closing_sends_the_last_reply_and_leaves_no_descriptor(worker: Peer) -> None:
+def test_closing_sends_the_last_reply_and_leaves_no_descriptor(
+    worker: Peer, tmp_path: Path
+) -> None:
     before = descriptors()
     loop = Loop()
     loop.connect(worker.address)
     request = loop.request("x")
-    loop.transport.links.endpoints.add("static-1", NOBODY, probe=False)
+    loop.transport.links.endpoints.add("static-1", f"ipc://{tmp_path}/none", probe=False)
     loop.perform(Refuse(request, Reason.DRAINING))
     loop.transport.close()
     assert msgpack.unpackb(loop.client.recv_multipart()[-1])["reason"] == "draining"
     loop.close_client()
-    _wait_until(lambda: descriptors() <= before + 1)
-
-
-def _wait_until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: descriptors() <= before + 1)

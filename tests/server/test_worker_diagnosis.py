@@ -1,31 +1,42 @@
 """What the diagnosis finds at an address."""
 
 import os
-import sched
 import selectors
 import socketserver
 from http.server import BaseHTTPRequestHandler
+from itertools import count
 
 import pytest
 import zmq
 
 from balancer.server.static_workers import Endpoints
 from balancer.server.worker_diagnosis import NO_LISTENER, Diagnosis
-from balancer.wire.worker_handshake import CURRENT, Capabilities
+from balancer.wire.worker_handshake import CURRENT, OPTIONAL_TIMEOUT_S, Capabilities
 from tests.server.old_workers import GREETING_3_0, READY, SIGNATURE, old_worker, sending, serving
 from tests.server.peers import peer
 from tests.support.ports import free_address
+from tests.support.waiting import wait_until
 
 
-def diagnose(address):
-    results, timers = [], sched.scheduler()
+def diagnose(address, times_out=lambda number, delay_s: False):
+    """The result. The timers that ``times_out`` chooses fire at once, the others never. Timer 0
+    waits for the connection, timer 1 for the first bytes."""
+    results, due, numbers = [], [], count()
+
+    def after(delay_s, call):
+        if times_out(next(numbers), delay_s):
+            due.append(call)
+
+    def turn():
+        for key, _ in selector.select(0 if due else 0.01):
+            key.data()
+        if due:
+            due.pop(0)()
+
     with selectors.DefaultSelector() as selector:
-        Diagnosis(selector, lambda s, call: timers.enter(s, 0, call), results.append).start(address)
-        while (wait_s := timers.run(blocking=False)) is not None and not results:
-            for key, _ in selector.select(wait_s):
-                key.data()
+        Diagnosis(selector, after, results.append).start(address)
+        (result,) = wait_until(lambda: results, what="a result", step=turn)
         assert not selector.get_map()
-    (result,) = results
     return result
 
 
@@ -42,13 +53,18 @@ def test_a_current_worker_is_found_and_gets_no_message(address):
         (old_worker(1), False, False),
         (sending(b"\x05\x00name"), False, False),
         (old_worker(2), False, False),
-        (old_worker(3), True, False),
         (sending(GREETING_3_0 + READY + b"\x04\x05\x04PONG"), True, True),
     ],
 )
 def test_old_versions_are_told_apart(handler, sends_ready, answers_heartbeats):
     with serving(handler) as address:
         assert diagnose(address) == Capabilities(sends_ready, answers_heartbeats)
+
+
+def test_a_worker_of_version_3_0_may_wait_for_us_and_ignore_heartbeats():
+    with serving(old_worker(3)) as address:
+        found = diagnose(address, lambda _, delay_s: delay_s == OPTIONAL_TIMEOUT_S)
+    assert found == Capabilities(sends_ready=True, answers_heartbeats=False)
 
 
 @pytest.mark.parametrize("name", ["PUB", "SUB", "PUSH", "PULL", "REQ", "DEALER", "PAIR", "ROUTER"])
@@ -70,11 +86,9 @@ def test_a_security_mechanism_is_named(mechanism):
 @pytest.mark.parametrize(
     ("handler", "reason"),
     [
-        (BaseHTTPRequestHandler, "speaks HTTP"),
         (sending(b"HTTP/1.1 400 Bad Request\r\n\r\n"), "speaks HTTP"),
         (sending(b"SSH-2.0-Server\r\n"), "does not speak"),
         (sending(b"\x05\0\0\0\x0a8.0\0"), "does not speak"),
-        (sending(b""), "does not answer"),
         (socketserver.BaseRequestHandler, "closes"),
         (sending(SIGNATURE + b"\x01\x07"), "type is PULL"),
         (sending(SIGNATURE + b"\x01\xf0"), "does not speak"),
@@ -85,6 +99,16 @@ def test_a_security_mechanism_is_named(mechanism):
 def test_other_servers_are_described(handler, reason):
     with serving(handler) as address:
         assert reason in diagnose(address)
+
+
+def test_a_web_server_that_waits_for_a_whole_request_is_described():
+    with serving(BaseHTTPRequestHandler) as address:
+        assert "speaks HTTP" in diagnose(address, lambda number, _: number == 1)
+
+
+def test_a_silent_server_is_described():
+    with serving(sending(b"")) as address:
+        assert "does not answer" in diagnose(address, lambda number, _: number >= 1)
 
 
 def test_a_wrong_port_or_path_is_described(tmp_path):

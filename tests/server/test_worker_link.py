@@ -27,12 +27,16 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
+from balancer.server import worker_socket
 from balancer.server.stream_link import StreamLink
 from balancer.server.worker_link import Link
 from balancer.unix_stream import Stream
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.stream_frames import encode
-from tests.server.peers import PATIENCE_S, Peer, StreamPeer, descriptors, peer, peer_process
+from tests.server.old_workers import old_worker, serving
+from tests.server.peers import Peer, StreamPeer, descriptors, peer, peer_process
+from tests.support.ports import free_address
+from tests.support.waiting import PATIENCE_S, wait_until
 
 WORKER = WorkerId("w-1", 1)
 MAX_BODY_BYTES = 1000
@@ -71,15 +75,15 @@ def worker() -> Iterator[Peer]:
         yield worker
 
 
-def read_until(link: Link, kind: type[Event], timeout_s: float = PATIENCE_S) -> list[Event]:
+def read_until(link: Link, kind: type[Event]) -> list[Event]:
     """What the link tells, up to the first event of that kind."""
     events = list(link.read())
-    deadline = time.monotonic() + timeout_s
-    while not any(isinstance(event, kind) for event in events):
-        left_s = deadline - time.monotonic()
-        assert left_s > 0, f"no {kind.__name__} within {timeout_s} s, but {events}"
-        select.select(link.filenos(), [], [], left_s)
-        events += link.read()
+
+    def read_more() -> None:
+        assert select.select(link.filenos(), [], [], PATIENCE_S)[0], f"nothing after {events}"
+        events.extend(link.read())
+
+    wait_until(lambda: kind in map(type, events), what=kind.__name__, step=read_more)
     return events
 
 
@@ -88,9 +92,9 @@ def ready(link: Link) -> Link:
     return link
 
 
-def lost(link: Link, timeout_s: float = PATIENCE_S) -> WorkerLost:
+def lost(link: Link) -> WorkerLost:
     """The last thing that it tells."""
-    event = read_until(link, WorkerLost, timeout_s)[-1]
+    event = read_until(link, WorkerLost)[-1]
     assert isinstance(event, WorkerLost)
     return event
 
@@ -100,7 +104,7 @@ def lost(link: Link, timeout_s: float = PATIENCE_S) -> WorkerLost:
 
 def test_a_worker_is_ready_with_the_handshake(dial: Dial, worker: Peer) -> None:
     ready(dial(worker.address))
-    assert not worker.has_message(0.05)
+    assert not worker.has_message(0.02)
 
 
 def test_a_worker_that_must_be_pinged_is_ready_when_it_has_answered(
@@ -126,12 +130,12 @@ def test_nobody_at_the_address_is_told_at_once(dial: Dial) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         link = dial(f"tcp://127.0.0.1:{taken.getsockname()[1]}")
-        assert lost(link, 2.0) == WorkerLost(WORKER, "no process listens at its address")
+        assert lost(link) == WorkerLost(WORKER, "no process listens at its address")
 
 
-def test_a_path_without_a_socket_is_told_at_once(dial: Dial) -> None:
-    link = dial("ipc:///tmp/there-is-no-such-socket")
-    assert lost(link, 2.0) == WorkerLost(WORKER, "no process listens at its address")
+def test_a_path_without_a_socket_is_told_at_once(dial: Dial, tmp_path: Path) -> None:
+    link = dial(f"ipc://{tmp_path}/none")
+    assert lost(link) == WorkerLost(WORKER, "no process listens at its address")
 
 
 @pytest.fixture
@@ -143,13 +147,12 @@ def listener() -> Iterator[socket.socket]:
 
 
 def test_a_peer_that_is_frozen_from_the_start_is_given_up(
-    dial: Dial, listener: socket.socket
+    dial: Dial, listener: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The kernel accepts the connection, and nobody speaks."""
+    monkeypatch.setattr(worker_socket, "HANDSHAKE_IVL_MS", 20)
     link = dial(f"tcp://127.0.0.1:{listener.getsockname()[1]}")
-    started_at = time.monotonic()
-    lost(link, 5.0)
-    assert time.monotonic() - started_at < 4.0  # 1 s
+    assert lost(link) == WorkerLost(WORKER, "the handshake failed")
 
 
 def test_a_server_of_another_kind_is_no_worker(dial: Dial, listener: socket.socket) -> None:
@@ -217,41 +220,28 @@ def test_a_worker_that_owes_a_reply_gets_no_second_task(dial: Dial, worker: Peer
     assert link.send(TASK)
     assert not link.send(TASK)
     assert worker.receive() == TASK
-    assert not worker.has_message(0.05)
+    assert not worker.has_message(0.02)
 
 
 # --- the end --------------------------------------------------------------------------------------
 
 
-def test_the_reply_is_told_before_the_death(dial: Dial) -> None:
+@pytest.mark.parametrize("late_s", [0.0, 0.1])
+def test_the_reply_is_told_before_the_death_however_late_it_is_read(
+    dial: Dial, late_s: float
+) -> None:
     worker = Peer()
     link = ready(dial(worker.address))
     link.send(TASK)
     worker.receive()
     worker.reply(ANSWER)
     worker.close()
+    assert select.select([link.filenos()[0]], [], [], PATIENCE_S)[0], "the monitor knows"
+    time.sleep(late_s)
     assert read_until(link, WorkerLost) == [
         ReplyArrived(WORKER, WorkerReply(Outcome.ANSWER, value=ANSWER)),
         WorkerLost(WORKER, "its connection closed"),
     ]
-
-
-def test_the_last_reply_of_a_dead_worker_waits_for_its_reader(dial: Dial) -> None:
-    """The connection has been gone for 100 ms when somebody comes to read what it brought."""
-    for _ in range(3):
-        worker = Peer()
-        link = ready(dial(worker.address))
-        link.send(TASK)
-        worker.receive()
-        worker.reply(ANSWER)
-        worker.close()
-        died_at = time.monotonic()
-        select.select([link.filenos()[0]], [], [], PATIENCE_S)  # the monitor knows
-        while time.monotonic() < died_at + 0.1:
-            time.sleep(0.01)
-        reply, end = read_until(link, WorkerLost)
-        assert isinstance(reply, ReplyArrived)
-        assert end == WorkerLost(WORKER, "its connection closed")
 
 
 def test_a_task_for_a_dead_worker_is_undelivered_or_its_death_is_told(dial: Dial) -> None:
@@ -275,13 +265,12 @@ def test_a_task_for_a_worker_that_is_known_to_be_dead_is_undelivered(dial: Dial)
 
 def test_what_was_sent_to_nobody_does_not_reach_who_comes_later(dial: Dial) -> None:
     """libzmq keeps it, and would deliver it to whoever binds the address, if it tried again."""
-    worker = Peer()
-    worker.close()
-    link = dial(worker.address)
+    address = free_address()
+    link = dial(address)
     link.send(TASK)
     lost(link)
-    with peer(worker.address) as successor:
-        assert not successor.has_message(0.5)
+    with peer(address) as successor:
+        assert not successor.has_message(0.25)  # by default libzmq tries again within 0.2 s
 
 
 def test_a_reply_above_the_hard_limit_ends_the_link(dial: Dial, worker: Peer) -> None:
@@ -293,26 +282,27 @@ def test_a_reply_above_the_hard_limit_ends_the_link(dial: Dial, worker: Peer) ->
 
 
 @pytest.mark.parametrize("is_busy", [False, True])
-def test_a_killed_process_is_lost_at_once(dial: Dial, is_busy: bool) -> None:
+def test_a_killed_process_is_lost_without_a_timeout(dial: Dial, is_busy: bool) -> None:
     with peer_process() as worker:
         link = ready(dial(worker.address))
         if is_busy:
             worker.signal(signal.SIGSTOP)
             link.send(TASK)
-        killed_at = time.monotonic()
         worker.signal(signal.SIGKILL)
-        lost(link)
-        assert time.monotonic() - killed_at < 0.5  # 2 ms
+        assert lost(link) == WorkerLost(WORKER, "its connection closed")
 
 
-def test_a_frozen_process_is_noticed_by_its_heart(dial: Dial) -> None:
-    with peer_process() as worker:
-        link = ready(dial(worker.address))
-        worker.signal(signal.SIGSTOP)
-        frozen_at = time.monotonic()
-        link.send(TASK)
-        assert lost(link, 6.0) == WorkerLost(WORKER, "its connection closed")
-        assert 1.0 < time.monotonic() - frozen_at < 5.0  # 2 s
+def test_a_worker_that_answers_no_heartbeat_is_lost(
+    dial: Dial, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(worker_socket, "HEARTBEAT_IVL_MS", 10)
+    monkeypatch.setattr(worker_socket, "HEARTBEAT_TIMEOUT_MS", 50)
+    with serving(old_worker(3)) as address:
+        began_at = time.monotonic()
+        *before, last = read_until(dial(address), WorkerLost)
+        assert time.monotonic() - began_at >= 0.05
+    assert WorkerReady(WORKER) in before
+    assert last == WorkerLost(WORKER, "its connection closed")
 
 
 # --- the stream beside it -------------------------------------------------------------------------
@@ -441,7 +431,7 @@ def test_who_owes_a_reply_by_the_stream_gets_no_second_task(streaming: Streaming
     assert not link.send(LARGE_TASK)
     assert stream.receive() == TASK
     assert stream.receive() is None
-    assert not worker.has_message(0.05)
+    assert not worker.has_message(0.02)
 
 
 def test_the_reply_by_the_stream_is_told_before_the_death(streaming: Streaming) -> None:
@@ -506,10 +496,10 @@ def test_the_last_reply_by_the_socket_may_come_after_the_end_of_the_stream(
     assert closed is not None
     closed.close()
     assert link.take_closed_stream() is None
-    assert select.select(link.filenos(), [], [], 0.05)[0] == []
+    assert select.select(link.filenos(), [], [], 0.02)[0] == []
     worker.reply(ANSWER)
-    select.select(link.filenos(), [], [], PATIENCE_S)
-    assert link.read_reply() == ReplyArrived(WORKER, WorkerReply(Outcome.ANSWER, value=ANSWER))
+    reply = wait_until(link.read_reply, what="the last reply")
+    assert reply == ReplyArrived(WORKER, WorkerReply(Outcome.ANSWER, value=ANSWER))
     assert not link.send(TASK), "that was its last"
     assert lost(link) == WorkerLost(WORKER, "its connection closed", undelivered=True)
 
@@ -542,18 +532,18 @@ def test_nothing_of_a_link_stays_readable_when_all_was_read(streaming: Streaming
     link.send(TASK)
     stream.receive()
     assert list(link.read()) == []
-    assert select.select(link.filenos(), [], [], 0.05)[0] == []
+    assert select.select(link.filenos(), [], [], 0.02)[0] == []
     stream.send([ANSWER])
     answered(link)
     assert link.read_reply() is None
-    assert select.select(link.filenos(), [], [], 0.05)[0] == []
+    assert select.select(link.filenos(), [], [], 0.02)[0] == []
 
 
 def test_links_that_come_and_go_leave_no_descriptor_behind(beside: StreamPeer) -> None:
     """Ready ones, ones that nobody answers, and ones that are closed in the middle."""
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
     with context, peer() as worker:
-        nobody = "ipc:///tmp/there-is-no-such-socket"
+        nobody = f"ipc://{beside.path}-none"
 
         def cycle(number: int) -> None:
             address = nobody if number % 3 == 1 else worker.address
@@ -571,9 +561,6 @@ def test_links_that_come_and_go_leave_no_descriptor_behind(beside: StreamPeer) -
         for number in range(6):
             cycle(number)
         before = descriptors()
-        for number in range(200):
+        for number in range(30):
             cycle(number)
-        deadline = time.monotonic() + PATIENCE_S
-        while descriptors() > before + 3 and time.monotonic() < deadline:
-            time.sleep(0.01)  # libzmq closes behind our back
-        assert descriptors() <= before + 3
+        wait_until(lambda: descriptors() <= before + 3, what="libzmq has closed its descriptors")

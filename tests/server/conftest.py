@@ -1,0 +1,14 @@
+"""No timeout of the balancer ends a connection in these tests, unless a test sets it."""
+
+import pytest
+
+from balancer.server import client_connection, handshakes, worker_socket
+from tests.support.waiting import NEVER_S
+
+
+@pytest.fixture(autouse=True)
+def no_timeouts(monkeypatch):
+    monkeypatch.setattr(handshakes, "GREETING_TIMEOUT_S", NEVER_S)
+    monkeypatch.setattr(client_connection, "READS_WITHIN_S", NEVER_S)
+    monkeypatch.setattr(worker_socket, "HANDSHAKE_IVL_MS", int(NEVER_S * 1000))
+    monkeypatch.setattr(worker_socket, "HEARTBEAT_TIMEOUT_MS", int(NEVER_S * 1000))
