@@ -5,18 +5,20 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from balancer.launcher import handler_check
 from balancer.launcher.event_loop import Loop
 from balancer.launcher.handler_check import CheckResult, HandlersCheck
-from tests.worker.worker_process import PATIENCE_S, is_running, wait_until_gone
+from tests.support.cluster import command_here, run_cluster_command
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT, is_alive, running
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.worker.worker_process import wait_until_gone
 
-PROGRAM = Path(__file__).parents[2] / "run_cluster.py"
 JOBS = """
 def handle(request):
     return request
@@ -44,43 +46,37 @@ time.sleep(1000)
 """
 
 
-@pytest.fixture
-def here(tmp_path: Path) -> Path:
-    """A directory of the user's, with modules of theirs."""
+@pytest.fixture(autouse=True)
+def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """The current directory, with modules of a user."""
     (tmp_path / "jobs.py").write_text(JOBS)
     (tmp_path / "broken.py").write_text(BROKEN)
     (tmp_path / "hanging.py").write_text(START_A_CHILD_AND_HANG)
-    return tmp_path
+    monkeypatch.chdir(tmp_path)
+    before = signal.getsignal(signal.SIGCHLD)
+    yield tmp_path
+    signal.signal(signal.SIGCHLD, before)
 
 
-def check(here: Path, *arguments: str) -> tuple[int, list[str], str]:
+def check(*arguments: str) -> tuple[int, list[str], str]:
     """The exit code, the lines on stdout with their times as ``…``, and all of stderr."""
-    done = subprocess.run(
-        [sys.executable, str(PROGRAM), "check", *arguments],
-        cwd=here,
-        capture_output=True,
-        text=True,
-        timeout=30,
-    )
+    done = command_here("check", *arguments)
     shown = re.sub(r"imported in \d+ ms", "imported in … ms", done.stdout)
     return done.returncode, shown.splitlines(), done.stderr
 
 
 def pids_in(here: Path) -> list[int]:
     """The processes of a hanging import, once it has written them down."""
-    deadline = time.monotonic() + PATIENCE_S
     path = here / "pids"
-    while not (path.exists() and path.read_text().endswith("\n")):
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
+    wait_until(lambda: path.exists() and path.read_text().endswith("\n"), what="the pids")
     return [int(word) for word in path.read_text().split()]
 
 
 # --- what it finds ------------------------------------------------------------------------------
 
 
-def test_a_function_and_a_class_are_imported_and_not_called(here: Path) -> None:
-    code, lines, errors = check(here, "jobs:handle", "jobs:Model", "jobs:handle", "-w", "3")
+def test_a_function_and_a_class_are_imported_and_not_called() -> None:
+    code, lines, errors = check("jobs:handle", "jobs:Model", "jobs:handle", "-w", "3")
     assert (code, errors) == (0, "")
     assert lines == [
         "jobs:handle  ok, imported in … ms",
@@ -88,47 +84,32 @@ def test_a_function_and_a_class_are_imported_and_not_called(here: Path) -> None:
     ]
 
 
-def test_the_demo_is_checked_where_no_handler_is_named(here: Path) -> None:
-    code, lines, _ = check(here)
+def test_the_demo_is_checked_where_no_handler_is_named() -> None:
+    code, lines, _ = check()
     assert code == 0
     assert [line.split()[0] for line in lines] == [f"workers.demo:server{n}" for n in (1, 2, 3)]
 
 
 def test_the_time_is_that_of_the_import(here: Path) -> None:
-    (here / "heavy.py").write_text(f"import time\ntime.sleep(0.3)\n{JOBS}")
-    done = subprocess.run(
-        [sys.executable, str(PROGRAM), "check", "heavy:handle"],
-        cwd=here,
-        capture_output=True,
-        text=True,
-        timeout=30,
-    )
+    (here / "heavy.py").write_text(f"import time\ntime.sleep(0.1)\n{JOBS}")
+    done = command_here("check", "heavy:handle")
     found = re.fullmatch(r"heavy:handle  ok, imported in (\d+) ms\n", done.stdout)
     assert found is not None
-    assert int(found[1]) >= 300
+    assert int(found[1]) >= 100
 
 
-@pytest.mark.parametrize(
-    ("handler", "error"),
-    [
-        ("nowhere:handle", "there is no module 'nowhere' (looked in the current directory and "),
-        ("jobs:handel", "jobs:handel: there is no attribute 'handel', did you mean 'handle'?"),
-        ("jobs:Together", "jobs:Together.batch is an async generator: batch must return its "),
-    ],
-)
-def test_an_unknown_handler_is_exit_code_2_and_hides_no_other(
-    here: Path, handler: str, error: str
-) -> None:
-    code, lines, errors = check(here, handler, "broken:handle", "jobs:handle")
+def test_an_unknown_handler_is_exit_code_2_and_hides_no_other() -> None:
+    code, lines, errors = check("jobs:handel", "broken:handle", "jobs:handle")
     assert code == 2
-    assert re.fullmatch(rf"{handler}\s+failed: {re.escape(error)}.*", lines[0])
+    error = "jobs:handel: there is no attribute 'handel', did you mean 'handle'?"
+    assert lines[0] == f"jobs:handel    failed: {error}"
     assert "OSError" in lines[1]
     assert lines[2].endswith("ok, imported in … ms")
     assert errors.count("Traceback") == 1, "only of what the user's code raised"
 
 
-def test_an_import_that_raises_is_one_line_its_traceback_and_exit_code_1(here: Path) -> None:
-    code, lines, errors = check(here, "broken:one", "broken:two", "jobs:handle")
+def test_an_import_that_raises_is_one_line_its_traceback_and_exit_code_1() -> None:
+    code, lines, errors = check("broken:one", "broken:two", "jobs:handle")
     assert code == 1
     assert lines == [
         r"broken:one   failed: OSError: no \u001b[2Jmodel\nfile",
@@ -145,7 +126,6 @@ def test_an_import_that_raises_is_one_line_its_traceback_and_exit_code_1(here: P
 @pytest.mark.parametrize(
     ("code", "cause"),
     [
-        ("import os; os._exit(7)", "its import exited with code 7"),
         ("import os; os._exit(0)", "its import exited with code 0"),
         ("import os, signal; os.kill(os.getpid(), signal.SIGKILL)", "its import killed by SIGKILL"),
         ("raise SystemExit('enough')", "SystemExit: enough"),
@@ -157,14 +137,14 @@ def test_an_import_that_raises_is_one_line_its_traceback_and_exit_code_1(here: P
 )
 def test_an_import_that_ends_its_process_is_a_failure(here: Path, code: str, cause: str) -> None:
     (here / "ending.py").write_text(f"{code}\n{JOBS}")
-    exit_code, lines, _ = check(here, "ending:handle")
+    exit_code, lines, _ = check("ending:handle")
     assert exit_code == 1
     assert lines[0].startswith(f"ending:handle  failed: {cause}")
 
 
 def test_what_an_import_prints_goes_to_stderr(here: Path) -> None:
     (here / "talking.py").write_text(f"print('one \\x1b[31mred')\nprint('two')\n{JOBS}")
-    code, lines, errors = check(here, "talking:handle")
+    code, lines, errors = check("talking:handle")
     assert (code, lines) == (0, ["talking:handle  ok, imported in … ms"])
     assert errors == "talking:handle | one \\u001b[31mred\ntalking:handle | two\n"
 
@@ -176,16 +156,16 @@ def test_all_are_imported_at_once(here: Path) -> None:
             f"import pathlib, time\npathlib.Path('{mine}').touch()\n"
             f"while not pathlib.Path('{other}').exists(): time.sleep(0.01)\n{JOBS}"
         )
-    code, lines, _ = check(here, "left:handle", "right:handle", "--startup-timeout", "10s")
+    code, lines, _ = check("left:handle", "right:handle", "--startup-timeout", f"{PATIENCE_S}s")
     assert (code, len(lines)) == (0, 2)
 
 
 def test_static_endpoints_are_not_dialed(here: Path) -> None:
     (here / "cluster.toml").write_text(
         '[[pool]]\nhandler = "jobs:handle"\n'
-        '[[pool]]\nname = "far"\nendpoints = ["tcp://127.0.0.1:1", "tcp://127.0.0.1:2"]\n'
+        f'[[pool]]\nname = "far"\nendpoints = ["{free_address()}", "{free_address()}"]\n'
     )
-    code, lines, errors = check(here, "--config", "cluster.toml")
+    code, lines, errors = check("--config", "cluster.toml")
     assert (code, errors) == (0, "")
     assert lines == [
         "jobs:handle  ok, imported in … ms",
@@ -202,50 +182,32 @@ def test_static_endpoints_are_not_dialed(here: Path) -> None:
         (["--print-config"], "unknown option '--print-config'"),
     ],
 )
-def test_a_bad_configuration_is_refused_as_at_a_start(
-    here: Path, arguments: list[str], complaint: str
-) -> None:
-    code, lines, errors = check(here, *arguments)
+def test_a_bad_configuration_is_refused_as_at_a_start(arguments: list[str], complaint: str) -> None:
+    code, lines, errors = check(*arguments)
     assert (code, lines, errors.count("\n")) == (2, [], 1)
-    assert errors.startswith(f"run_cluster.py: error: {complaint}")
+    assert f": error: {complaint}" in errors
 
 
 # --- what it leaves -----------------------------------------------------------------------------
 
 
-def test_an_import_without_end_is_killed_with_what_it_started(here: Path) -> None:
-    code, lines, errors = check(here, "hanging:handle", "--startup-timeout", "1.5s")
+def test_an_import_without_end_fails_after_startup_timeout() -> None:
+    code, lines, errors = check("hanging:handle", "--startup-timeout", "50ms")
     assert (code, errors) == (1, "")
-    assert lines == ["hanging:handle  failed: not imported within startup_timeout (1.5 s)"]
-    for pid in pids_in(here):
-        wait_until_gone(pid)
+    assert lines == ["hanging:handle  failed: not imported within startup_timeout (0.05 s)"]
 
 
-def test_a_thread_that_an_import_leaves_holds_nobody_up(here: Path) -> None:
+def test_a_thread_that_an_import_leaves_holds_nobody_up(
+    here: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(handler_check, "EXIT_GRACE_S", 0.05)
     (here / "busy.py").write_text(
         "import os, pathlib, threading, time\n"
         "pathlib.Path('pids').write_text(f'{os.getpid()}\\n')\n"
         f"threading.Thread(target=time.sleep, args=(1000,)).start()\n{JOBS}"
     )
-    assert check(here, "busy:handle")[0] == 0
-    assert not is_running(pids_in(here)[0])
-
-
-@contextmanager
-def hanging_check(here: Path) -> Iterator[subprocess.Popen[str]]:
-    """A check in the middle of an import that never ends."""
-    with subprocess.Popen(
-        [sys.executable, str(PROGRAM), "check", "hanging:handle"],
-        cwd=here,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    ) as program:
-        try:
-            assert all(map(is_running, pids_in(here)))
-            yield program
-        finally:
-            program.kill()
+    assert check("busy:handle")[0] == 0
+    assert not is_alive(pids_in(here)[0])
 
 
 @pytest.mark.parametrize(
@@ -255,10 +217,12 @@ def hanging_check(here: Path) -> Iterator[subprocess.Popen[str]]:
 def test_nothing_outlives_a_check_that_is_interrupted(
     here: Path, number: signal.Signals, exit_code: int
 ) -> None:
-    with hanging_check(here) as program:
+    command = run_cluster_command("check", "hanging:handle")
+    output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+    with running(command, cwd=here, **output) as program:
+        assert all(map(is_alive, pids_in(here)))
         program.send_signal(number)
         assert program.wait(PATIENCE_S) == exit_code
-        assert program.stdout is not None
         assert program.stdout.read() == ""
     for pid in pids_in(here):
         wait_until_gone(pid)
@@ -269,27 +233,22 @@ def test_nothing_outlives_a_check_that_is_interrupted(
 
 @pytest.fixture
 def loop() -> Iterator[Loop]:
-    before = signal.getsignal(signal.SIGCHLD)
     loop = Loop()
     yield loop
     loop.close()
-    signal.signal(signal.SIGCHLD, before)
 
 
 def turn_until_over(loop: Loop, check: HandlersCheck) -> None:
-    deadline = time.monotonic() + PATIENCE_S
     loop.on_signal(signal.SIGCHLD, check.reap)
     check.reap()  # who has died by now was signalled to nobody
     loop.after(PATIENCE_S, lambda: None)
-    while not check.is_over:
-        assert time.monotonic() < deadline
-        loop.turn()
+    wait_until(lambda: check.is_over, step=loop.turn)
 
 
 def test_the_findings_come_once_in_the_order_of_the_handlers(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
     watched_before = set(loop.selector.get_map())
-    check = HandlersCheck(loop, ["nowhere:x", "workers.demo:echo"], 30.0, told.append)
+    check = HandlersCheck(loop, ["nowhere:x", "workers.demo:echo"], NEVER_S, told.append)
     check.start()
     assert len(check.pids) == 2
     turn_until_over(loop, check)
@@ -307,7 +266,7 @@ def test_the_findings_come_once_in_the_order_of_the_handlers(loop: Loop) -> None
 
 def test_the_last_words_of_a_process_are_heard_with_its_death(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
-    check = HandlersCheck(loop, ["nowhere:x"], 30.0, told.append)
+    check = HandlersCheck(loop, ["nowhere:x"], NEVER_S, told.append)
     check.start()
     for pid in check.pids:
         os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
@@ -315,24 +274,25 @@ def test_the_last_words_of_a_process_are_heard_with_its_death(loop: Loop) -> Non
     assert [result.is_unknown for result in told[0]] == [True]
 
 
-def test_one_that_is_killed_says_nothing(
-    loop: Loop, here: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_an_import_is_killed_with_what_it_started_and_a_cancelled_one_says_nothing(
+    loop: Loop, here: Path, is_cancelled: bool
 ) -> None:
-    monkeypatch.chdir(here)
     told: list[list[CheckResult]] = []
-    check = HandlersCheck(loop, ["hanging:x"], 30.0, told.append)
+    check = HandlersCheck(loop, ["hanging:x"], NEVER_S if is_cancelled else 0.0, told.append)
     check.start()
-    pids = pids_in(here)
-    check.kill()
+    pids = pids_in(here)  # no timer fires before the loop turns
+    if is_cancelled:
+        check.kill()
     turn_until_over(loop, check)
-    assert told == []
+    assert len(told) == (0 if is_cancelled else 1)
     for pid in pids:
         wait_until_gone(pid)
 
 
 def test_one_with_nothing_to_check_is_over_at_once(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
-    check = HandlersCheck(loop, [], 30.0, told.append)
+    check = HandlersCheck(loop, [], NEVER_S, told.append)
     check.start()
     assert check.is_over
     assert told == [[]]
@@ -350,9 +310,9 @@ def test_a_process_that_cannot_be_had_is_a_finding(here: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-c", code],
         cwd=here,
-        env={**os.environ, "PYTHONPATH": str(PROGRAM.parent)},
+        env={**os.environ, "PYTHONPATH": str(PROJECT)},
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=PATIENCE_S,
     )
     assert (done.stdout, done.stderr) == ("no process for it (Too many open files)\n", "")

@@ -12,10 +12,10 @@ from pathlib import Path
 import msgpack
 import pytest
 
+from tests.support.processes import is_alive
+from tests.support.waiting import PATIENCE_S
 from tests.worker.worker_process import (
-    PATIENCE_S,
     ask,
-    is_running,
     link,
     serving,
     started,
@@ -41,7 +41,7 @@ def pids() -> Iterator[list[int]]:
     started: list[int] = []
     yield started
     for pid in started:
-        if is_running(pid):
+        if is_alive(pid):
             os.kill(pid, signal.SIGKILL)
 
 
@@ -73,7 +73,7 @@ def test_the_kernel_kills_a_child_that_holds_the_gil(pids: list[int]) -> None:
         """,
         pids,
     )
-    assert is_running(pids[0])
+    assert is_alive(pids[0])
     kill_launcher(launcher)
     wait_until_gone(pids[0])
 
@@ -111,7 +111,7 @@ def test_the_thread_kills_the_group_that_it_leads(pids: list[int]) -> None:
         """,
         pids,
     )
-    assert all(map(is_running, pids))
+    assert all(map(is_alive, pids))
     kill_launcher(launcher)
     for pid in pids:
         wait_until_gone(pid)
@@ -153,7 +153,7 @@ def test_the_hang_up_takes_what_the_process_itself_started(pids: list[int]) -> N
         """,
         pids,
     )
-    assert all(map(is_running, pids))
+    assert all(map(is_alive, pids))
     kill_launcher(launcher)
     for pid in pids:
         wait_until_gone(pid)
@@ -162,7 +162,7 @@ def test_the_hang_up_takes_what_the_process_itself_started(pids: list[int]) -> N
 def test_a_worker_dies_when_its_launcher_hangs_up() -> None:
     with serving("tests.worker.jobs:start_child") as (worker, req):
         child = msgpack.unpackb(ask(req, "x").value)
-        assert is_running(child)
+        assert is_alive(child)
         worker.launcher.close()
         assert worker.exit_code() == -signal.SIGKILL
         wait_until_gone(child)

@@ -90,7 +90,7 @@ async def end_later(request: str) -> str:
     """Answer at once. Then a background task does what the request names."""
 
     async def later() -> None:
-        await asyncio.sleep(0.05)
+        await asyncio.sleep(0.01)
         print("now", file=sys.stderr, flush=True)
         ENDS[request]()
 
@@ -133,7 +133,7 @@ async def fork(request: Any) -> Any:
 
 
 def _sleep() -> str:
-    time.sleep(0.05)
+    time.sleep(0.02)
     return "slept"
 
 

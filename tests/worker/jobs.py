@@ -1,19 +1,17 @@
-"""Handlers that the tests of the workers run in real worker processes."""
+"""Handlers that the tests of the workers run in real worker processes.
+
+Modules that are slow to import are imported where they are used, because each worker pays for them.
+"""
 
 import argparse
-import asyncio
 import builtins
-import ctypes
 import gc
+import importlib
 import itertools
-import multiprocessing
 import os
 import select
 import signal
-import socket
-import subprocess
 import sys
-import threading
 import time
 import weakref
 from collections.abc import Callable
@@ -149,7 +147,7 @@ ENDS: dict[str, Callable[[], object]] = {
     "argparse": lambda: argparse.ArgumentParser("tool").parse_args(["--no-such"]),
     "KeyboardInterrupt": lambda: throw(KeyboardInterrupt()),
     "GeneratorExit": lambda: throw(GeneratorExit()),
-    "CancelledError": lambda: throw(asyncio.CancelledError()),
+    "CancelledError": lambda: throw(importlib.import_module("asyncio").CancelledError()),
     "AwkwardExit": lambda: throw(AwkwardExit()),
 }
 """What ends a program in user code, by a name."""
@@ -169,11 +167,6 @@ def end(request: Any) -> Any:
     return ENDS[request]()
 
 
-class EndTogether:
-    def batch(self, requests: list[str]) -> list[Any]:
-        return [end(request) if request in ENDS else request for request in requests]
-
-
 def exit_in_child(request: Any) -> int:
     """Fork a child that ends with sys.exit(): its exit code."""
     child = os.fork()
@@ -186,7 +179,7 @@ def fail(request: Any) -> Any:
     """Raise what the request names."""
     match request:
         case "long":
-            raise ValueError("\N{GRINNING FACE}" * 100_000)
+            raise ValueError("\N{GRINNING FACE}" * 25_000)
         case "awkward":
             raise Awkward
         case "curious":
@@ -211,19 +204,29 @@ def about(request: Any) -> Any:
     return [current.id, current.attempt, current.remaining_s()]
 
 
-def sleep_then_1_mb(request: Any) -> bytes:
-    """Say on stderr that it began, so that a test can wait for that."""
+def hold() -> None:
+    """Say on stderr that it began, and wait until the test writes a byte to stdin."""
     print("began", file=sys.stderr, flush=True)
-    time.sleep(request)
+    select.select([0], [], [])  # unlike read(), it lets Python's signal handlers run
+    os.read(0, 1)
+
+
+def hold_then_1_mb(request: Any) -> bytes:
+    hold()
     return b"x" * 1_000_000
+
+
+def sleep(request: float) -> str:
+    time.sleep(request)
+    return "slept"
 
 
 def read_in_c(request: Any) -> int:
     """What the C library's read() returns, -1 if a signal broke into it."""
-    read_fd, write_fd = os.pipe()
-    threading.Timer(0.2, os.write, (write_fd, b"x")).start()
+    import ctypes
+
     print("began", file=sys.stderr, flush=True)
-    return int(ctypes.CDLL(None).read(read_fd, ctypes.create_string_buffer(1), 1))
+    return int(ctypes.CDLL(None).read(0, ctypes.create_string_buffer(1), 1))
 
 
 def listen_to_sigusr1(request: Any) -> str:
@@ -232,6 +235,8 @@ def listen_to_sigusr1(request: Any) -> str:
 
 
 def start_child(request: Any) -> int:
+    import subprocess
+
     return subprocess.Popen(["sleep", "1000"]).pid
 
 
@@ -290,8 +295,7 @@ class Garbage:
 
 class CloseFails:
     def __call__(self, request: Any) -> bytes:
-        print("began", file=sys.stderr, flush=True)
-        time.sleep(request)
+        hold()
         return b"x" * 30_000_000
 
     def close(self) -> None:
@@ -299,12 +303,8 @@ class CloseFails:
 
 
 class SlowStart:
-    """Is ready when the file exists that the environment names."""
-
     def setup(self) -> None:
-        print("began", file=sys.stderr, flush=True)
-        while not Path(os.environ["DIARY"]).exists():
-            time.sleep(0.01)
+        hold()
 
     def __call__(self, request: Any) -> Any:
         return request
@@ -330,6 +330,8 @@ class ExecutesInSetup:
     """The same with another program."""
 
     def setup(self) -> None:
+        import subprocess
+
         self._child = subprocess.Popen(["sleep", "1000"])
 
     def __call__(self, request: Any) -> int:
@@ -378,6 +380,8 @@ def fork_and_return(request: Any) -> int:
 
 def fork_in_c_and_return(request: Any) -> int:
     """As ``fork_and_return``, and Python is not told."""
+    import ctypes
+
     return int(ctypes.CDLL(None).fork())
 
 
@@ -417,8 +421,6 @@ class Together:
                 return [about(None)] * len(requests)
             case "fork":
                 return [fork_and_return(None)] * len(requests)
-            case "sleep":
-                return [sleep_then_1_mb(0.2)] * len(requests)
         return [fail(requests[0])]
 
 
@@ -505,7 +507,7 @@ def terminate_a_child(request: Any) -> int:
     child = os.fork()
     if not child:
         os.write(tell, b"!")  # what comes before is forgotten by Python in the child
-        time.sleep(10.0)
+        time.sleep(1000)
         os._exit(0)
     os.read(ready, 1)
     os.close(ready)
@@ -518,6 +520,9 @@ def terminate_a_child(request: Any) -> int:
 def interrupt_children(request: Any) -> list[int]:
     """Send SIGINT to a program and to a forked child: how both ended. The child ends with 1 after
     KeyboardInterrupt, which it prints."""
+    import multiprocessing
+    import subprocess
+
     program = subprocess.Popen(["sleep", "1000"])
     program.send_signal(signal.SIGINT)
     child = multiprocessing.get_context("fork").Process(target=signal.raise_signal, args=(2,))
@@ -535,16 +540,19 @@ def fork_and_say_so(request: Any) -> int:
 
 def take_over(request: Any) -> str:
     """Take for its own what a worker could wait by: sockets, poll and the signals' wake-up."""
+    import socket
+
     socket.socket = select.poll = None  # type: ignore[assignment, misc]
     signal.set_wakeup_fd(-1)
     return "taken"
 
 
 def say(request: Any) -> str:
-    """Write the request on stderr, so that a test can see in which order they come; of a number,
-    sleep for so many seconds."""
-    print(request, file=sys.stderr, flush=True)
-    time.sleep(request if isinstance(request, float) else 0.0)
+    """Write the request on stderr, so that a test can see in which order they come."""
+    if request == "hold":
+        hold()
+    else:
+        print(request, file=sys.stderr, flush=True)
     return "said"
 
 
@@ -564,8 +572,7 @@ _held: list[int] = []
 
 
 def leave_an_alarm(request: Any) -> Any:
-    """Answer with much, and raise TimeoutError so many seconds later, wherever that is; of 0 never,
-    and the answer is short."""
+    """Answer with much, and raise TimeoutError at the next SIGALRM. False gets a short answer."""
 
     def too_late(*_: Any) -> None:
         raise TimeoutError("too late")
@@ -573,7 +580,6 @@ def leave_an_alarm(request: Any) -> Any:
     if not request:
         return "no alarm"
     signal.signal(signal.SIGALRM, too_late)
-    signal.setitimer(signal.ITIMER_REAL, request)
     return bytes(10_000_000)
 
 

@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import math
 import os
+import signal
 import time
 from typing import Any
 
@@ -25,10 +26,29 @@ def sleep(request: Any) -> Any:
     return "slept"
 
 
-@task(try_timeout=0.3)
-async def sleep_async(request: float) -> str:
-    await asyncio.sleep(request)
-    return "slept"
+@task(try_timeout=600)
+def time_left(request: Any) -> float:
+    return signal.getitimer(signal.ITIMER_REAL)[0]
+
+
+@task(try_timeout=600)
+def overrun(request: Any) -> None:
+    """Hold the GIL beyond the limit."""
+    _use_up_the_time()
+    all(itertools.repeat(True))
+
+
+@task(try_timeout=600)
+async def overrun_async(request: Any) -> None:
+    _use_up_the_time()
+    await asyncio.Event().wait()
+
+
+def _use_up_the_time() -> None:
+    # With a short limit, a slow worker would be ended before it has entered the task.
+    left_s, _ = signal.setitimer(signal.ITIMER_REAL, 0.02)
+    if not left_s:
+        os._exit(1)
 
 
 @task(try_timeout=math.inf)
@@ -57,6 +77,6 @@ class Methods:
 
 
 class Callable:
-    @task(try_timeout=0.3)
-    def __call__(self, request: float) -> None:
-        time.sleep(request)
+    @task(try_timeout=600)
+    def __call__(self, request: Any) -> float:
+        return time_left(request)

@@ -4,18 +4,17 @@ import signal
 
 import pytest
 
-from balancer.core.events import Outcome, WorkerReply
+from balancer.core.events import WorkerReply
 from balancer.wire.encoding import decode_payload
 from balancer.worker.handler import load
 from tests.worker.jobs import ENDS
 from tests.worker.test_handler import about
 from tests.worker.worker_process import (
     ask,
-    cpu_ticks_within,
     send,
     serving,
     wait_for_log,
-    wait_until_gone,
+    wait_until_asleep,
 )
 
 JOBS = "tests.worker.async_jobs"
@@ -26,11 +25,12 @@ def value(reply: WorkerReply) -> object:
     return decode_payload(reply.value)
 
 
-def test_all_requests_have_the_same_event_loop() -> None:
-    with serving(f"{JOBS}:about") as (_, req):
+def test_all_requests_have_the_same_event_loop_and_it_sleeps_between_them() -> None:
+    with serving(f"{JOBS}:about") as (worker, req):
         (first, first_id, loop), second = value(ask(req, 1)), value(ask(req, 2))
         assert (first, first_id) == (1, "r1")
         assert second == [2, "r1", loop]
+        wait_until_asleep(worker.process.pid)
 
 
 def test_setup_call_and_close_of_a_class_share_the_loop() -> None:
@@ -42,8 +42,7 @@ def test_setup_call_and_close_of_a_class_share_the_loop() -> None:
 
 
 def test_a_plain_function_that_wraps_an_async_one_is_async() -> None:
-    with serving(f"{JOBS}:decorated") as (_, req):
-        assert value(ask(req, 1))[0] == 1
+    assert load(f"{JOBS}:decorated").handle(1, about)[0] == 1
 
 
 def test_a_decorator_that_hides_an_async_function_is_told_what_to_do() -> None:
@@ -69,20 +68,22 @@ def test_batch_may_be_async() -> None:
 
 def test_none_means_the_same_as_for_plain_functions() -> None:
     assert load(f"{JOBS}:note").never_returns
-    assert not load(f"{JOBS}:sometimes").never_returns
-    with serving(f"{JOBS}:sometimes") as (_, req):
-        assert ask(req, 0).outcome is Outcome.EMPTY
+    sometimes = load(f"{JOBS}:sometimes")
+    assert not sometimes.never_returns
+    assert sometimes.handle(0, about) is None
 
 
-@pytest.mark.parametrize("name", [*ENDS])
-def test_what_ends_a_program_is_an_answer_or_a_line_in_the_log(name: str) -> None:
+def test_what_ends_a_program_is_an_answer_or_a_line_in_the_log() -> None:
     with serving(f"{JOBS}:end") as (worker, req):
-        assert ask(req, name).status == 500
+        for name in ENDS:
+            assert ask(req, name).status == 500, name
         assert "event_loop.py" not in worker.log()
-        if name != "KeyboardInterrupt":
-            assert value(ask(req, f"background {name}")) == "went on"
-        if "exit" in name or "quit" in name:
-            assert "a background task raised SystemExit" in worker.log()
+        for name in ENDS:
+            begin = len(worker.log())
+            if name != "KeyboardInterrupt":
+                assert value(ask(req, f"background {name}")) == "went on"
+            if "exit" in name or "quit" in name:
+                assert "a background task raised SystemExit" in worker.log()[begin:]
 
 
 def test_background_tasks_run_between_requests_and_cannot_end_the_worker() -> None:
@@ -92,12 +93,6 @@ def test_background_tasks_run_between_requests_and_cannot_end_the_worker() -> No
             text = f"a background task raised {name}"
             wait_for_log(worker, text.replace("sys.exit('full')", "SystemExit: full"))
         assert value(ask(req, "CancelledError")) == "answered"
-
-
-def test_an_idle_worker_uses_no_processor_time() -> None:
-    with serving(f"{JOBS}:about") as (worker, req):
-        ask(req, 1)
-        assert cpu_ticks_within(0.5, worker.process.pid) <= 2
 
 
 def test_at_the_end_background_tasks_are_cancelled_and_clean_up() -> None:
@@ -113,10 +108,11 @@ def test_the_stack_of_a_hung_handler_shows_what_it_waits_for(how: str) -> None:
     with serving(f"{JOBS}:hang") as (worker, req):
         send(req, how)
         wait_for_log(worker, "began")
+        if how != "hold the GIL":
+            wait_until_asleep(worker.process.pid)
         worker.process.send_signal(signal.SIGABRT)
         wait_for_log(worker, "in _ask_database")
         if how != "hold the GIL":  # Then no Python code can run, and the launcher kills it.
-            wait_until_gone(worker.process.pid)
             assert worker.exit_code() == -signal.SIGABRT
             assert "The request waits here" in worker.log()
             assert "in hang" in worker.log()

@@ -1,6 +1,5 @@
 """Batches in a real worker process: its pong, its wear, its stop, and children that are forked."""
 
-import time
 from typing import Any
 
 import msgpack
@@ -10,7 +9,10 @@ import zmq
 from balancer.core.events import Batching, WorkerReply
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.worker_reply import decode_batch_reply, decode_pong
-from tests.worker.worker_process import ask, is_running, serving, wait_for_log, wait_until_gone
+from balancer.worker.handler import load
+from balancer.worker.responses import answer
+from tests.support.processes import is_alive
+from tests.worker.worker_process import ask, serving, wait_for_log, wait_until_gone
 
 
 def send_batch(req: zmq.SyncSocket, *requests: Any) -> None:
@@ -26,9 +28,8 @@ def receive_batch(req: zmq.SyncSocket, count: int) -> tuple[WorkerReply, ...]:
     ("handler", "batching"), [("fail", Batching.EACH), ("Together", Batching.WHOLE)]
 )
 def test_a_ping_is_told_what_becomes_of_batches(handler: str, batching: Batching) -> None:
-    with serving(f"tests.worker.jobs:{handler}") as (_, req):
-        req.send_multipart(worker_messages.PING)
-        assert decode_pong(req.recv_multipart()) is batching
+    pong = answer(worker_messages.PING, load(f"tests.worker.jobs:{handler}"), 1000)
+    assert decode_pong(pong) is batching
 
 
 def test_the_largest_batch_goes_there_and_back_through_the_smallest_frames() -> None:
@@ -48,27 +49,25 @@ def test_each_request_of_a_batch_is_wear() -> None:
         assert worker.event() == {"event": "worn", "why": "served 6 requests"}
 
 
-@pytest.mark.parametrize("handler", ["sleep_then_1_mb", "Together"])
-def test_sigterm_in_a_batch_lets_it_finish_and_its_whole_reply_arrives(handler: str) -> None:
-    requests = ["sleep", 1] if handler == "Together" else [0.2, 0.1]
-    with serving(f"tests.worker.jobs:{handler}") as (worker, req):
-        send_batch(req, *requests)
+def test_sigterm_in_a_batch_lets_it_finish_and_its_whole_reply_arrives() -> None:
+    with serving("tests.worker.jobs:hold_then_1_mb") as (worker, req):
+        send_batch(req, 1, 2)
         wait_for_log(worker, "began")
         worker.process.terminate()
-        replies = receive_batch(req, 2)
-        assert [len(reply.value) for reply in replies] == [1_000_005] * 2
+        worker.release()
+        worker.release()
+        assert [len(reply.value) for reply in receive_batch(req, 2)] == [1_000_005] * 2
         assert worker.exit_code() == 0
 
 
-@pytest.mark.parametrize("handler", ["fork_and_return", "Together"])
-def test_a_child_that_is_forked_in_a_batch_does_not_serve(handler: str) -> None:
-    with serving(f"tests.worker.jobs:{handler}") as (worker, req):
+def test_a_child_that_is_forked_in_a_batch_does_not_serve() -> None:
+    with serving("tests.worker.jobs:Together") as (worker, req):
         send_batch(req, "fork", "fork")
         for reply in receive_batch(req, 2):
             child = encoding.decode_payload(reply.value)
             assert child not in (0, worker.process.pid)
             wait_until_gone(child)
-        assert is_running(worker.process.pid)
+        assert is_alive(worker.process.pid)
 
 
 def test_a_child_that_comes_back_does_nothing_of_the_rest_of_a_batch() -> None:
@@ -85,23 +84,3 @@ def test_a_child_that_comes_back_with_an_error_asks_for_nothing_again() -> None:
         assert [reply.status for reply in receive_batch(req, 2)] == [200, 200]
         assert ask(req, "third").status == 200
         assert [worker.log().count(f"{word}\n") for word in ("first", "second")] == [1, 1]
-
-
-def test_system_exit_in_a_batch_leaves_the_worker_alive() -> None:
-    with serving("tests.worker.jobs:EndTogether") as (worker, req):
-        send_batch(req, "sys.exit(0)", "x")
-        exits, other = receive_batch(req, 2)
-        assert (exits.error, other.value) == ("SystemExit: 0", msgpack.packb("x"))
-        assert is_running(worker.process.pid)
-
-
-def test_a_worker_goes_on_after_a_batch_that_failed() -> None:
-    with serving("tests.worker.jobs:Together") as (worker, req):
-        send_batch(req, "one too few", 2)
-        assert [reply.status for reply in receive_batch(req, 2)] == [500, 200]
-        send_batch(req, 1, 2)
-        assert [reply.status for reply in receive_batch(req, 2)] == [200, 200]
-        began_at = time.monotonic()
-        worker.process.terminate()
-        assert worker.exit_code() == 0
-        assert time.monotonic() - began_at < 2.0

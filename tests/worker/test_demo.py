@@ -6,7 +6,7 @@ import time
 import msgpack
 import pytest
 
-from tests.worker.worker_process import ask, send, serving
+from tests.worker.worker_process import ask, send, serving, wait_until_spinning
 from workers import Decline, demo
 
 
@@ -57,7 +57,7 @@ def test_crash_and_hang_echo_the_rest() -> None:
 def test_hang_does_not_even_let_go_of_the_gil() -> None:
     with serving("workers.demo:hang") as (worker, req):
         send(req, "hang")
-        assert not req.poll(200)
+        wait_until_spinning(worker.process.pid)
         worker.launcher.close()
         # No thread of Python's can notice that; what ends it is the kernel.
         assert worker.exit_code() == -signal.SIGKILL

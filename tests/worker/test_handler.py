@@ -1,6 +1,7 @@
 """Finding handlers, and what is said when there is none."""
 
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -9,9 +10,12 @@ from pathlib import Path
 import pytest
 
 import workers
+from balancer.worker.__main__ import main
 from balancer.worker.handler import Current, Decline, Handler, load
 from balancer.worker.handler_import import UnknownHandler, import_handler, routes_of
 from tests.cluster.jobs import Pictures, Together
+from tests.support.processes import PROJECT, running
+from tests.support.waiting import NEVER_S, PATIENCE_S
 from tests.worker.jobs import Diary
 
 
@@ -185,7 +189,7 @@ def test_there_is_no_current_request_outside_of_one() -> None:
 def test_the_remaining_time_runs_down_to_0() -> None:
     now = time.monotonic()
     assert Current("r1", 1, deadline=now - 1).remaining_s() == 0.0
-    assert 59.0 < Current("r1", 1, deadline=now + 60).remaining_s() <= 60.0
+    assert NEVER_S - PATIENCE_S < Current("r1", 1, now + NEVER_S).remaining_s() <= NEVER_S
 
 
 # --- by hand --------------------------------------------------------------------------------------
@@ -194,11 +198,11 @@ def test_the_remaining_time_runs_down_to_0() -> None:
 def run_by_hand(*arguments: str, cwd: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "workers", *arguments],
-        env=os.environ | {"PYTHONPATH": os.getcwd()},
+        env=os.environ | {"PYTHONPATH": str(PROJECT)},
         cwd=cwd,
         capture_output=True,
         text=True,
-        timeout=10,
+        timeout=PATIENCE_S,
     )
 
 
@@ -220,24 +224,25 @@ def test_by_hand_a_failed_start_is_the_traceback_of_user_code_alone(tmp_path: Pa
 
 
 @pytest.mark.parametrize("address", ["tcp://0.0.0.0:6001", "tcp://*:6001", "ipc://", "inproc://x"])
-def test_by_hand_an_address_that_others_can_reach_is_refused(address: str, tmp_path: Path) -> None:
-    done = run_by_hand("workers.demo:echo", "--bind", address, cwd=tmp_path)
-    assert done.returncode == 2
-    assert "workers listen locally" in done.stderr
-    assert "a copy of the cluster's key file" in done.stderr
+def test_by_hand_an_address_that_others_can_reach_is_refused(address, monkeypatch, capsys):
+    # Without a handler nothing is bound, even if the address were accepted.
+    monkeypatch.setattr(sys, "argv", ["workers", "nowhere:f", "--bind", address])
+    with pytest.raises(SystemExit, match="2"):
+        main()
+    error = capsys.readouterr().err
+    assert "workers listen locally" in error
+    assert "a copy of the cluster's key file" in error
 
 
-def test_by_hand_the_worker_says_where_it_is() -> None:
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_by_hand_the_worker_says_where_it_is_and_a_signal_stops_it(number: int) -> None:
     command = [sys.executable, "-m", "workers", "workers.demo:echo"]
     command += ["--bind", "tcp://127.0.0.1:*", "--name", "mine"]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
-        assert process.stderr is not None
-        try:
-            line = process.stderr.readline()
-        finally:
-            process.terminate()
-        assert line.startswith("worker mine is ready on tcp://127.0.0.1:")
-        assert process.wait(10) == 0
+    with running(command, stderr=subprocess.PIPE, text=True) as process:
+        assert process.stderr.readline().startswith("worker mine is ready on tcp://127.0.0.1:")
+        process.send_signal(number)
+        assert process.wait(PATIENCE_S) == 0
+        assert process.stderr.read() == ""
 
 
 def test_a_start_imports_nothing_heavy() -> None:

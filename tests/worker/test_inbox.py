@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import msgpack
 import pytest
@@ -20,22 +21,23 @@ from balancer.wire import encoding, worker_messages
 from balancer.wire.encoding import Blob
 from balancer.wire.stream_frames import encode
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
+from balancer.worker import rep_socket
 from balancer.worker.handler import Handler
 from balancer.worker.inbox import Inbox
 from balancer.worker.rep_socket import RepSocket
 from balancer.worker.request_loop import answer_single
 from balancer.worker.stop_signal import StopSignal
+from tests.support.processes import is_alive
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.worker.worker_process import (
-    PATIENCE_S,
     Worker,
     ask,
-    cpu_ticks_within,
-    is_running,
     link,
     receive,
     send,
     started,
     wait_for_log,
+    wait_until_asleep,
     wait_until_gone,
 )
 
@@ -44,10 +46,10 @@ Doors = tuple[Worker, str, str]
 
 
 @contextmanager
-def serving(handler: str, path: Path, *options: str) -> Iterator[Doors]:
+def serving(handler: str, path: Path, *, has_timeouts: bool = False) -> Iterator[Doors]:
     """A worker that is ready, its endpoint, and the path of its stream."""
     stream_path = str(path / "stream")
-    with started(handler, "--stream", stream_path, *options) as worker:
+    with started(handler, "--stream", stream_path, has_timeouts=has_timeouts) as worker:
         ready = worker.event()
         assert ready["event"] == "ready", ready
         yield worker, ready["endpoint"], stream_path
@@ -63,14 +65,13 @@ def task(request: Any) -> list[bytes]:
     )
 
 
+def wait_for_input(stream: Stream) -> None:
+    assert not stream.has_ended, "the worker closed the stream"
+    assert select.select([stream], [], [], PATIENCE_S)[0]
+
+
 def received(stream: Stream) -> list[bytes]:
-    deadline = time.monotonic() + PATIENCE_S
-    while (frames := stream.receive()) is None:
-        assert not stream.has_ended, "the worker closed the stream"
-        left_s = deadline - time.monotonic()
-        assert left_s > 0
-        select.select([stream], [], [], left_s)
-    return frames
+    return wait_until(stream.receive, what="a reply", step=lambda: wait_for_input(stream))
 
 
 def ask_by(stream: Stream, request: Any) -> WorkerReply:
@@ -78,13 +79,12 @@ def ask_by(stream: Stream, request: Any) -> WorkerReply:
     return decode_worker_reply(received(stream), MAX_BODY_BYTES, is_trusted=False)
 
 
-def wait_for_end(stream: Stream, timeout_s: float = PATIENCE_S) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not stream.has_ended:
+def wait_for_end(stream: Stream) -> None:
+    def has_ended() -> bool:
         assert stream.receive() is None
-        left_s = deadline - time.monotonic()
-        assert stream.has_ended or left_s > 0
-        select.select([stream], [], [], max(0.0, left_s))
+        return stream.has_ended
+
+    wait_until(has_ended, step=lambda: wait_for_input(stream))
 
 
 def answer(value: Any) -> WorkerReply:
@@ -110,13 +110,6 @@ def test_a_batch_comes_by_the_stream(tmp_path: Path) -> None:
         assert replies == tuple(answer(number) for number in range(3))
 
 
-def test_a_large_answer_to_a_small_task_comes_whole(tmp_path: Path) -> None:
-    handler = "tests.worker.jobs:sleep_then_1_mb"
-    with serving(handler, tmp_path) as (_, _, path), stream_to(path) as stream:
-        for _ in range(3):
-            assert len(ask_by(stream, 0.0).value) == 1_000_005
-
-
 def test_many_at_the_one_door_do_not_keep_the_other_waiting(tmp_path: Path) -> None:
     with (
         serving("tests.worker.jobs:say", tmp_path) as (worker, endpoint, path),
@@ -125,14 +118,16 @@ def test_many_at_the_one_door_do_not_keep_the_other_waiting(tmp_path: Path) -> N
         stream = open.enter_context(stream_to(path))
         crowd = [open.enter_context(link(endpoint)) for _ in range(6)]
         assert ask_by(stream, "ready").status == 200
-        send(crowd[0], 0.3)
-        wait_for_log(worker, "0.3")
+        send(crowd[0], "hold")
+        wait_for_log(worker, "began")
         for req in crowd[1:]:
             send(req, "rep")
-        assert ask_by(stream, "stream").status == 200
+        assert stream.offer(task("stream"))
+        worker.release()
+        assert received(stream)
         for req in crowd:
             assert receive(req).status == 200
-        assert worker.log().split() == ["ready", "0.3", "stream"] + ["rep"] * 5
+        assert worker.log().split() == ["ready", "began", "stream"] + ["rep"] * 5
 
 
 @contextmanager
@@ -140,6 +135,7 @@ def opened(path: str) -> Iterator[tuple[RepSocket, Inbox]]:
     """An inbox in this process, with both of its doors."""
     before = signal.getsignal(signal.SIGTERM)
     with (
+        patch.object(rep_socket, "HANDSHAKE_IVL_MS", int(NEVER_S * 1000)),
         zmq.Context() as context,
         closing(StopSignal(signal.SIGTERM)) as stop,
         closing(RepSocket(context, "tcp://127.0.0.1:*", MAX_BODY_BYTES)) as rep,
@@ -240,14 +236,15 @@ def test_the_task_of_a_balancer_that_is_gone_is_not_begun(tmp_path: Path) -> Non
     with serving("tests.worker.jobs:say", tmp_path) as (worker, endpoint, path):
         with link(endpoint) as req, stream_to(path) as older:
             assert ask_by(older, "first").status == 200
-            send(req, 0.3)
-            wait_for_log(worker, "0.3")
+            send(req, "hold")
+            wait_for_log(worker, "began")
             assert older.offer(task("for nobody"))
             older.close()
+            worker.release()
             assert receive(req).status == 200
         with stream_to(path) as newer:
             assert ask_by(newer, "last").status == 200
-        assert worker.log().split() == ["first", "0.3", "last"]
+        assert worker.log().split() == ["first", "began", "last"]
 
 
 def test_nonsense_by_the_stream_ends_it_and_nobody_else_suffers(tmp_path: Path) -> None:
@@ -266,34 +263,24 @@ def test_nonsense_by_the_stream_ends_it_and_nobody_else_suffers(tmp_path: Path) 
 def test_sigterm_ends_an_idle_worker_at_once_whoever_is_connected(tmp_path: Path) -> None:
     with serving("workers.demo:echo", tmp_path) as (worker, _, path), stream_to(path) as stream:
         assert ask_by(stream, 1) == answer(1)
-        began_at = time.monotonic()
+        wait_until_asleep(worker.process.pid)
         worker.process.terminate()
         wait_for_end(stream)
         assert worker.exit_code() == 0
-        assert time.monotonic() - began_at < 2.0  # 0.02 s
         assert not stream.was_unread
 
 
-def test_the_last_reply_leaves_by_the_stream(tmp_path: Path) -> None:
-    handler = "tests.worker.jobs:sleep_then_1_mb"
+def test_after_sigterm_the_last_reply_leaves_and_no_task_is_read(tmp_path: Path) -> None:
+    handler = "tests.worker.jobs:hold_then_1_mb"
     with serving(handler, tmp_path) as (worker, _, path), stream_to(path) as stream:
-        stream.offer(task(0.2))
-        wait_for_log(worker, "began")
-        worker.process.terminate()
-        assert len(received(stream)[-1]) == 1_000_005
-        wait_for_end(stream)
-        assert worker.exit_code() == 0
-
-
-def test_a_task_that_comes_after_sigterm_is_left_unread(tmp_path: Path) -> None:
-    handler = "tests.worker.jobs:sleep_then_1_mb"
-    with serving(handler, tmp_path) as (worker, _, path), stream_to(path) as stream:
-        stream.offer(task(0.2))
+        stream.offer(task(1))
         wait_for_log(worker, "began")
         worker.process.terminate()
         with stream_to(path) as newer:
-            assert newer.offer(task(0.0))
+            assert newer.offer(task(2))
+            worker.release()
             assert len(received(stream)[-1]) == 1_000_005
+            wait_for_end(stream)
             wait_for_end(newer)
             assert newer.was_unread
         assert worker.exit_code() == 0
@@ -301,7 +288,8 @@ def test_a_task_that_comes_after_sigterm_is_left_unread(tmp_path: Path) -> None:
 
 
 def test_user_code_that_takes_over_sockets_and_signals_does_not_stop_us(tmp_path: Path) -> None:
-    with serving("tests.worker.jobs:take_over", tmp_path) as (worker, endpoint, path):
+    handler = "tests.worker.jobs:take_over"
+    with serving(handler, tmp_path, has_timeouts=True) as (worker, endpoint, path):
         with link(endpoint) as req:
             assert ask(req, "x") == answer("taken")
         with stream_to(path) as stream:
@@ -317,7 +305,7 @@ def test_a_balancer_waits_for_a_worker_that_has_no_descriptor_left(tmp_path: Pat
             assert ask(req, True).status == 200
             with stream_to(path) as stream:
                 assert stream.offer(task(True))
-                assert cpu_ticks_within(0.5, worker.process.pid) < 25
+                wait_until_asleep(worker.process.pid)
                 assert stream.receive() is None
                 assert ask(req, False).status == 200
                 assert received(stream)
@@ -334,7 +322,7 @@ def test_a_child_that_the_handler_forks_does_not_answer(tmp_path: Path, handler:
             assert child not in (0, worker.process.pid), "it is the parent that answers"
             wait_until_gone(child)
             assert stream.receive() is None, "and nobody else"
-        assert is_running(worker.process.pid)
+        assert is_alive(worker.process.pid)
 
 
 def test_a_worker_whose_balancer_is_gone_uses_no_time(tmp_path: Path) -> None:
@@ -342,19 +330,19 @@ def test_a_worker_whose_balancer_is_gone_uses_no_time(tmp_path: Path) -> None:
         with stream_to(path) as stream:
             assert ask_by(stream, 1) == answer(1)
         assert ask(req, 2) == answer(2)
-        assert cpu_ticks_within(0.5, worker.process.pid) < 10
+        wait_until_asleep(worker.process.pid)
 
 
 def test_half_of_a_reply_is_all_that_there_will_be(tmp_path: Path) -> None:
     """User code has left an alarm behind, which goes off while its large answer is being sent."""
     handler = "tests.worker.jobs:leave_an_alarm"
-    with serving(handler, tmp_path) as (_, endpoint, path), link(endpoint) as req:
+    with serving(handler, tmp_path) as (worker, endpoint, path), link(endpoint) as req:
         with stream_to(path) as stream:
-            assert stream.offer(task(0.3))
+            assert stream.offer(task(True))
             assert select.select([stream], [], [], PATIENCE_S)[0]
-            time.sleep(0.6)  # Not to wait for something: so long nobody reads.
+            worker.interrupt(signal.SIGALRM)
             wait_for_end(stream)
-        assert ask(req, 0) == answer("no alarm")
+        assert ask(req, False) == answer("no alarm")
 
 
 def test_a_path_in_use_ends_with_code_3(tmp_path: Path) -> None:

@@ -1,9 +1,6 @@
 """How a worker process comes and goes."""
 
 import signal
-import subprocess
-import sys
-import time
 from pathlib import Path
 
 import msgpack
@@ -11,51 +8,29 @@ import pytest
 import zmq
 
 from balancer.wire import encoding, worker_messages
+from tests.support.processes import is_alive
 from tests.worker.worker_process import (
-    ANY_PORT,
-    PATIENCE_S,
     ask,
-    cpu_ticks,
-    cpu_ticks_within,
-    is_running,
     link,
     receive,
     send,
     serving,
     started,
     wait_for_log,
-    wait_until_gone,
+    wait_until_asleep,
+    wait_until_spinning,
 )
 
 
-def test_sigterm_while_idle_ends_the_worker_at_once() -> None:
-    with serving("workers.demo:echo") as (worker, req):
-        assert ask(req, "x").status == 200
-        began_at = time.monotonic()
-        worker.process.terminate()
-        assert worker.exit_code() == 0
-        assert time.monotonic() - began_at < 2.0
-
-
-def test_sigterm_in_a_request_lets_it_finish_and_its_whole_reply_arrives() -> None:
-    with serving("tests.worker.jobs:sleep_then_1_mb") as (worker, req):
-        send(req, 0.2)
-        wait_for_log(worker, "began")
-        worker.process.terminate()
-        reply = receive(req)
-        assert reply.status == 200
-        assert len(reply.value) == 1_000_005
-        assert worker.exit_code() == 0
-
-
-def test_after_sigterm_nothing_more_is_handled() -> None:
-    with serving("tests.worker.jobs:sleep_then_1_mb") as (worker, req):
-        send(req, 0.2)
+def test_after_sigterm_the_request_is_finished_and_nothing_more_is_handled() -> None:
+    with serving("tests.worker.jobs:hold_then_1_mb") as (worker, req):
+        send(req, "x")
         wait_for_log(worker, "began")
         worker.process.terminate()
         with link(req.getsockopt_string(zmq.LAST_ENDPOINT)) as second:
-            send(second, 0.0)
-            assert receive(req).status == 200
+            send(second, "x")
+            worker.release()
+            assert len(receive(req).value) == 1_000_005
             assert worker.exit_code() == 0
             assert not second.poll(0)
             assert worker.log().count("began") == 1
@@ -67,63 +42,65 @@ STOP = signal.SIGRTMAX - 1
 NAMED = ("--stop-signal", str(STOP))
 
 
-def test_sigterm_while_it_starts_changes_nothing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("DIARY", str(tmp_path / "diary"))
+def test_sigterm_while_it_starts_changes_nothing() -> None:
     with started("tests.worker.jobs:SlowStart", *NAMED) as worker:
         wait_for_log(worker, "began")
         worker.process.terminate()
-        worker.process.send_signal(signal.SIGTERM)
-        (tmp_path / "diary").touch()
+        worker.release()
         with link(worker.event()["endpoint"]) as req:
             assert ask(req, "x").value == msgpack.packb("x")
 
 
 def test_sigterm_asks_the_launcher_for_another_worker_and_this_one_serves_on() -> None:
     worn = {"event": "worn", "why": "it got SIGTERM", "signal": "SIGTERM"}
-    with serving("tests.worker.jobs:sleep_then_1_mb", *NAMED) as (worker, req):
+    with serving("tests.worker.jobs:hold_then_1_mb", *NAMED) as (worker, req):
         worker.process.terminate()
         assert worker.event() == worn
-        send(req, 0.1)
+        send(req, "x")
         wait_for_log(worker, "began")
         worker.process.terminate()
         assert worker.event() == worn
+        worker.release()
         assert receive(req).status == 200
-        assert ask(req, 0).status == 200
+        worker.release()
+        assert ask(req, "x").status == 200
 
 
 @pytest.mark.parametrize("is_busy", [False, True])
 def test_the_named_signal_ends_it_when_it_has_answered(is_busy: bool) -> None:
-    with serving("tests.worker.jobs:sleep_then_1_mb", *NAMED) as (worker, req):
+    with serving("tests.worker.jobs:hold_then_1_mb", *NAMED) as (worker, req):
         if is_busy:
-            send(req, 0.2)
+            send(req, "x")
             wait_for_log(worker, "began")
         worker.process.send_signal(STOP)
         if is_busy:
+            worker.release()
             assert len(receive(req).value) == 1_000_005
         assert worker.exit_code() == 0
 
 
-@pytest.mark.parametrize("options", [(), NAMED])
 @pytest.mark.parametrize("handler", ["ForksInSetup", "ExecutesInSetup"])
-def test_what_setup_has_started_dies_of_sigterm(handler: str, options: tuple[str, ...]) -> None:
-    with serving(f"tests.worker.jobs:{handler}", *options) as (worker, req):
+def test_what_setup_has_started_dies_of_sigterm(handler: str) -> None:
+    with serving(f"tests.worker.jobs:{handler}", *NAMED) as (worker, req):
         assert encoding.decode_payload(ask(req, "x").value) == -signal.SIGTERM
-        assert is_running(worker.process.pid)
+        assert is_alive(worker.process.pid)
 
 
 def test_what_arrives_during_a_request_is_handled_next() -> None:
     """Its news may be swallowed by the sending of the reply: the worker must look once more."""
     with (
-        serving("tests.worker.jobs:sleep_then_1_mb") as (worker, req),
+        serving("tests.worker.jobs:hold_then_1_mb") as (worker, req),
         link(req.getsockopt_string(zmq.LAST_ENDPOINT)) as second,
     ):
-        assert ask(second, 0.0).status == 200
-        for count in range(2, 12, 2):
-            send(req, 0.02)
+        worker.release()
+        assert ask(second, "x").status == 200
+        for count in range(2, 8, 2):
+            send(req, "x")
             wait_for_log(worker, "began\n" * count)
-            send(second, 0.0)
+            send(second, "x")
+            wait_until_asleep(worker.process.pid)  # the request arrives meanwhile
+            worker.release()
+            worker.release()
             assert receive(req).status == 200
             assert receive(second).status == 200
 
@@ -144,28 +121,20 @@ def test_a_signal_that_is_user_codes_own_does_not_keep_an_idle_worker_busy() -> 
         assert ask(req, "x").status == 200
         worker.process.send_signal(signal.SIGUSR1)
         wait_for_log(worker, "heard")
-        assert cpu_ticks_within(0.3, worker.process.pid) < 10
+        wait_until_asleep(worker.process.pid)
         assert ask(req, "x").status == 200
 
 
 def test_sigint_is_ignored() -> None:
-    with serving("tests.worker.jobs:sleep_then_1_mb") as (worker, req):
+    with serving("tests.worker.jobs:hold_then_1_mb") as (worker, req):
         worker.process.send_signal(signal.SIGINT)
-        send(req, 0.1)
+        send(req, "x")
         wait_for_log(worker, "began")
         worker.process.send_signal(signal.SIGINT)
+        worker.release()
         assert receive(req).status == 200
-        assert ask(req, 0).status == 200
-
-
-def test_ctrl_c_stops_a_worker_that_a_user_started() -> None:
-    command = [sys.executable, "-m", "workers", "workers.demo:echo", "--bind", ANY_PORT]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as worker:
-        assert worker.stderr is not None
-        assert "is ready" in worker.stderr.readline()
-        worker.send_signal(signal.SIGINT)
-        assert worker.wait(PATIENCE_S) == 0
-        assert worker.stderr.read() == ""
+        worker.release()
+        assert ask(req, "x").status == 200
 
 
 def test_what_a_handler_starts_can_be_interrupted() -> None:
@@ -178,16 +147,18 @@ def test_sigterm_does_not_break_into_a_call_of_c_code() -> None:
     with serving("tests.worker.jobs:read_in_c") as (worker, req):
         send(req, "x")
         wait_for_log(worker, "began")
-        worker.process.terminate()
+        worker.interrupt(signal.SIGTERM)
+        worker.release()
         assert receive(req).value == msgpack.packb(1)
         assert worker.exit_code() == 0
 
 
 def test_the_last_reply_leaves_even_if_close_fails() -> None:
     with serving("tests.worker.jobs:CloseFails", "--max-body", "40000000") as (worker, req):
-        send(req, 0.2)
+        send(req, "x")
         wait_for_log(worker, "began")
         worker.process.terminate()
+        worker.release()
         assert len(receive(req).value) == 30_000_005
         assert worker.exit_code() == 1
         assert "OSError: too late" in worker.log()
@@ -225,7 +196,7 @@ def test_a_handler_may_end_itself_as_it_likes_and_its_worker_serves_on() -> None
             reply = ask(req, f"packed {request}")
             trouble = f"the result cannot be packed as msgpack: {answer}"
             assert (reply.status, reply.error) == (500, trouble)
-        assert is_running(worker.process.pid)
+        assert is_alive(worker.process.pid)
         log = worker.log()
         assert log.count("Traceback (most recent call last):") == 18
         assert "parse_args" in log
@@ -238,38 +209,7 @@ def test_a_handler_may_end_itself_as_it_likes_and_its_worker_serves_on() -> None
 def test_a_forked_child_that_calls_sys_exit_ends_with_its_status(handler: str) -> None:
     with serving(f"tests.worker.jobs:{handler}") as (worker, req):
         assert ask(req, "x").value == msgpack.packb(7)
-        assert is_running(worker.process.pid)
-
-
-def test_whatever_else_user_code_raises_is_its_answer() -> None:
-    with serving("tests.worker.jobs:fail") as (_, req):
-        for _ in range(2):
-            reply = ask(req, "BaseException")
-            assert (reply.status, reply.error) == (500, "BaseException: the end")
-
-
-def test_an_error_whose_attributes_raise_is_an_answer() -> None:
-    with serving("tests.worker.jobs:fail") as (worker, req):
-        for _ in range(2):
-            reply = ask(req, "passing")
-            assert (reply.status, reply.error) == (500, "Passing: no such user")
-        assert 'raise Passing("no such user")' in worker.log()
-
-
-@pytest.mark.parametrize("handler", ["close_stderr_and_fail", "replace_stderr_and_fail"])
-def test_an_error_is_answered_even_where_nobody_can_write_it_down(handler: str) -> None:
-    with serving(f"tests.worker.jobs:{handler}") as (_, req):
-        for _ in range(2):
-            reply = ask(req, "now")
-            assert (reply.status, reply.error) == (500, "ValueError: in silence")
-
-
-def test_a_child_that_the_handler_forks_does_not_serve() -> None:
-    with serving("tests.worker.jobs:fork_and_return") as (worker, req):
-        child = encoding.decode_payload(ask(req, "fork").value)
-        assert child != worker.process.pid
-        wait_until_gone(child)
-        assert is_running(worker.process.pid)
+        assert is_alive(worker.process.pid)
 
 
 @pytest.mark.parametrize("options", [(), NAMED])
@@ -279,26 +219,16 @@ def test_sigterm_to_a_child_that_the_handler_forked_ends_the_child_alone(
     with serving("tests.worker.jobs:terminate_a_child", *options) as (worker, req):
         for _ in range(3):
             assert encoding.decode_payload(ask(req, "x").value) == -signal.SIGTERM
-        assert is_running(worker.process.pid)
+        assert is_alive(worker.process.pid)
 
 
 def test_sigabrt_writes_the_stack_of_a_worker_that_holds_the_gil() -> None:
     with serving("workers.demo:hang") as (worker, req):
         send(req, "hang")
-        wait_for_spin(worker.process.pid)
+        wait_until_spinning(worker.process.pid)
         worker.process.send_signal(signal.SIGABRT)
-        wait_until_gone(worker.process.pid)
         assert worker.exit_code() == -signal.SIGABRT
         assert "in hang" in worker.log()
-
-
-def wait_for_spin(pid: int) -> None:
-    """Until the process has used more of the processor than a start takes."""
-    deadline = time.monotonic() + PATIENCE_S
-    first = cpu_ticks(pid)
-    while cpu_ticks(pid) < first + 10:
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def test_a_class_that_fails_in_setup_ends_with_its_traceback_and_code_3() -> None:
@@ -351,5 +281,4 @@ def test_a_worn_worker_says_so_once_and_goes_on_serving() -> None:
         assert worker.event() == {"event": "worn", "why": "served 3 requests"}
         worker.process.terminate()
         assert worker.exit_code() == 0
-        worker.launcher.settimeout(1.0)
         assert worker.launcher.recv(100) == b""

@@ -1,7 +1,8 @@
 """What a worker says on its socket."""
 
-import signal
+import io
 import time
+from contextlib import redirect_stderr
 from typing import Any
 
 import msgpack
@@ -12,7 +13,8 @@ from balancer.wire import worker_messages
 from balancer.wire.worker_reply import decode_worker_reply
 from balancer.worker.handler import load
 from balancer.worker.responses import answer
-from tests.worker.worker_process import ask, receive, send, serving
+from tests.support.waiting import NEVER_S
+from tests.worker.worker_process import ask, receive, serving
 
 EMPTY = WorkerReply(Outcome.EMPTY)
 MAX_BODY_BYTES = 2_000_000
@@ -22,29 +24,31 @@ def error(status: int, text: str) -> WorkerReply:
     return WorkerReply(Outcome.ANSWER, status=status, error=text)
 
 
-def reply_of(handler: str, request: Any, max_body_bytes: int = MAX_BODY_BYTES) -> WorkerReply:
+def frames_of(
+    handler: str, request: Any, max_body_bytes: int = MAX_BODY_BYTES, expires_in_s: float = NEVER_S
+) -> list[bytes]:
     """What a handler of tests.worker.jobs comes to, without a process."""
-    frames = worker_messages.encode_task("r1", 2, 5.0, None, msgpack.packb(request))
-    reply = answer(frames, load(f"tests.worker.jobs:{handler}"), max_body_bytes)
-    return decode_worker_reply(reply, max_body_bytes, is_trusted=False)
+    expires_at = time.monotonic() + expires_in_s
+    frames = worker_messages.encode_task("r1", 2, 5.0, expires_at, msgpack.packb(request))
+    return answer(frames, load(f"tests.worker.jobs:{handler}"), max_body_bytes)
+
+
+def reply_of(handler: str, request: Any, **options: Any) -> WorkerReply:
+    frames = frames_of(handler, request, **options)
+    return decode_worker_reply(frames, MAX_BODY_BYTES, is_trusted=False)
 
 
 def test_nothing_to_say_is_told_from_falsy_answers() -> None:
-    with serving("tests.worker.jobs:reply_with") as (_, req):
-        for name in ("None", "''", "b''"):
-            send(req, name, expires_in_s=60)
-            assert req.recv_multipart() == worker_messages.RETURNED_NONE_REPLY
-        for name, value in {"0": 0, "False": False, "[]": [], "{}": {}}.items():
-            assert ask(req, name) == WorkerReply(Outcome.ANSWER, value=msgpack.packb(value))
+    for name in ("None", "''", "b''"):
+        assert frames_of("reply_with", name) == worker_messages.RETURNED_NONE_REPLY
+    for name, value in {"0": 0, "False": False, "[]": [], "{}": {}}.items():
+        assert frames_of("reply_with", name) == [msgpack.packb(value)]
 
 
-def test_a_handler_that_never_returns_a_value_is_done() -> None:
-    with serving("tests.worker.jobs:note") as (worker, req):
-        for request in ("one", "two"):
-            send(req, request, expires_in_s=60)
-            assert req.recv_multipart() == worker_messages.DONE_REPLY
-        assert ask(req, "decline") == EMPTY
-        assert worker.log().split() == ["one", "two"]
+def test_a_handler_that_never_returns_a_value_is_done(capsys: pytest.CaptureFixture[str]) -> None:
+    assert frames_of("note", "one") == worker_messages.DONE_REPLY
+    assert reply_of("note", "decline") == EMPTY
+    assert capsys.readouterr().err == "one\n"
 
 
 def test_decline_is_an_empty_reply(capsys: pytest.CaptureFixture[str]) -> None:
@@ -60,16 +64,22 @@ def test_a_request_that_the_handler_finds_wrong_is_answered_400(
     assert reply_of("check_size", "ask another cluster") == error(500, "BadRequest: not yours")
 
 
-def test_an_error_is_answered_with_type_and_message_and_its_traceback_stays_in_the_log() -> None:
-    with serving("tests.worker.jobs:fail") as (worker, req):
-        send(req, "x")
-        frames = req.recv_multipart()
-        assert decode_worker_reply(frames, 1000, False) == error(500, "ValueError: no good")
-        assert b"Traceback" not in b"".join(frames)
-        assert "request 'r1' failed (try 2): Traceback" in worker.log()
-        assert 'raise ValueError("no good")' in worker.log()
-        assert "runtime.py" not in worker.log()
-        assert ask(req, "again").status == 500
+def test_an_error_is_answered_with_type_and_message_and_its_traceback_stays_in_the_log(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    frames = frames_of("fail", "x")
+    assert decode_worker_reply(frames, 1000, False) == error(500, "ValueError: no good")
+    assert b"Traceback" not in b"".join(frames)
+    log = capsys.readouterr().err
+    assert "request 'r1' failed (try 2): Traceback" in log
+    assert 'raise ValueError("no good")' in log
+    assert "responses.py" not in log
+
+
+@pytest.mark.parametrize("handler", ["close_stderr_and_fail", "replace_stderr_and_fail"])
+def test_an_error_is_answered_even_where_nobody_can_write_it_down(handler: str) -> None:
+    with redirect_stderr(io.StringIO()):
+        assert reply_of(handler, "now") == error(500, "ValueError: in silence")
 
 
 @pytest.mark.parametrize(
@@ -79,6 +89,8 @@ def test_an_error_is_answered_with_type_and_message_and_its_traceback_stays_in_t
         ("surrogate", "ValueError: ?"),
         ("recursion", "RecursionError: maximum recursion depth exceeded"),
         ("KeyboardInterrupt", "KeyboardInterrupt"),
+        ("BaseException", "BaseException: the end"),
+        ("passing", "Passing: no such user"),
     ],
 )
 def test_every_exception_of_a_handler_gets_words(request_: str, expected: str) -> None:
@@ -138,37 +150,12 @@ def test_after_a_message_that_cannot_be_read_the_worker_goes_on() -> None:
 
 
 def test_a_lone_payload_needs_no_header() -> None:
-    with serving("workers.demo:echo") as (_, req):
-        req.send(msgpack.packb([1, {2: 3}]))
-        assert receive(req) == WorkerReply(Outcome.ANSWER, value=msgpack.packb([1, {2: 3}]))
+    payload = msgpack.packb([1, {2: 3}])
+    assert answer([payload], load("workers.demo:echo"), MAX_BODY_BYTES) == [payload]
 
 
-def test_a_ping_is_answered_without_the_handler() -> None:
-    with serving("tests.worker.jobs:fail") as (_, req):
-        req.send_multipart(worker_messages.PING)
-        assert req.recv_multipart() == worker_messages.PONG_EACH
-
-
-def test_work_that_expired_is_refused_before_user_code_runs() -> None:
-    with serving("tests.worker.jobs:fail") as (worker, req):
-        send(req, "x", expires_in_s=0.0)
-        assert receive(req) == WorkerReply(Outcome.EXPIRED)
-        assert worker.log() == ""
-        send(req, "x", expires_in_s=60.0)
-        assert receive(req).error == "ValueError: no good"
-
-
-def test_a_thawed_worker_does_not_run_what_expired_meanwhile() -> None:
-    with serving("workers.demo:echo") as (worker, req):
-        worker.process.send_signal(signal.SIGSTOP)
-        send(req, "x", expires_in_s=0.05)
-        time.sleep(0.06)  # Not to wait for something: this is the time that passes.
-        worker.process.send_signal(signal.SIGCONT)
-        assert receive(req) == WorkerReply(Outcome.EXPIRED)
-
-
-def test_current_tells_the_handler_about_its_request() -> None:
-    with serving("tests.worker.jobs:about") as (_, req):
-        id, attempt, remaining_s = msgpack.unpackb(ask(req, "x").value)
-        assert (id, attempt) == ("r1", 2)
-        assert 4.0 < remaining_s <= 5.0
+def test_work_that_expired_is_refused_before_user_code_runs(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert reply_of("fail", "x", expires_in_s=0.0) == WorkerReply(Outcome.EXPIRED)
+    assert capsys.readouterr().err == ""

@@ -14,6 +14,7 @@ from balancer.wire.stream_frames import Assembler, encode
 from balancer.worker.handler import Handler, load
 from balancer.worker.request_loop import answer_single
 from balancer.worker.responses import answer
+from tests.support.waiting import NEVER_S, PATIENCE_S
 from tests.worker import jobs
 
 MAX_BODY_BYTES = 200_000
@@ -38,7 +39,7 @@ OUTCOMES = [
 def task(request: Any, expires_in_s: float = HOUR_S, *, wants_time: bool = False) -> list[bytes]:
     expires_at = time.monotonic() + expires_in_s
     return worker_messages.encode_task(
-        "r-1", 2, 5.0, expires_at, msgpack.packb(request), wants_time
+        "r-1", 2, NEVER_S, expires_at, msgpack.packb(request), wants_time
     )
 
 
@@ -95,7 +96,7 @@ def test_it_tells_of_the_current_request_while_it_is_handled() -> None:
     assert reply is not None
     id, attempt, remaining_s = msgpack.unpackb(reply[0])
     assert (id, attempt) == ("r-1", 2)
-    assert 4.0 < remaining_s <= 5.0
+    assert NEVER_S - PATIENCE_S < remaining_s <= NEVER_S
     for handler in ("about", "fail"):
         answer_single(encode(task("x")), load(f"tests.worker.jobs:{handler}"), 1000)
         with pytest.raises(RuntimeError, match="only be called while"):

@@ -34,7 +34,7 @@ def reply_to(
     """The reply to requests in one message; those at the numbers named expire so soon."""
     now, count = time.monotonic(), len(requests)
     headers = [
-        (f"r{n}", 1 + n % 3, 5.0 + (n - 1) ** 2, now + (expires_in_s or {}).get(n, HOUR_S))
+        (f"r{n}", 1 + n % 3, (5 + (n - 1) ** 2) * HOUR_S, now + (expires_in_s or {}).get(n, HOUR_S))
         for n in range(count)
     ]
     payloads = [r if r is UNREADABLE else msgpack.packb(r) for r in requests]
@@ -77,7 +77,7 @@ def test_a_plain_handler_is_called_for_each_and_each_gets_its_own_reply() -> Non
 def test_each_request_has_its_own_current() -> None:
     values = [msgpack.unpackb(reply.value) for reply in replies_of("about", "x", "x", "x")]
     assert [value[:2] for value in values] == [["r0", 1], ["r1", 2], ["r2", 3]]
-    assert [round(value[2]) for value in values] == [6, 5, 6]
+    assert [round(value[2] / HOUR_S) for value in values] == [6, 5, 6]
 
 
 def test_each_that_cannot_be_read_or_has_expired_is_refused_alone() -> None:
@@ -86,7 +86,7 @@ def test_each_that_cannot_be_read_or_has_expired_is_refused_alone() -> None:
 
 
 def test_what_expires_while_the_others_are_handled_is_not_begun() -> None:
-    replies = replies_of("sleep_then_1_mb", 0.05, 0.0, 0.0, expires_in_s={1: 0.03})
+    replies = replies_of("sleep", 0.05, 0.0, 0.0, expires_in_s={1: 0.03})
     assert [reply.outcome for reply in replies] == ["answer", "expired", "answer"]
 
 
@@ -228,7 +228,7 @@ def test_current_speaks_for_all_of_them() -> None:
     """The id of the first, the highest attempt and the earliest deadline."""
     for reply in replies_of("Together", "about", 2, 3):
         id, attempt, remaining_s = msgpack.unpackb(reply.value)
-        assert (id, attempt, round(remaining_s)) == ("r0", 3, 5)
+        assert (id, attempt, round(remaining_s / HOUR_S)) == ("r0", 3, 5)
     [about] = replies_of("Together", "about", UNREADABLE)[:1]
     assert msgpack.unpackb(about.value)[:2] == ["r0", 1]
 

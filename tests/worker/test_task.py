@@ -3,7 +3,6 @@
 import inspect
 import math
 import signal
-import subprocess
 from typing import Any
 
 import msgpack
@@ -12,9 +11,13 @@ import pytest
 from balancer import task
 from balancer.core.events import Outcome
 from balancer.wire import worker_messages
-from balancer.wire.encoding import decode_payload
+from balancer.wire.worker_reply import decode_worker_reply
+from balancer.worker.handler import load
+from balancer.worker.responses import answer
+from tests.support.waiting import PATIENCE_S
 from tests.worker import tasks
-from tests.worker.worker_process import ask, receive, send, serving, started
+from tests.worker.test_handler import about
+from tests.worker.worker_process import link, send, started
 
 TASKS = "tests.worker.tasks"
 
@@ -52,53 +55,41 @@ def test_a_class_is_told_to_mark_its_methods() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "routes"), [("half", "half"), ("Methods", "echo sleep"), ("Callable", None)]
+    ("name", "routes"), [("half", ["half"]), ("Methods", ["echo", "sleep"]), ("Callable", [])]
 )
-def test_a_worker_reports_the_name_of_its_task(name: str, routes: str | None) -> None:
+def test_the_name_of_a_task_is_its_route(name: str, routes: list[str]) -> None:
+    assert load(f"{TASKS}:{name}").routes == routes
+
+
+@pytest.mark.parametrize("name", ["overrun", "overrun_async"])
+def test_a_worker_that_needs_longer_than_try_timeout_ends_with_its_stack(name: str) -> None:
     with started(f"{TASKS}:{name}") as worker:
-        assert worker.event().get("routes") == routes
-
-
-@pytest.mark.parametrize(
-    ("name", "request_", "line"),
-    [
-        ("sleep", 60, "in sleep"),
-        ("sleep", "hold the GIL", "in sleep"),
-        ("sleep_async", 60, "in sleep_async"),
-        ("Callable", 60, "in __call__"),
-    ],
-)
-def test_a_worker_that_needs_longer_than_try_timeout_ends_with_its_stack(
-    name: str, request_: Any, line: str
-) -> None:
-    with serving(f"{TASKS}:{name}") as (worker, req):
-        assert ask(req, 0).outcome is not Outcome.GARBLED
-        send(req, request_)
-        assert worker.exit_code() == -signal.SIGALRM
-        assert line in worker.log()
+        ready = worker.event()
+        assert ready["routes"] == name
+        with link(ready["endpoint"]) as req:
+            send(req, None)
+            assert worker.exit_code() == -signal.SIGALRM
+        assert f"in {name}" in worker.log()
 
 
 def test_a_huge_try_timeout_is_forever() -> None:
-    with serving(f"{TASKS}:patient") as (_, req):
-        assert decode_payload(ask(req, 1).value) == 1
+    assert load(f"{TASKS}:patient").handle(1, about) == 1
 
 
-def test_the_time_between_two_requests_does_not_count() -> None:
-    with serving(f"{TASKS}:sleep") as (worker, req):
-        for _ in range(3):
-            assert decode_payload(ask(req, 0.15).value) == "slept"
-        with pytest.raises(subprocess.TimeoutExpired):
-            worker.process.wait(0.5)
+@pytest.mark.parametrize("name", ["time_left", "Callable"])
+def test_the_timer_runs_during_a_request_and_not_between_two(name: str) -> None:
+    assert 600 - PATIENCE_S < load(f"{TASKS}:{name}").handle(None, about) <= 600
+    assert signal.setitimer(signal.ITIMER_REAL, 0) == (0, 0)
 
 
-def test_a_request_is_not_run_more_often_than_retries_allow() -> None:
-    with serving(f"{TASKS}:attempt") as (worker, req):
-        outcomes = []
-        for attempt, declined in ((1, 0), (2, 0), (3, 0), (3, 2), (3, 1), (9, 6)):
-            frames = worker_messages.encode_task(
-                "r1", attempt, 5.0, None, msgpack.packb(None), declined=declined
-            )
-            req.send_multipart(frames)
-            outcomes.append(receive(req).outcome)
-        assert outcomes == [Outcome.ANSWER, Outcome.ANSWER, Outcome.EMPTY] * 2
-        assert "'r1' is not run again, because its task has retries=1" in worker.log()
+def test_a_request_is_not_run_more_often_than_retries_allow(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    handler, outcomes = load(f"{TASKS}:attempt"), []
+    for attempt, declined in ((1, 0), (2, 0), (3, 0), (3, 2), (3, 1), (9, 6)):
+        frames = worker_messages.encode_task(
+            "r1", attempt, 5.0, None, msgpack.packb(None), declined=declined
+        )
+        outcomes.append(decode_worker_reply(answer(frames, handler, 100), 100, False).outcome)
+    assert outcomes == [Outcome.ANSWER, Outcome.ANSWER, Outcome.EMPTY] * 2
+    assert "'r1' is not run again, because its task has retries=1" in capsys.readouterr().err

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -20,9 +21,17 @@ import zmq
 from balancer.core.events import WorkerReply
 from balancer.wire import worker_messages
 from balancer.wire.worker_reply import decode_worker_reply
+from tests.support.processes import is_alive, running
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-PATIENCE_S = 10.0
 ANY_PORT = "tcp://127.0.0.1:*"
+WITHOUT_TIMEOUTS = f"""
+import runpy
+from balancer.worker import inbox, rep_socket
+inbox.POLL_TIMEOUT_MS = rep_socket.LINGER_MS = rep_socket.HANDSHAKE_IVL_MS = {NEVER_S * 1000:.0f}
+runpy.run_module("workers", run_name="__main__")
+"""
+"""``python -m workers``, but no reply has to beat a timeout, and none hides a missed wake-up."""
 
 
 @dataclass
@@ -33,8 +42,19 @@ class Worker:
 
     def event(self) -> dict[str, Any]:
         """The next line that the worker tells its launcher."""
-        with self.launcher.makefile("r") as lines:
+        with self.launcher.makefile("rb", buffering=0) as lines:
             return dict(json.loads(lines.readline()))
+
+    def release(self) -> None:
+        """Let a handler go on that waits in ``jobs.hold``."""
+        os.write(self.process.stdin.fileno(), b"!")
+
+    def interrupt(self, number: int) -> None:
+        """Send the signal while the main thread is in a system call, and wait for its delivery."""
+        pid = self.process.pid
+        wait_until_asleep(pid)
+        self.process.send_signal(number)
+        wait_until(lambda: not int(_status(pid)["ShdPnd"], 16), what="the signal's delivery")
 
     def exit_code(self) -> int:
         return self.process.wait(PATIENCE_S)
@@ -46,28 +66,36 @@ class Worker:
 
 @contextlib.contextmanager
 def started(
-    handler: str, *options: str, bind: str = ANY_PORT, leads_group: bool = True
+    handler: str,
+    *options: str,
+    bind: str = ANY_PORT,
+    leads_group: bool = True,
+    has_timeouts: bool = False,
 ) -> Iterator[Worker]:
     """A worker that is tied to us; killed in the end, with its whole group if it leads one."""
     ours, theirs = socket.socketpair()
     ours.settimeout(PATIENCE_S)
-    command = [sys.executable, "-m", "workers", handler, "--bind", bind, *options]
+    program = ["-m", "workers"] if has_timeouts else ["-c", WITHOUT_TIMEOUTS]
+    command = [sys.executable, *program, handler, "--bind", bind, *options]
     command += ["--launcher-fd", str(theirs.fileno()), "--launcher-pid", str(os.getpid())]
-    with ours, theirs, tempfile.NamedTemporaryFile() as stderr:
-        process = subprocess.Popen(
+    with (
+        ours,
+        theirs,
+        tempfile.NamedTemporaryFile() as stderr,
+        running(
             command,
             pass_fds=[theirs.fileno()],
+            stdin=subprocess.PIPE,
             stderr=stderr,
             start_new_session=leads_group,
-        )
+        ) as process,
+    ):
         theirs.close()
         try:
             yield Worker(process, ours, Path(stderr.name))
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
-            process.kill()
-            process.wait()
 
 
 @contextlib.contextmanager
@@ -92,11 +120,8 @@ def serving(handler: str, *options: str) -> Iterator[tuple[Worker, zmq.SyncSocke
             yield worker, req
 
 
-def send(req: zmq.SyncSocket, request: Any, expires_in_s: float | None = None) -> None:
-    expires_at = None if expires_in_s is None else time.monotonic() + expires_in_s
-    req.send_multipart(
-        worker_messages.encode_task("r1", 2, 5.0, expires_at, msgpack.packb(request))
-    )
+def send(req: zmq.SyncSocket, request: Any) -> None:
+    req.send_multipart(worker_messages.encode_task("r1", 2, 5.0, None, msgpack.packb(request)))
 
 
 def receive(req: zmq.SyncSocket) -> WorkerReply:
@@ -109,36 +134,37 @@ def ask(req: zmq.SyncSocket, request: Any) -> WorkerReply:
     return receive(req)
 
 
-def is_running(pid: int) -> bool:
-    """Whether the process exists and is no zombie."""
-    try:
-        with open(f"/proc/{pid}/stat") as stat:
-            return stat.read().rpartition(")")[2].split()[0] != "Z"
-    except FileNotFoundError:
-        return False
-
-
 def wait_until_gone(pid: int) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while is_running(pid):
-        assert time.monotonic() < deadline, f"process {pid} is still there"
-        time.sleep(0.005)
+    wait_until(lambda: not is_alive(pid), what=f"the end of process {pid}")
 
 
 def wait_for_log(worker: Worker, text: str) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while text not in worker.log():
-        assert time.monotonic() < deadline, f"{text!r} is not in the log: {worker.log()}"
-        time.sleep(0.005)
+    wait_until(lambda: text in worker.log(), what=f"{text!r} in the worker's log")
 
 
-def cpu_ticks(pid: int) -> int:
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return int(fields[11]) + int(fields[12])
+def wait_until_asleep(pid: int) -> None:
+    """Wait until the main thread sleeps for a while without waking. One that spins never does."""
+
+    def is_asleep() -> bool:
+        before = _status(pid)
+        time.sleep(0.02)
+        after = _status(pid)
+        has_woken = before["voluntary_ctxt_switches"] != after["voluntary_ctxt_switches"]
+        return before["State"] == after["State"] == "S" and not has_woken
+
+    wait_until(is_asleep, what=f"process {pid} sleeps")
 
 
-def cpu_ticks_within(duration_s: float, pid: int) -> int:
-    """How much processor time it uses while nobody wants anything of it."""
-    before = cpu_ticks(pid)
-    time.sleep(duration_s)  # Not to wait for something: this is the time that it must not use.
-    return cpu_ticks(pid) - before
+def wait_until_spinning(pid: int) -> None:
+    """Wait until the process has used more processor time than an ordinary request takes."""
+
+    def ticks() -> int:
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        return int(fields[11]) + int(fields[12])
+
+    before = ticks()
+    wait_until(lambda: ticks() >= before + 10, what=f"process {pid} spins")
+
+
+def _status(pid: int) -> dict[str, str]:
+    return dict(re.findall(r"(\w+):\t(\S+)", Path(f"/proc/{pid}/status").read_text()))
