@@ -2,21 +2,20 @@
 
 import os
 import signal
-import time
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Iterator
 
-import msgpack
 import pytest
-import zmq
 
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
+from balancer.core.limits import Limits
 from balancer.launcher.balancer_process import BalancerProcess
 from balancer.launcher.event_loop import Loop
 from balancer.launcher.log import Console
-from tests.server.peers import PATIENCE_S, Peer, peer
+from tests.server.peers import Peer, peer
+from tests.support.clients import asker
 from tests.support.ports import free_address
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.fixture
@@ -35,7 +34,9 @@ def loop() -> Iterator[Loop]:
 @pytest.fixture
 def config(worker: Peer) -> Config:
     pool = Pool(name="echo", handler=None, endpoints=(worker.address,))
-    return Config(bind=free_address(), pools=(pool,))
+    # The first request may come before the worker is connected.
+    limits = Limits(deadline_s=300.0, try_timeout_s=200.0, revive_grace_s=200.0)
+    return Config(bind=free_address(), pools=(pool,), limits=limits)
 
 
 @pytest.fixture
@@ -49,59 +50,25 @@ def balancer(loop: Loop, config: Config) -> Iterator[BalancerProcess]:
     wait_until(lambda: balancer.process is None or balancer.process.reap())
     if balancer.process is not None:
         balancer.on_exit()
-    console.close(timeout_s=1.0)
+    console.close(timeout_s=PATIENCE_S)
     os.close(sink)
 
 
-@pytest.fixture
-def client(config: Config) -> Iterator[zmq.Socket[bytes]]:
-    with zmq.Context() as context, context.socket(zmq.DEALER) as client:
-        client.linger = 0
-        client.rcvtimeo = int(PATIENCE_S * 1000)
-        client.connect(config.bind)
-        yield client
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.001)
-
-
-def ask(client: zmq.Socket[bytes], **header: Any) -> None:
-    client.send_multipart([b"", msgpack.packb(header), msgpack.packb("x")])
-
-
-def test_a_name_that_nobody_has_read_when_the_balancer_dies_reaches_the_next_one(
-    balancer: BalancerProcess, loop: Loop, worker: Peer, client: zmq.Socket[bytes]
+def test_the_next_balancer_has_the_same_life_and_knows_a_name_that_nobody_had_read(
+    balancer: BalancerProcess, loop: Loop, worker: Peer, config: Config
 ) -> None:
-    ask(client, once=True, id="pay")
-    worker.receive()
-    assert balancer.process is not None
+    with asker(config.bind) as client:
+        life = client.ask(None, hello=True).body["life"]
+        client.send("x", once=True, id="pay")
+        worker.receive()
+    assert len(life) == 16
     balancer.process.signal(signal.SIGKILL)
     wait_until(balancer.process.reap)
     # The launcher's loop has not turned since: what it was told lies unread.
     assert balancer.on_exit() is None
     worker.reply(b"")
-    while balancer.process is None:
-        loop.turn()
-    ask(client, once=True, id="pay")
-    reply = msgpack.unpackb(client.recv_multipart()[-1])
-    assert (reply["status"], reply["may_have_run"]) == (409, True)
-
-
-def test_every_balancer_of_a_launcher_tells_of_the_same_life(
-    balancer: BalancerProcess, loop: Loop, client: zmq.Socket[bytes]
-) -> None:
-    lives = []
-    for _ in range(2):
-        while balancer.process is None:
-            loop.turn()
-        ask(client, hello=True)
-        lives.append(msgpack.unpackb(client.recv_multipart()[-1])["body"]["life"])
-        balancer.process.signal(signal.SIGKILL)
-        wait_until(balancer.process.reap)
-        balancer.on_exit()
-    assert lives[0] == lives[1]
-    assert len(lives[0]) == 16
+    wait_until(lambda: balancer.process, step=loop.turn)
+    with asker(config.bind) as client:
+        assert client.ask(None, hello=True).body["life"] == life
+        reply = client.ask("x", once=True, id="pay")
+    assert (reply.status, reply.fields["may_have_run"]) == (409, True)

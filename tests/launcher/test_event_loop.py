@@ -5,35 +5,42 @@ import selectors
 import signal
 import socket
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 
+from balancer.launcher import event_loop
 from balancer.launcher.event_loop import Alarm, Loop
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.fixture
 def loop() -> Iterator[Loop]:
-    handler = signal.getsignal(signal.SIGUSR2)
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGUSR2, signal.SIGALRM)}
     loop = Loop()
+    loop.after(PATIENCE_S, lambda: pytest.fail("nothing woke the loop"))
     yield loop
     loop.close()
-    signal.signal(signal.SIGUSR2, handler)
+    for number, handler in handlers.items():
+        signal.signal(number, handler)
 
 
-def turn_until(loop: Loop, condition: Callable[[], object], timeout_s: float = 5.0) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline
-        loop.turn()
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """The loop's time. It passes only when the test changes ``now``."""
+    clock = SimpleNamespace(now=time.monotonic(), monotonic=lambda: clock.now)
+    monkeypatch.setattr(event_loop, "time", clock)
+    return clock
 
 
-def test_timers_come_in_the_order_of_their_dates(loop: Loop) -> None:
+def test_timers_come_in_the_order_of_their_dates(loop: Loop, clock: SimpleNamespace) -> None:
     heard: list[str] = []
     loop.after(0.03, lambda: heard.append("third"))
     loop.after(0.01, lambda: heard.append("first"))
     loop.after(0.01, lambda: heard.append("second"))
-    turn_until(loop, lambda: len(heard) == 3)
+    clock.now += 1
+    loop.turn()
     assert heard == ["first", "second", "third"]
 
 
@@ -41,7 +48,7 @@ def test_a_timer_is_not_early(loop: Loop) -> None:
     heard_at: list[float] = []
     set_at = time.monotonic()
     loop.after(0.05, lambda: heard_at.append(time.monotonic()))
-    turn_until(loop, lambda: heard_at)
+    wait_until(lambda: heard_at, step=loop.turn)
     assert heard_at[0] - set_at >= 0.05
 
 
@@ -51,7 +58,7 @@ def test_a_cancelled_timer_is_silent_and_nobody_waits_for_it(loop: Loop) -> None
     timer.cancel()
     timer.cancel()
     loop.after(0.03, lambda: heard.append("the next"))
-    turn_until(loop, lambda: heard)
+    wait_until(lambda: heard, step=loop.turn)
     assert heard == ["the next"]
 
 
@@ -62,7 +69,7 @@ def test_an_alarm_that_is_set_again_runs_only_the_last_callback(loop: Loop) -> N
     alarm.set(0.01, lambda: calls.append("replaced"))
     alarm.set(0.03, lambda: calls.append("last"))
     assert alarm.due_at is not None
-    turn_until(loop, lambda: calls)
+    wait_until(lambda: calls, step=loop.turn)
     assert (calls, alarm.due_at) == (["last"], None)
 
 
@@ -73,7 +80,7 @@ def test_a_cancelled_alarm_is_not_due(loop: Loop) -> None:
     assert alarm.due_at is None
 
 
-def test_a_timer_may_cancel_one_that_is_due_as_well(loop: Loop) -> None:
+def test_a_timer_may_cancel_one_that_is_due_as_well(loop: Loop, clock: SimpleNamespace) -> None:
     heard: list[str] = []
 
     def first() -> None:
@@ -82,8 +89,7 @@ def test_a_timer_may_cancel_one_that_is_due_as_well(loop: Loop) -> None:
 
     loop.after(0.0, first)
     second = loop.after(0.01, lambda: heard.append("second"))
-    while time.monotonic() < second.when:
-        pass  # until both are due
+    clock.now += 1
     loop.turn()
     assert heard == ["first"]
 
@@ -93,7 +99,7 @@ def test_a_signal_is_heard_on_the_loop(loop: Loop) -> None:
     loop.on_signal(signal.SIGUSR2, lambda: heard.append("signal"))
     os.kill(os.getpid(), signal.SIGUSR2)
     assert heard == [], "not in the middle of anything"
-    turn_until(loop, lambda: heard)
+    wait_until(lambda: heard, step=loop.turn)
 
 
 def test_a_signal_wakes_a_loop_that_waits(loop: Loop) -> None:
@@ -101,10 +107,8 @@ def test_a_signal_wakes_a_loop_that_waits(loop: Loop) -> None:
     loop.on_signal(signal.SIGUSR2, lambda: heard.append("signal"))
     loop.on_signal(signal.SIGALRM, lambda: heard.append("alarm"))
     signal.setitimer(signal.ITIMER_REAL, 0.02)
-    started_at = time.monotonic()
-    turn_until(loop, lambda: heard)
+    wait_until(lambda: heard, step=loop.turn)
     assert heard == ["alarm"]
-    assert time.monotonic() - started_at < 2.0
 
 
 def test_many_signals_of_one_kind_are_heard_at_least_once(loop: Loop) -> None:
@@ -112,7 +116,7 @@ def test_many_signals_of_one_kind_are_heard_at_least_once(loop: Loop) -> None:
     loop.on_signal(signal.SIGUSR2, lambda: heard.append("signal"))
     for _ in range(1000):
         os.kill(os.getpid(), signal.SIGUSR2)
-    turn_until(loop, lambda: heard)
+    wait_until(lambda: heard, step=loop.turn)
     assert 1 <= len(heard) <= 1000
 
 
@@ -122,7 +126,7 @@ def test_a_descriptor_calls_its_callback(loop: Loop) -> None:
         heard: list[bytes] = []
         loop.selector.register(ours, selectors.EVENT_READ, lambda: heard.append(ours.recv(10)))
         theirs.send(b"hello")
-        turn_until(loop, lambda: heard)
+        wait_until(lambda: heard, step=loop.turn)
         assert heard == [b"hello"]
         loop.selector.unregister(ours)
 

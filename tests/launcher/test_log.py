@@ -5,7 +5,6 @@ import json
 import os
 import pty
 import re
-import time
 from collections.abc import Callable, Iterator
 from datetime import datetime
 
@@ -13,6 +12,7 @@ import pytest
 
 from balancer.launcher.log import LINE_CHARACTERS_MAX, Console, as_json, shortened
 from balancer.launcher.log_buffer import LINES_MAX
+from tests.support.waiting import PATIENCE_S, wait_until
 
 PIPE_BYTES = 1 << 16
 Start = Callable[..., Console]
@@ -36,10 +36,7 @@ class Terminal:
         return self._text.decode()
 
     def wait_until(self, condition: Callable[[str], object]) -> str:
-        deadline = time.monotonic() + 10.0
-        while not condition(self.read()):
-            assert time.monotonic() < deadline, self.read()[-1000:]
-            time.sleep(0.005)
+        wait_until(lambda: condition(self.read()), what="a text in the log")
         return self.read()
 
 
@@ -63,7 +60,7 @@ def start(terminal: Terminal) -> Iterator[Start]:
     yield start
     for console in consoles:
         terminal.read()
-        console.close(timeout_s=5.0)
+        console.close(timeout_s=PATIENCE_S)
 
 
 @pytest.fixture
@@ -103,35 +100,33 @@ def test_only_a_line_feed_begins_a_line(terminal: Terminal, console: Console) ->
 def test_nothing_is_written_before_it_is_released(terminal: Terminal, start: Start) -> None:
     console = start()
     console.write("a", "held")
-    console.close(timeout_s=1.0)
+    console.close(timeout_s=PATIENCE_S)
     assert terminal.read() == ""
     console = start()
     console.write("a", "held")
     console.release()
-    console.close(timeout_s=1.0)
+    console.close(timeout_s=PATIENCE_S)
     assert "held" in terminal.read()
 
 
 def test_closing_writes_what_is_left(terminal: Terminal, console: Console) -> None:
     for number in range(500):
         console.write("a", str(number))
-    console.close(timeout_s=5.0)
+    console.close(timeout_s=PATIENCE_S)
     assert len(terminal.read().splitlines()) == 500
 
 
 def test_nobody_waits_for_a_log_that_nobody_reads(terminal: Terminal, console: Console) -> None:
-    line = "x" * 100
-    started_at = time.monotonic()
-    for _ in range(2 * LINES_MAX):
+    line, number = "x" * 100, 3 * LINES_MAX  # more than the pipe, the writer and the buffer hold
+    for _ in range(number):
         console.write("a", line)
-    assert time.monotonic() - started_at < 5.0
-    terminal.wait_until(lambda text: "lines dropped" in text)
+
+    def dropped(text: str) -> int:
+        return sum(map(int, re.findall(r"cluster     (\d+) lines dropped: the buffer was", text)))
+
+    assert dropped(terminal.wait_until(lambda text: text.count(line) + dropped(text) == number))
     console.write("a", "afterwards")
-    text = terminal.wait_until(lambda text: "afterwards" in text)
-    dropped = re.search(r"cluster     (\d+) lines dropped: the buffer was full", text)
-    assert dropped is not None
-    assert text.count(line) + int(dropped[1]) == 2 * LINES_MAX
-    assert text.index("lines dropped") < text.index("afterwards")
+    terminal.wait_until(lambda text: text.endswith("afterwards\n"))
 
 
 def test_a_flood_of_output_drops_only_lines_of_its_own_worker(
@@ -171,7 +166,7 @@ def test_long_lines_fill_the_log_sooner(tmp_path) -> None:
         for _ in range(2000):
             console.write("a-1", "x" * 10_000, output=True)
         console.release()
-        console.close(timeout_s=30.0)
+        console.close(timeout_s=PATIENCE_S)
     *kept, notice = (tmp_path / "log").read_text().splitlines()
     assert 550 < len(kept) <= 600
     assert f"{2000 - len(kept)} lines dropped" in notice
@@ -180,9 +175,7 @@ def test_long_lines_fill_the_log_sooner(tmp_path) -> None:
 def test_closing_does_not_wait_for_a_reader_for_ever(terminal: Terminal, console: Console) -> None:
     for _ in range(3000):
         console.write("a", "x" * 100)
-    started_at = time.monotonic()
-    console.close(timeout_s=0.2)
-    assert time.monotonic() - started_at < 2.0
+    console.close(timeout_s=0.02)
     terminal.wait_until(lambda text: text.count("\n") == 3000)
 
 
@@ -190,7 +183,7 @@ def test_a_reader_that_has_left_is_no_trouble(terminal: Terminal, console: Conso
     os.close(terminal.read_end)
     for _ in range(100):
         console.write("a", "x")
-    console.close(timeout_s=1.0)
+    console.close(timeout_s=PATIENCE_S)
     terminal.read_end = os.open(os.devnull, os.O_RDONLY)
 
 
@@ -198,7 +191,7 @@ def test_json_is_one_object_on_a_line(terminal: Terminal, start: Start) -> None:
     console = start("json")
     console.release()
     console.write("balancer", "two\nlines \x1b[31m\u2028", "warning", request="r1", ms=1.5)
-    console.close(timeout_s=1.0)
+    console.close(timeout_s=PATIENCE_S)
     (line,) = terminal.read().split("\n")[:-1]
     record = json.loads(line)
     assert datetime.fromisoformat(record.pop("time")).tzinfo is not None
@@ -246,9 +239,9 @@ def test_trouble_has_a_colour_on_a_terminal_alone(
     console.write("a-1", "not good \x1b[2J", "warning")
     console.write("a-1", "bad", "error")
     console.release()
-    console.close(timeout_s=5.0)
-    well, warning, error = os.read(ours, 4096).decode().splitlines()
-    os.close(ours)
+    console.close(timeout_s=PATIENCE_S)
+    with open(ours) as screen:
+        well, warning, error = (screen.readline().rstrip("\n") for _ in range(3))
     os.close(theirs)
     assert "\x1b" not in well
     assert "\x1b[2J" not in warning

@@ -15,8 +15,9 @@ from balancer.control.runtime_directory import path_of
 from balancer.launcher.saved_files import source_folders
 from tests.support.clients import asker
 from tests.support.cluster import Cluster, command_here
+from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 ANSWER = "def answer(request):\n    return {!r}\n"
 SLOW_START = """
@@ -49,14 +50,26 @@ def project(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def cluster(project: Path) -> Iterator[Cluster]:
-    with watching(project, "jobs:answer", "-w", "2") as cluster:
-        cluster.wait_for_log("reload on save")
-        cluster.wait_for_workers(2)
+    with watching(project, "jobs:answer", 1) as cluster:
         yield cluster
 
 
-def watching(project: Path, *arguments: str) -> Cluster:
-    return Cluster(*arguments, "--reload", cwd=project)
+@contextlib.contextmanager
+def watching(project: Path, handler: str, workers: int) -> Iterator[Cluster]:
+    options = ["-w", str(workers), "--reload", "--try-timeout", "200s", "--deadline", "300s"]
+    with Cluster(handler, *options, cwd=project) as cluster:
+        cluster.wait_for_log("reload on save")
+        cluster.wait_for_workers(workers)
+        yield cluster
+
+
+def save(project: Path, code: str, *, keeps_time: bool = False) -> None:
+    """Replace jobs.py in one step. Otherwise the watcher might report the empty file, too."""
+    file, draft = project / "jobs.py", project / "draft"
+    draft.write_text(code)
+    if keeps_time:
+        shutil.copystat(file, draft)
+    draft.replace(file)
 
 
 def wait_for_answer(cluster: Cluster, answer: str) -> None:
@@ -66,72 +79,58 @@ def wait_for_answer(cluster: Cluster, answer: str) -> None:
         with asker(cluster.address) as client:
             return {reply.fields.get("body") for reply in client.ask_at_once(8, 1)} == {answer}
 
-    wait_until(is_given, 30, f"the answer {answer!r}\n{cluster.log()}")
+    wait_until(is_given, what=f"the answer {answer!r}")
 
 
-def test_a_save_brings_new_code_and_loses_no_request(cluster: Cluster, project: Path) -> None:
+def test_a_save_brings_new_code_to_every_worker_and_loses_no_request(
+    cluster: Cluster, project: Path
+) -> None:
+    """Python knows outdated bytecode by the file's size and the second in which it was saved. Both
+    stay the same here."""
+    assert command_here("scale", "answer", "2", "--name", cluster.name).returncode == 0
+    cluster.wait_for_workers(2)
     before = {worker["pid"] for worker in cluster.look()["workers"]}
-    answers = set()
     with asker(cluster.address) as client:
-        (project / "jobs.py").write_text(ANSWER.format("new"))
-        while "reloaded: the new code runs in 2 workers" not in cluster.log():
+
+        def is_reloaded() -> bool:
             replies = client.ask_at_once(4, 1)
             assert [(reply.status, reply.tried) for reply in replies] == [(200, [])] * 4
-            answers |= {reply.body for reply in replies}
-        assert answers == {"old", "new"}
+            return "reloaded: the new code runs in 2 workers" in cluster.log()
+
+        assert client.ask(1).body == "old"
+        save(project, ANSWER.format("new"), keeps_time=True)
+        wait_until(is_reloaded)
         assert {reply.body for reply in client.ask_at_once(8, 1)} == {"new"}
     assert not before & {worker["pid"] for worker in cluster.look()["workers"]}
 
 
-def test_code_that_cannot_be_imported_changes_nothing(cluster: Cluster, project: Path) -> None:
-    (project / "jobs.py").write_text("1 / 0\n")
-    cluster.wait_for_log("ZeroDivisionError: division by zero")
-    cluster.wait_for_log("    1 / 0")
-    wait_for_answer(cluster, "old")
-    assert cluster.log().count("    1 / 0") == 1
-    (project / "jobs.py").write_text(ANSWER.format("new"))
-    wait_for_answer(cluster, "new")
-
-
-def test_a_setup_that_fails_is_shown_once(cluster: Cluster, project: Path) -> None:
+def test_a_setup_that_fails_is_shown_once(project: Path) -> None:
     """Only the new workers find that out, both at the same time."""
     broken = "class answer:\n    def setup(self):\n        1 / 0\n    def __call__(self, _): ...\n"
-    (project / "jobs.py").write_text(broken)
-    cluster.wait_for_log("reload stopped at answer-")
-    wait_for_answer(cluster, "old")
-    (project / "jobs.py").write_text(ANSWER.format("new"))
-    wait_for_answer(cluster, "new")
-    log = cluster.log()
+    with watching(project, "jobs:answer", 2) as cluster:
+        save(project, broken)
+        cluster.wait_for_log("reload stopped at answer-")
+        wait_for_answer(cluster, "old")
+        save(project, ANSWER.format("new"))
+        wait_for_answer(cluster, "new")
+        log = cluster.log()
     assert (log.count("|     1 / 0"), log.count("reload stopped")) == (1, 1)
     assert "next attempt" not in log
 
 
 def test_files_saved_together_are_one_reload(cluster: Cluster, project: Path) -> None:
     ignored = "notes.txt .#jobs.py jobs.py~ .venv/a.py .git/b.py __pycache__/c.py"
-    for name in ignored.split():
-        (project / name).parent.mkdir(exist_ok=True)
-        (project / name).write_text("")
-    for number in range(20):
-        (project / f"part_{number:02}.py").write_text("")
-    cluster.wait_for_log("reloaded: the new code runs in 2 workers")
-    (line,) = (line for line in cluster.log().splitlines() if SAVED in line)
-    assert line.endswith(f"part_00.py, part_01.py, part_02.py and 17 more {SAVED}")
 
+    def save_all() -> None:
+        before = cluster.log().count(SAVED)
+        for name in [*ignored.split(), *(f"part_{number:02}.py" for number in range(20))]:
+            (project / name).parent.mkdir(exist_ok=True)
+            (project / name).write_text("")
+        wait_until(lambda: cluster.log().count(SAVED) > before, what="a report of saved files")
 
-def test_a_save_in_the_same_second_counts(cluster: Cluster, project: Path) -> None:
-    """Python knows outdated bytecode by the file's size and the second in which it was saved."""
-    file = project / "jobs.py"
-    before = file.stat()
-    file.write_text(ANSWER.format("new"))
-    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
-    wait_for_answer(cluster, "new")
-
-
-def test_a_save_keeps_the_number_of_workers(cluster: Cluster, project: Path) -> None:
-    assert command_here("scale", "answer", "3", "--name", cluster.name).returncode == 0
-    cluster.wait_for_workers(3)
-    (project / "jobs.py").write_text(ANSWER.format("new"))
-    cluster.wait_for_log("reloaded: the new code runs in 3 workers")
+    # A pause of this process splits the group. Then the files are saved again.
+    line = f" part_00.py, part_01.py, part_02.py and 17 more {SAVED}"
+    wait_until(lambda: line in cluster.log(), what=line, step=save_all)
 
 
 def test_a_save_during_a_reload_counts_too(project: Path) -> None:
@@ -140,21 +139,19 @@ def test_a_save_during_a_reload_counts_too(project: Path) -> None:
     (project / "may_start").touch()
     (project / "jobs.py").write_text(SLOW_START.format("old"))
     with (
-        watching(project, "jobs:Answer", "-w", "2") as cluster,
+        watching(project, "jobs:Answer", 2) as cluster,
         asker(cluster.address) as client,
     ):
-        cluster.wait_for_log("reload on save")
-        cluster.wait_for_workers(2)
         held = client.send("wait")
-        wait_until((project / "waiting").exists, 20)
+        wait_until((project / "waiting").exists)
         (project / "may_start").unlink()
         (project / "started").unlink()
-        (project / "jobs.py").write_text(SLOW_START.format("newer"))
-        wait_until((project / "started").exists, 20)
-        (project / "jobs.py").write_text(SLOW_START.format("newest"))
-        wait_until(lambda: cluster.log().count(SAVED) == 2, 20)
+        save(project, SLOW_START.format("newer"))
+        wait_until((project / "started").exists)
+        save(project, SLOW_START.format("newest"))
+        wait_until(lambda: cluster.log().count(SAVED) == 2)
         cluster.look()  # its answer comes after the start of the trial import
-        wait_until(lambda: not pids_with(b"--check", cluster), 20, "the end of the trial import")
+        wait_until(lambda: not pids_with(b"--check", cluster), what="the end of the trial import")
         cluster.look()  # and this one after the start of the reload
         (project / "may_start").touch()
         wait_for_answer(cluster, "newest")
@@ -162,29 +159,31 @@ def test_a_save_during_a_reload_counts_too(project: Path) -> None:
         assert client.reply(held).body == "old"
 
 
-def test_a_good_save_brings_back_workers_that_were_given_up(project: Path) -> None:
-    """The only worker dies while the saved code is broken."""
-    with watching(project, "jobs:answer", "-w", "1") as cluster:
-        cluster.wait_for_log("reload on save")
-        (project / "jobs.py").write_text("1 / 0\n")
-        cluster.wait_for_log("reload refused")
-        cluster.kill("answer-1")
-        cluster.wait_for_log("given up after too many failed starts", 30)
-        (project / "jobs.py").write_text(ANSWER.format("new"))
-        wait_for_answer(cluster, "new")
+def test_a_broken_save_changes_nothing_and_a_good_one_brings_back_a_given_up_worker(
+    cluster: Cluster, project: Path
+) -> None:
+    save(project, "1 / 0\n")
+    for text in ("reload refused", "ZeroDivisionError: division by zero", "    1 / 0"):
+        cluster.wait_for_log(text)
+    wait_for_answer(cluster, "old")
+    assert cluster.log().count("    1 / 0") == 1
+    cluster.kill("answer-1")
+    cluster.wait_for_log("given up after too many failed starts")
+    save(project, ANSWER.format("new"))
+    wait_for_answer(cluster, "new")
 
 
 def test_the_watcher_is_replaced_and_ends_with_the_launcher(
     cluster: Cluster, project: Path
 ) -> None:
     os.kill(pid_of_watcher(cluster), 9)
-    wait_until(lambda: cluster.log().count("reload on save") == 2, 20)
-    (project / "jobs.py").write_text(ANSWER.format("new"))
+    wait_until(lambda: cluster.log().count("reload on save") == 2)
+    save(project, ANSWER.format("new"))
     wait_for_answer(cluster, "new")
     watcher = pid_of_watcher(cluster)
     cluster.launcher.kill()
     cluster.launcher.wait()
-    wait_until(lambda: not is_alive(watcher), 10, "the end of the watcher")
+    wait_until(lambda: not is_alive(watcher), what="the end of the watcher")
     shutil.rmtree(path_of(cluster.name), ignore_errors=True)
 
 
@@ -193,7 +192,7 @@ def test_a_cluster_works_although_nothing_can_be_watched(cluster: Cluster, proje
     shutil.rmtree(project)
     with contextlib.suppress(ProcessLookupError):  # it may end without its folder
         os.kill(watcher, 9)
-    cluster.wait_for_log("saved files are not noticed: ", 20)
+    cluster.wait_for_log("saved files are not noticed: ")
     wait_for_answer(cluster, "old")
 
 
@@ -217,7 +216,8 @@ def test_a_program_has_its_cluster_reloaded(project: Path) -> None:
 import logging, pathlib, time
 import balancer, jobs
 logging.basicConfig(level="INFO", filename="log")
-with balancer.Cluster(jobs.answer, workers=1, reload=True) as cluster:
+limits = dict(try_timeout=200, deadline=300)
+with balancer.Cluster(jobs.answer, workers=1, reload=True, **limits) as cluster:
     while "reload on save" not in pathlib.Path("log").read_text():
         time.sleep(0.05)
     pathlib.Path("jobs.py").write_text("def answer(request): return 'new'")
@@ -232,7 +232,7 @@ with balancer.Cluster(jobs.answer, workers=1, reload=True) as cluster:
         env={**os.environ, "PYTHONPATH": str(PROJECT)},
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=PATIENCE_S,
     )
     assert (done.stdout, done.stderr) == ("reloaded\n", "")
 
@@ -240,15 +240,15 @@ with balancer.Cluster(jobs.answer, workers=1, reload=True) as cluster:
 def test_without_watchfiles_one_line_says_what_to_install(project: Path) -> None:
     program = (
         "import sys; sys.modules['watchfiles'] = None\n"
-        "from balancer.cli.main import main; sys.exit(main(['jobs:answer', '--reload']))"
+        "from balancer.cli.main import main; sys.exit(main(sys.argv[1:]))"
     )
     done = subprocess.run(
-        [sys.executable, "-c", program],
+        [sys.executable, "-c", program, "jobs:answer", "--reload", "--bind", free_address()],
         cwd=project,
         env={**os.environ, "PYTHONPATH": str(PROJECT)},
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=PATIENCE_S,
     )
     assert done.returncode == 2
     (line,) = done.stderr.splitlines()

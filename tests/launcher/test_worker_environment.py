@@ -7,6 +7,7 @@ import pytest
 from balancer import Cluster, Executor
 from balancer.config.cluster import from_options
 from balancer.launcher import worker_environment
+from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture(autouse=True)
@@ -34,7 +35,7 @@ def test_a_users_number_of_threads_holds():
 
 def test_the_first_worker_of_an_executor_leaves_cores_for_later_ones():
     with Executor(max_workers=3) as executor:
-        assert executor.submit(os.getenv, "OMP_NUM_THREADS").result() == "5"
+        assert executor.submit(os.getenv, "OMP_NUM_THREADS").result(PATIENCE_S) == "5"
 
 
 def test_a_python_program_gives_its_workers_variables():

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S
 
 FAULTS = """
 import resource, sys
@@ -40,7 +41,7 @@ def faults(*arguments: str, **variables: str) -> int:
         capture_output=True,
         text=True,
         check=True,
-        timeout=30,
+        timeout=PATIENCE_S,
     )
     return int(done.stdout)
 

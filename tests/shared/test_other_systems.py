@@ -61,7 +61,7 @@ def test_top_needs_no_call_that_macos_lacks(tmp_path):
         command = run_cluster_command("top", "--name", cluster.name)
         terminal = Terminal(80, 24, *command, env={"PYTHONPATH": str(tmp_path)})
         try:
-            wait_until(lambda: "slow-1" in terminal.screen(), 30)
+            wait_until(lambda: "slow-1" in terminal.screen(), what="the worker on the screen")
             terminal.press("q")
             assert terminal.wait_for_end() == 0
         finally:

@@ -9,6 +9,7 @@ from balancer.config.cluster import load
 from balancer.saved_text import read_lines
 from tests.client.fake_balancer import balancing
 from tests.client.test_command_line import COMMAND, ROOT
+from tests.support.waiting import PATIENCE_S
 
 LINES = ["# größe 😀 \u0a0d", "", "name = 'blue'", "[[pool]]", "handler = 'jobs:größe'"]
 
@@ -62,7 +63,9 @@ def test_variables_may_come_from_a_file_with_windows_line_ends():
 def test_piped_requests(data, error):
     with balancing() as up:
         command = [*COMMAND, "--connect", up.address]
-        ended = subprocess.run(command, input=data, cwd=ROOT, capture_output=True, timeout=60)
+        ended = subprocess.run(
+            command, input=data, cwd=ROOT, capture_output=True, timeout=PATIENCE_S
+        )
     assert (ended.returncode, ended.stdout.decode()) == (bool(error), "é\nb\n")
     assert error in ended.stderr.decode()
 

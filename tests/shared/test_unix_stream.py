@@ -16,7 +16,7 @@ import pytest
 
 from balancer.unix_stream import BUFFER_BYTES, Stream, connect
 from balancer.wire.encoding import LARGE_BYTES
-from tests.server.peers import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 MAX_BODY_BYTES = 20_000_000
 TASK = [b"header", b"payload"]
@@ -179,7 +179,7 @@ for size in (1, 1_000_000):
     assert not stream.offer([b"x"])
     stream.send([bytes(size)])
 """
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, timeout=60)
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, timeout=PATIENCE_S)
     assert done.returncode == 0, (done.returncode, -signal.SIGPIPE, done.stderr)
 
 

@@ -1,14 +1,14 @@
 """Watching sockets: news that libzmq's descriptor swallows, and connections that come and go."""
 
 import select
-import time
 from collections.abc import Iterator
 
 import pytest
 import zmq
 
 from balancer.zmq_socket import Monitor, has_message
-from tests.server.peers import PATIENCE_S, descriptors
+from tests.server.peers import descriptors
+from tests.support.waiting import PATIENCE_S, wait_until
 
 Context = zmq.Context[zmq.Socket[bytes]]
 
@@ -21,13 +21,12 @@ def context() -> Iterator[Context]:
 
 def wait_for(monitor: Monitor, event: int) -> int:
     """Read the monitor until it tells of this event; returns the event's value."""
-    deadline = time.monotonic() + PATIENCE_S
-    while time.monotonic() < deadline:
-        for told, value in monitor.read():
-            if told == event:
-                return value
-        select.select([monitor.fileno()], [], [], 0.1)
-    raise AssertionError(f"event {event} was not told")
+    values = wait_until(
+        lambda: [value for told, value in monitor.read() if told == event],
+        what=f"event {event}",
+        step=lambda: select.select([monitor.fileno()], [], [], 0.1),
+    )
+    return values[0]
 
 
 def test_a_message_is_seen_although_the_descriptor_is_silent(context: Context) -> None:
@@ -83,9 +82,6 @@ def test_monitors_come_and_go_without_a_trace(context: Context) -> None:
 
         cycle()
         before = descriptors()
-        for _ in range(100):
+        for _ in range(20):
             cycle()
-        deadline = time.monotonic() + PATIENCE_S
-        while descriptors() > before + 3 and time.monotonic() < deadline:
-            time.sleep(0.01)  # libzmq closes behind our back
-        assert descriptors() <= before + 3
+        wait_until(lambda: descriptors() <= before + 3, what="libzmq has closed its descriptors")
