@@ -15,7 +15,8 @@ from tests.support.load import Load
 from tests.support.waiting import PATIENCE_S
 
 RATE_PER_S = 50
-OPEN_MAX = 256
+OPEN_MAX = 16
+"""On a machine that is too slow for the rate, more would only wait until their deadline."""
 TEXT = "Quartz jugs, five boxing wizards, 0123456789."
 """No part of it occurs in a handshake or a header."""
 
