@@ -5,18 +5,20 @@ import itertools
 import math
 import os
 import threading
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from time import monotonic, sleep
+from time import monotonic
 from typing import Any
 
 import zmq
 
 from balancer.core.events import FailedTry, Outcome, Reason, Refuse, RequestId, WorkerReply
 from balancer.wire import client_request, encoding, reply_encoding, worker_messages
+from tests.support.ports import free_port
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-PATIENCE_S = 10.0
 HARD_LIMIT_BYTES = 32 * 1024 * 1024
 
 
@@ -62,6 +64,11 @@ def silence(asked: Asked) -> Answer:
     return None
 
 
+def held(asked: Asked) -> Answer:
+    """Echo when the test calls ``release``. Only the payload "quick" is answered at once."""
+    return echo(asked) if asked.payload == "quick" else Later(NEVER_S, answered(asked.payload))
+
+
 class FakeBalancer:
     """Listens from its construction until ``stop``; ``asked`` is all that came so far."""
 
@@ -87,46 +94,64 @@ class FakeBalancer:
         """The most answers that were to come later at one time."""
         self._answer = answer
         self._later: list[tuple[float, int, list[bytes]]] = []
+        self._releases: deque[tuple[Any, ...]] = deque()
+        self._linger_ms = 0
         self._order = itertools.count()
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self._router = self._context.socket(zmq.ROUTER)
         self._router.linger = 0
         self._router.maxmsgsize = HARD_LIMIT_BYTES
         self._router.rcvhwm = self._router.sndhwm = 10_000
-        if port:
-            self._router.bind(f"tcp://127.0.0.1:{port}")
-        self.port = port or self._router.bind_to_random_port("tcp://127.0.0.1")
+        self.port = port or free_port()
         self.address = f"tcp://127.0.0.1:{self.port}"
-        self._stop_reader, self._stop_writer = os.pipe()
+        self._router.bind(self.address)
+        self._wake_reader, self._wake_writer = os.pipe()
         self._thread = threading.Thread(target=self._run)
         self._thread.start()
 
-    def stop(self) -> None:
-        """Its connections end, as they do when a balancer dies."""
+    def stop(self, flush: bool = False) -> None:
+        """End its connections, as if it died. With ``flush``, its answers so far still arrive."""
         if self._thread.is_alive():
-            os.write(self._stop_writer, b"\0")
+            self._linger_ms = int(PATIENCE_S * 1000) if flush else 0
+            os.write(self._wake_writer, b"s")
             self._thread.join(PATIENCE_S)
-            os.close(self._stop_reader)
-            os.close(self._stop_writer)
+            os.close(self._wake_reader)
+            os.close(self._wake_writer)
 
     def wait_for(self, count: int) -> None:
         """Until so many requests have come."""
-        wait_until(lambda: len(self.asked) >= count)
+        wait_until(lambda: len(self.asked) >= count, what=f"{count} requests")
+
+    def release(self, *payloads: Any) -> None:
+        """Send the later answers to these payloads now; without payloads all, the newest first."""
+        self._releases.append(payloads)
+        os.write(self._wake_writer, b"r")
+        wait_until(lambda: not self._releases, what="the release")
 
     def _run(self) -> None:
         poller = zmq.Poller()
         poller.register(self._router, zmq.POLLIN)
-        poller.register(self._stop_reader, zmq.POLLIN)
+        poller.register(self._wake_reader, zmq.POLLIN)
         while True:
             ready = dict(poller.poll(self._pause_ms()))
-            if self._stop_reader in ready:
-                break
+            if self._wake_reader in ready:
+                if os.read(self._wake_reader, 1) == b"s":
+                    break
+                self._release(self._releases[0])
+                self._releases.popleft()
             if self._router in ready:
                 self._take(self._router.recv_multipart())
             while self._later and self._later[0][0] <= monotonic():
                 self._router.send_multipart(heapq.heappop(self._later)[2])
-        self._router.close(0)
+        self._router.close(self._linger_ms)
         self._context.term()
+
+    def _release(self, payloads: tuple[Any, ...]) -> None:
+        for entry in sorted(self._later, reverse=True):
+            if not payloads or self._payloads[*entry[2][:-1]] in payloads:
+                self._later.remove(entry)
+                self._router.send_multipart(entry[2])
+        heapq.heapify(self._later)
 
     def _pause_ms(self) -> int | None:
         if not self._later:
@@ -175,16 +200,3 @@ def balancing(
         yield balancer
     finally:
         balancer.stop()
-
-
-def wait_until(is_true: Callable[[], bool]) -> None:
-    give_up_at = monotonic() + PATIENCE_S
-    while not is_true():
-        assert monotonic() < give_up_at, "it did not happen"
-        sleep(0.001)
-
-
-def free_port() -> int:
-    """A port on which nobody listens, for now."""
-    with balancing() as balancer:
-        return balancer.port

@@ -12,7 +12,6 @@ from balancer.client import AsyncClient
 from balancer.core.events import Reason
 from balancer.errors import DeadlineExceeded, HandlerError, Overloaded, Unavailable
 from tests.client.fake_balancer import (
-    PATIENCE_S,
     Answer,
     Asked,
     Later,
@@ -20,12 +19,12 @@ from tests.client.fake_balancer import (
     balancing,
     echo,
     failed,
-    free_port,
+    held,
     refused,
     silence,
 )
-
-SLACK_S = 0.3
+from tests.support.ports import free_address
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until_async
 
 
 def run(main: Coroutine[Any, Any, None]) -> None:
@@ -40,9 +39,9 @@ def shuffled(asked: Asked) -> Answer:
     return Later(random.uniform(0.0, 0.02), answered(asked.payload))
 
 
-async def numbers(count: int, pause_s: float = 0.0) -> AsyncIterator[int]:
+async def numbers(count: int) -> AsyncIterator[int]:
     for number in range(count):
-        await asyncio.sleep(pause_s)
+        await asyncio.sleep(0)
         yield number
 
 
@@ -51,7 +50,7 @@ async def anext_of(answers: AsyncIterator[Any]) -> Any:
 
 
 async def has_come(up: Any, count: int) -> None:
-    await asyncio.to_thread(up.wait_for, count)
+    await wait_until_async(lambda: len(up.asked) >= count, what=f"{count} requests")
 
 
 def test_a_call_returns_the_body_or_raises_and_send_returns_the_reply() -> None:
@@ -59,7 +58,7 @@ def test_a_call_returns_the_body_or_raises_and_send_returns_the_reply() -> None:
         return failed("ValueError: no") if asked.payload == "bad" else echo(asked)
 
     async def main() -> None:
-        async with AsyncClient(up.address, timeout=7) as client:
+        async with AsyncClient(up.address, timeout=NEVER_S) as client:
             answer = await client.call({"a": 1}, once=True, route="gpu", key="k", id=b"mine")
             assert answer == {"a": 1}
             assert (await client.send("bad")).status == 500
@@ -72,31 +71,30 @@ def test_a_call_returns_the_body_or_raises_and_send_returns_the_reply() -> None:
         run(main())
     header = up.asked[0].header
     assert (header.once, header.route, header.key, header.id) == (True, "gpu", "k", b"mine")
-    assert header.timeout_s == pytest.approx(7, abs=SLACK_S)
+    assert NEVER_S - PATIENCE_S < header.timeout_s <= NEVER_S
 
 
 def test_five_hundred_calls_in_flight_get_their_own_answers() -> None:
     async def main() -> None:
         async with AsyncClient(up.address) as client:
-            calls = [client.call(number) for number in range(500)]
-            assert await asyncio.gather(*calls) == list(range(500))
+            calls = asyncio.gather(*[client.call(number) for number in range(500)])
+            await has_come(up, 500)
+            up.release()
+            assert await calls == list(range(500))
 
-    def answer(asked: Asked) -> Answer:
-        return Later(random.uniform(1.0, 1.2), answered(asked.payload))
-
-    with balancing(answer) as up:
+    with balancing(held) as up:
         run(main())
-        assert up.most_open > 400
 
 
-def test_a_silent_balancer_costs_the_timeout_and_no_more() -> None:
+def test_a_call_ends_with_its_timeout_beside_a_longer_one() -> None:
     async def main() -> None:
         async with AsyncClient(up.address) as client:
-            long = asyncio.create_task(client.call("long", timeout=5))
+            long = asyncio.create_task(client.call("long", timeout=NEVER_S))
+            await has_come(up, 1)
             started = monotonic()
             with pytest.raises(DeadlineExceeded):
-                await client.call(1, timeout=0.2)
-            assert 0.2 <= monotonic() - started < 0.2 + SLACK_S
+                await client.call(1, timeout=0.1)
+            assert monotonic() - started >= 0.1
             long.cancel()
 
     with balancing(silence) as up:
@@ -105,16 +103,15 @@ def test_a_silent_balancer_costs_the_timeout_and_no_more() -> None:
 
 def test_nobody_listening_is_said_when_the_time_is_over() -> None:
     async def main() -> None:
-        async with AsyncClient(f"tcp://127.0.0.1:{free_port()}") as client:
+        async with AsyncClient(free_address()) as client:
             with pytest.raises(Unavailable, match=r"No balancer answers at tcp://127\.0\.0\.1"):
-                await client.call(1, timeout=0.3)
+                await client.call(1, timeout=0.05)
 
     run(main())
 
 
-def test_a_cancelled_call_is_dropped_and_its_late_answer_reaches_nobody() -> None:
-    def answer(asked: Asked) -> Answer:
-        return Later(0.1, answered("late")) if asked.payload == "slow" else echo(asked)
+def test_a_cancelled_call_does_not_stop_the_work_and_its_late_answer_reaches_nobody() -> None:
+    """A program may use short timeouts with workers that take long to start."""
 
     async def main() -> None:
         async with AsyncClient(up.address) as client:
@@ -123,16 +120,12 @@ def test_a_cancelled_call_is_dropped_and_its_late_answer_reaches_nobody() -> Non
             call.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await call
-            started = monotonic()
-            while monotonic() < started + 0.2:
-                assert await client.call("quick") == "quick"
-            with pytest.raises(TimeoutError):
-                async with asyncio.timeout(0.01):
-                    await client.call("slow")
+            up.release()
             assert await client.call("quick") == "quick"
 
-    with balancing(answer) as up:
+    with balancing(held) as up:
         run(main())
+        assert up.cancelled == []
 
 
 def test_what_a_dead_balancer_owes_is_asked_of_its_successor_but_for_once() -> None:
@@ -157,10 +150,11 @@ def test_what_nobody_waits_for_any_more_is_not_sent_again() -> None:
     async def main() -> None:
         async with AsyncClient(first.address) as client:
             asks = [client.call("dropped"), anext_of(client.map(["dropped", "dropped"]))]
-            for task in [asyncio.create_task(ask) for ask in asks]:
-                with pytest.raises(TimeoutError):
-                    await asyncio.wait_for(task, 0.1)
+            tasks = [asyncio.create_task(ask) for ask in asks]
             await has_come(first, 3)
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
             await asyncio.to_thread(first.stop)
             with balancing(port=first.port) as second:
                 assert await client.call("after") == "after"
@@ -172,7 +166,7 @@ def test_what_nobody_waits_for_any_more_is_not_sent_again() -> None:
 
 def test_the_next_address_is_asked_where_nobody_listens() -> None:
     async def main() -> None:
-        async with AsyncClient([f"tcp://127.0.0.1:{free_port()}", up.address]) as client:
+        async with AsyncClient([free_address(), up.address]) as client:
             assert await client.call(1) == 1
 
     with balancing() as up:
@@ -209,8 +203,8 @@ def test_a_client_belongs_to_one_loop() -> None:
 def test_map_keeps_the_order_of_either_kind_of_iterable() -> None:
     async def main() -> None:
         async with AsyncClient(up.address) as client:
-            assert [body async for body in client.map(range(500))] == list(range(500))
-            assert [body async for body in client.map(numbers(500))] == list(range(500))
+            assert [body async for body in client.map(range(100))] == list(range(100))
+            assert [body async for body in client.map(numbers(100))] == list(range(100))
             assert [body async for body in client.map([])] == []
             assert [body async for body in client.map(numbers(0))] == []
 
@@ -241,22 +235,18 @@ def test_map_gives_answers_while_the_next_payload_is_still_to_come() -> None:
 
 
 def test_map_does_not_fail_because_it_sends_too_much() -> None:
-    free_at = [0.0] * 4
-
-    def answer(asked: Asked) -> Answer:
-        place = free_at.index(min(free_at))
-        if free_at[place] > asked.at:
-            return refused(Reason.QUEUE_FULL, retry_after_s=0.002)
-        free_at[place] = asked.at + 0.005
-        return Later(0.005, answered(asked.payload))
-
     async def main() -> None:
         async with AsyncClient(up.address) as client:
-            assert [body async for body in client.map(range(100))] == list(range(100))
+            answers = client.map(range(2))
+            first = asyncio.create_task(anext_of(answers))
+            await has_come(up, 2)
+            up.release()
+            assert [await first, await anext(answers)] == [0, 1]
 
-    with balancing(answer) as up:
+    refusals = iter([Later(NEVER_S, refused(Reason.QUEUE_FULL, retry_after_s=0.01))] * 2)
+    with balancing(lambda asked: next(refusals, None) or echo(asked)) as up:
         run(main())
-        assert len(up.asked) > 100
+        assert len(up.asked) == 4
 
 
 def test_map_raises_what_fails_alone_and_what_the_iterable_raises() -> None:

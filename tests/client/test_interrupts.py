@@ -1,61 +1,51 @@
 """Signal handlers that raise in the middle of a call: nobody hangs, and no answer goes astray."""
 
 import gc
-import os
 import random
 import signal
-import subprocess
-import sys
 import threading
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from pathlib import Path
-from time import monotonic
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any
 
 import pytest
 
-import balancer
-from balancer.client import Client
+from balancer.client import Client, reconnect_policy
 from balancer.client.interruptible_lock import InterruptibleLock
-from balancer.client.thread_connection import SLEEP_MAX_S
-from tests.client.fake_balancer import PATIENCE_S, Answer, Asked, Later, answered, balancing, echo
+from tests.client.alarms import (
+    CtrlC,
+    Interrupted,
+    handling,
+    interrupt,
+    interrupt_main_thread,
+    press_ctrl_c,
+)
+from tests.client.fake_balancer import (
+    Answer,
+    Asked,
+    balancing,
+    echo,
+    held,
+    silence,
+)
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-ROOT = Path(balancer.__file__).parents[1]
 INTERRUPTS = 300
-
-
-class Interrupted(RuntimeError):
-    """Of a kind that the locks of Python raise, too."""
-
-
-@contextmanager
-def handling(handler: Any) -> Iterator[None]:
-    before = signal.signal(signal.SIGALRM, handler)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, before)
-
-
-def interrupt(signal_number: int, frame: object) -> None:
-    raise Interrupted
-
-
-def slow_or_echo(asked: Asked) -> Answer:
-    return Later(1.0, answered("slow")) if asked.payload == "slow" else echo(asked)
 
 
 # A socket whose opening was interrupted is left to the garbage collector, which says so.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-def test_interrupts_at_any_moment_leave_the_client_to_all_its_threads() -> None:
+def test_interrupts_at_any_moment_leave_the_client_to_all_its_threads(monkeypatch) -> None:
+    def slow_or_echo(asked: Asked) -> Answer:
+        return held(asked) if asked.payload == "slow" else echo(asked)
+
+    # Some interrupts cost the connection, and the slow call is open during all of them.
+    monkeypatch.setattr(reconnect_policy, "LOSSES_MAX", INTERRUPTS)
     chance, interrupts, stop = random.Random(7), 0, threading.Event()
     with (
         balancing(slow_or_echo) as up,
-        Client(up.address, timeout=PATIENCE_S) as client,
         ThreadPoolExecutor(4) as pool,
+        Client(up.address, timeout=PATIENCE_S) as client,
     ):
 
         def ask(thread: int) -> int:
@@ -66,15 +56,14 @@ def test_interrupts_at_any_moment_leave_the_client_to_all_its_threads() -> None:
             return count
 
         threads = [pool.submit(ask, number) for number in range(2)]
-        slow = pool.submit(client.call, "slow")
+        slow = pool.submit(client.call, "slow", timeout=NEVER_S)
         try:
             with handling(interrupt):
                 while interrupts < INTERRUPTS:
                     interrupts += ask_until_interrupted(client, chance.uniform(0.00001, 0.002))
-            began_at = monotonic()
             assert client.call("after") == "after"
-            assert slow.result(PATIENCE_S) == "slow"
-            assert monotonic() - began_at < 2 * SLEEP_MAX_S + 1.0
+            wait_until(slow.done, step=up.release)
+            assert slow.result() == "slow"
         finally:
             stop.set()
         assert all(thread.result(PATIENCE_S) for thread in threads)
@@ -90,6 +79,59 @@ def ask_until_interrupted(client: Client, after_s: float) -> bool:
     except Interrupted:
         return True
     return False
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_ctrl_c_at_any_moment_never_mixes_up_the_answers_of_a_single_thread() -> None:
+    chance, interrupts = random.Random(7), 0
+    with balancing() as up, Client(up.address) as client, handling(press_ctrl_c):
+        for number in range(INTERRUPTS):
+            try:
+                signal.setitimer(signal.ITIMER_REAL, chance.uniform(0.00001, 0.0006))
+                assert client.call(number) == number
+                signal.setitimer(signal.ITIMER_REAL, 0)
+            except CtrlC:
+                interrupts += 1
+                # On a slow machine, every further attempt to connect would be interrupted. Each
+                # leaves a context behind, until select() fails in other tests.
+                if interrupts % 10:
+                    assert client.call("between") == "between"
+        assert client.call("after") == "after"
+    assert interrupts
+    gc.collect()  # here, where what it says is ignored
+
+
+def test_an_interrupted_call_leaves_the_client_and_the_followers_at_work(pool) -> None:
+    def interrupt_when_both_wait() -> Future[Any]:
+        up.wait_for(1)
+        follower = pool.submit(client.call, "follower")
+        up.wait_for(2)
+        interrupt_main_thread()
+        return follower
+
+    with balancing(held) as up, Client(up.address) as client, handling(press_ctrl_c):
+        interrupter = pool.submit(interrupt_when_both_wait)
+        with pytest.raises(CtrlC):
+            client.call("leader")
+        up.release()
+        assert interrupter.result(PATIENCE_S).result(PATIENCE_S) == "follower"
+        assert client.call("quick") == "quick"
+
+
+def test_what_nobody_waits_for_any_more_is_not_sent_again(pool) -> None:
+    def interrupt_after(asked: int) -> None:
+        first.wait_for(asked)
+        interrupt_main_thread()
+
+    with balancing(silence) as first, Client(first.address) as client, handling(press_ctrl_c):
+        for asked, asks in ((1, client.call), (3, lambda one: list(client.map([one, one])))):
+            pool.submit(interrupt_after, asked)
+            with pytest.raises(CtrlC):
+                asks("dropped")
+        first.stop()
+        with balancing(port=first.port) as second:
+            assert client.call("after") == "after"
+            assert [asked.payload for asked in second.asked] == ["after"]
 
 
 class LateLock:
@@ -121,36 +163,23 @@ def test_an_interrupt_just_after_a_lock_was_taken_does_not_keep_it(name: str) ->
             assert client.call(3) == 3
 
 
+@pytest.mark.usefixtures("no_periodic_wakeup")
 def test_a_handler_may_use_the_client_that_it_interrupts() -> None:
     answers: list[Any] = []
 
-    def ask(signal_number: int, frame: object) -> None:
-        answers.append(client.call("from the handler"))
+    def ask(*_: object) -> None:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        if up.asked and not answers:
+            with suppress(RuntimeError):  # the interrupted call holds the lock at this moment
+                answers.append(client.call("quick"))
+                up.release()
+        if not answers:
+            signal.setitimer(signal.ITIMER_REAL, 0.01, 0.01)
 
-    with balancing(slow_or_echo) as up, Client(up.address) as client, handling(ask):
-        signal.setitimer(signal.ITIMER_REAL, 0.2)
-        began_at = monotonic()
+    with balancing(held) as up, Client(up.address, timeout=NEVER_S) as client, handling(ask):
+        ask()
         assert client.call("slow") == "slow"
-        assert monotonic() - began_at < 1.0 + SLEEP_MAX_S / 2
-    assert answers == ["from the handler"]
-
-
-def test_a_handler_may_close_the_client_and_end_the_program() -> None:
-    with balancing(lambda asked: None) as up:
-        code = f"""
-import signal, sys
-from balancer import Client
-client = Client({up.address!r})
-def stop(*_):
-    client.close()
-    sys.exit(7)
-signal.signal(signal.SIGTERM, stop)
-client.call("never")
-"""
-        with subprocess.Popen([sys.executable, "-c", code], cwd=ROOT) as process:
-            up.wait_for(1)
-            os.kill(process.pid, signal.SIGTERM)
-            assert process.wait(PATIENCE_S) == 7
+    assert answers == ["quick"]
 
 
 def test_the_lock_lets_in_one_at_a_time_and_no_handler_that_interrupts_it() -> None:

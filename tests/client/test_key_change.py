@@ -6,9 +6,10 @@ import pytest
 
 from balancer.client import Client, dialer
 from balancer.keys.curve import new_secret
+from tests.curve_gateway.conftest import LONG_LIMITS
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster
-from tests.support.waiting import wait_until
+from tests.support.waiting import NEVER_S, wait_until
 
 OLD, NEW = new_secret(), new_secret()
 
@@ -37,13 +38,15 @@ def test_no_call_is_lost_and_the_old_key_is_refused_afterwards(tmp_path, order):
     def change(*secrets):
         for file in files[::order]:
             write_keys(file, *secrets)
-            goal = len(statuses) + 100
-            wait_until(lambda goal=goal: len(statuses) > goal, 30)
+            goal = len(statuses) + 50
+            wait_until(lambda goal=goal: len(statuses) > goal)
         wait_until(lambda: is_connected_with(client, NEW))
 
     with (
-        Cluster("tests.client.keyed_jobs:work", "-w", "2", "--key", cluster_key) as cluster,
-        Client(cluster.address, key=client_key) as client,
+        Cluster(
+            "tests.client.keyed_jobs:work", "-w", "2", "--key", cluster_key, *LONG_LIMITS
+        ) as cluster,
+        Client(cluster.address, key=client_key, timeout=NEVER_S) as client,
         ThreadPoolExecutor() as threads,
     ):
         calls = [client.submit(str(tmp_path), once=True)]

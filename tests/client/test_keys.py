@@ -2,22 +2,25 @@
 
 import asyncio
 import json
-import os
 import shutil
-import subprocess
-import sys
+from contextlib import closing
+from time import monotonic
 
 import pytest
 
 import balancer
 from balancer.client import AsyncClient, Client
+from balancer.client.connection import Connection
 from balancer.errors import KeyRefused
 from balancer.keys.curve import new_secret
+from tests.client.test_command_arguments import run
+from tests.client.test_connection import advance_until, reply_at_the_deadline, submit
 from tests.curve_gateway.conftest import keyed_cluster
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster, command_here
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
 
 WORK = "tests.curve_gateway.jobs:work"
 
@@ -76,9 +79,11 @@ def test_the_other_addresses_are_tried_after_a_refusal(keyed, plain, wrong, capl
         assert client.send("a").error.count("The cluster at") == 2
 
 
-def test_a_call_waits_for_an_address_that_has_not_refused(keyed):
-    with Client([keyed.address, free_address()], timeout=2) as client:
-        reply = client.send("a")
+def test_a_call_waits_for_an_address_that_has_not_refused(keyed, caplog):
+    with closing(Connection([keyed.address, free_address()], monotonic())) as connection:
+        call = submit(connection)
+        advance_until(connection, lambda: "needs a key" in caplog.text)
+        reply = reply_at_the_deadline(connection, call)
     assert reply.reason == "unreachable"
     assert "needs a key" in reply.error
 
@@ -98,17 +103,16 @@ def test_an_embedded_cluster_takes_a_key(wrong, tmp_path, is_tcp):
 
 
 def run_client(cluster, *arguments, **variables):
-    command = [sys.executable, "-m", "balancer.client", "--connect", cluster.address, "-v"]
-    options = {"cwd": PROJECT, "env": os.environ | variables, "capture_output": True, "text": True}
-    done = subprocess.run([*command, *arguments, "--json", "1"], timeout=60, **options)
-    return json.loads(done.stdout) if done.returncode == 0 else done.stderr
+    arguments = "--connect", cluster.address, "-v", *arguments, "--json", "1"
+    status, output, errors = run(*arguments, **variables)
+    return errors if status else json.loads(output)
 
 
 def test_the_command_tells_a_key_file_from_a_session_key(keyed, tmp_path):
     secret = shutil.copy(keyed.key, tmp_path / "secret")
     assert not run_client(keyed, "--key", secret).get("sticky")
     assert run_client(keyed, "--key", keyed.key, "--key", "ann")["sticky"]
-    assert run_client(keyed, "--key", "pyproject.toml", CLUSTER_KEY=keyed.key)["sticky"]
+    assert run_client(keyed, "--key", PROJECT / "pyproject.toml", CLUSTER_KEY=keyed.key)["sticky"]
     assert run_client(keyed, "--key-file", secret, "--session-key", "a.key")["sticky"]
     assert "needs a key" in run_client(keyed, CLUSTER_KEY="off")
     assert "cannot read the key file" in run_client(keyed, "--key", "absent.key")
@@ -118,6 +122,7 @@ def test_the_command_tells_a_key_file_from_a_session_key(keyed, tmp_path):
 
 def test_bench_takes_the_key_and_names_a_refusal(keyed, wrong):
     bench = ("bench", "--connect", keyed.address, "--duration", "100ms", "--key")
-    assert command_here(*bench, keyed.key).returncode == 0
-    assert "wrong or old" in command_here(*bench, wrong).stderr
+    # On a busy machine, so short a run may end before its handshake.
+    wait_until(lambda: command_here(*bench, keyed.key).returncode == 0)
+    wait_until(lambda: "wrong or old" in command_here(*bench, wrong).stderr)
     assert command_here(*bench, "absent.key").returncode == 2

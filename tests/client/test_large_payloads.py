@@ -11,14 +11,10 @@ from balancer.client import AsyncClient, Client
 from balancer.errors import TooLarge
 from tests.client.fake_balancer import (
     HARD_LIMIT_BYTES,
-    PATIENCE_S,
-    Answer,
-    Asked,
-    Later,
-    answered,
     balancing,
-    echo,
+    held,
 )
+from tests.support.waiting import PATIENCE_S
 
 MAX_BODY = 200_000
 MESSAGE = r"payload of 200005 bytes is above the limit max_body of 200000 bytes"
@@ -49,11 +45,8 @@ def test_only_what_is_above_the_limit_is_refused(ask: Callable[..., list[Any]]) 
 
 
 def test_a_payload_beyond_the_hard_limit_leaves_the_calls_of_others_alone() -> None:
-    def answer(asked: Asked) -> Answer:
-        return Later(0.3, answered(asked.payload)) if asked.payload == "mail" else echo(asked)
-
     with (
-        balancing(answer, max_body=MAX_BODY) as up,
+        balancing(held, max_body=MAX_BODY) as up,
         Client(up.address) as client,
         ThreadPoolExecutor(2) as pool,
     ):
@@ -63,6 +56,7 @@ def test_a_payload_beyond_the_hard_limit_leaves_the_calls_of_others_alone() -> N
             client.call(bytes(HARD_LIMIT_BYTES + 1))
         with pytest.raises(TooLarge, match=MESSAGE):
             client.call(bytes(MAX_BODY), once=True)
+        up.release()
         assert [call.result(PATIENCE_S).body for call in calls] == ["mail", "mail"]
         assert len(up.asked) == 2
 

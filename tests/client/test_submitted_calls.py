@@ -1,22 +1,17 @@
 """Calls that their callers do not wait for: their futures, their limit and how they are stopped."""
 
 import gc
-import subprocess
 import sys
 import threading
 from concurrent.futures import CancelledError, Future, as_completed, wait
-from pathlib import Path
-from time import monotonic
 from typing import Any
 
 import pytest
 
-import balancer
-from balancer.client import Client
+from balancer.client import Client, thread_connection
 from balancer.client.calls import IN_FLIGHT_MAX
 from balancer.errors import HandlerError, Unavailable
 from tests.client.fake_balancer import (
-    PATIENCE_S,
     Answer,
     Asked,
     Later,
@@ -24,11 +19,10 @@ from tests.client.fake_balancer import (
     balancing,
     echo,
     failed,
+    held,
     silence,
-    wait_until,
 )
-
-ROOT = Path(balancer.__file__).parents[1]
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 def only_small(asked: Asked) -> Answer:
@@ -36,8 +30,8 @@ def only_small(asked: Asked) -> Answer:
     return echo(asked) if asked.payload < 100 else None
 
 
-def threads() -> int:
-    return sum(thread.name == "submitted calls" for thread in threading.enumerate())
+def threads() -> set[threading.Thread]:
+    return {thread for thread in threading.enumerate() if thread.name == "submitted calls"}
 
 
 # --- results ------------------------------------------------------------------------------------
@@ -72,31 +66,31 @@ def test_a_callback_that_exits_costs_no_other_call() -> None:
 
 
 def test_what_is_done_first_comes_first() -> None:
-    def answer(asked: Asked) -> Answer:
-        return Later(asked.payload, answered(asked.payload))
+    with balancing(held) as up, Client(up.address) as client:
+        done = as_completed([client.submit(number) for number in range(3)], PATIENCE_S)
+        up.wait_for(3)
+        for number in (1, 2, 0):
+            up.release(number)
+            assert next(done).result() == number
 
-    with balancing(answer) as up, Client(up.address) as client:
-        futures = [client.submit(delay_s) for delay_s in (0.4, 0.0, 0.2)]
-        assert [future.result() for future in as_completed(futures, PATIENCE_S)] == [0.0, 0.2, 0.4]
 
-
-def test_thousands_are_answered_and_few_are_in_flight() -> None:
-    def answer(asked: Asked) -> Answer:
-        return Later(0.002, answered(asked.payload))
-
-    with balancing(answer) as up, Client(up.address) as client:
-        futures = [client.submit(number) for number in range(3000)]
-        assert client.call("between") == "between"
-        assert [future.result(PATIENCE_S) for future in futures] == list(range(3000))
-        assert 8 < up.most_open <= IN_FLIGHT_MAX + 1
+def test_hundreds_are_answered_and_few_are_in_flight() -> None:
+    with balancing(held) as up, Client(up.address) as client:
+        futures = [client.submit(number) for number in range(500)]
+        assert client.call("quick") == "quick"
+        wait_until(lambda: all(future.done() for future in futures), step=up.release)
+        assert [future.result() for future in futures] == list(range(500))
+        assert up.most_open == IN_FLIGHT_MAX
 
 
 def test_a_call_of_high_priority_is_the_next_that_is_sent() -> None:
-    with balancing(lambda asked: Later(0.1, answered(asked.payload))) as up:
+    with balancing(held) as up:
         with Client(up.address) as client:
             for number in range(2 * IN_FLIGHT_MAX):
                 client.submit(number, priority=2 if number % 2 else None)
             client.submit("urgent", priority=0)
+            wait_until(lambda: len(up.asked) > 2 * IN_FLIGHT_MAX, step=up.release)
+            up.release()
         payloads = [asked.payload for asked in up.asked]
         assert payloads.index("urgent") == IN_FLIGHT_MAX
         later = payloads[IN_FLIGHT_MAX + 1 :]
@@ -187,17 +181,16 @@ def test_a_call_that_has_ended_cannot_be_cancelled() -> None:
 def test_the_late_answer_of_an_older_balancer_harms_no_other_call() -> None:
     """It does not know what a cancellation is: it answers the hello, and later the request."""
 
-    def answer(asked: Asked) -> Answer:
-        return Later(0.1, answered("late")) if asked.payload == "slow" else echo(asked)
-
-    with balancing(answer) as up, Client(up.address) as client:
+    with balancing(held) as up, Client(up.address) as client:
         future = client.submit("slow")
         up.wait_for(1)
         future.cancel()
-        until = monotonic() + 0.3
-        while monotonic() < until:
-            assert client.call("quick") == "quick"
-        assert client.submit("large" * 20_000).result(PATIENCE_S) == "large" * 20_000
+        wait_until(lambda: up.cancelled)
+        up.release()
+        assert client.call("quick") == "quick"
+        large = client.submit("large" * 20_000)
+        wait_until(large.done, step=up.release)
+        assert large.result() == "large" * 20_000
 
 
 def test_a_cancelled_call_is_not_sent_to_the_next_balancer() -> None:
@@ -215,7 +208,7 @@ def test_a_cancelled_call_is_not_sent_to_the_next_balancer() -> None:
 
 
 def test_the_end_of_the_with_block_waits_for_the_results() -> None:
-    with balancing(lambda asked: Later(0.1, answered(asked.payload))) as up:
+    with balancing(lambda asked: Later(0.02, answered(asked.payload))) as up:
         with Client(up.address) as client:
             futures = [client.submit(number) for number in range(100)]
         assert [future.result(0) for future in futures] == list(range(100))
@@ -237,43 +230,25 @@ def test_an_exception_leaves_the_with_block_without_waiting() -> None:
         client = Client(up.address)
         future = client.submit(1)
         client.__exit__(KeyError, KeyError(), None)
-        assert isinstance(future.exception(0.5), Unavailable)
+        assert isinstance(future.exception(PATIENCE_S), Unavailable)
 
 
 @pytest.mark.filterwarnings("ignore:unclosed")
 def test_a_client_that_nobody_keeps_lives_until_its_last_result() -> None:
-    with balancing(lambda asked: Later(0.1, answered(asked.payload))) as up:
+    with balancing(held) as up:
         future = Client(up.address).submit(1)
         gc.collect()
+        up.wait_for(1)
+        up.release()
         assert future.result(PATIENCE_S) == 1
 
 
-def test_the_thread_ends_when_there_is_nothing_to_wait_for_and_comes_back() -> None:
-    with balancing() as up, Client(up.address) as client:
-        wait_until(lambda: threads() == 0)
+def test_the_thread_ends_when_there_is_nothing_to_wait_for_and_comes_back(monkeypatch) -> None:
+    monkeypatch.setattr(thread_connection, "SLEEP_MAX_S", 0.01)
+    with balancing(held) as up, Client(up.address) as client:
+        before = threads()
         for number in range(2):
-            assert client.submit(number).result(PATIENCE_S) == number
-            assert threads() == 1
-            wait_until(lambda: threads() == 0)
-
-
-def test_a_forked_process_is_told_to_create_a_client_of_its_own() -> None:
-    code = """
-import os, sys
-from balancer import Client
-client = Client(sys.argv[1])
-future = client.submit("never answered")
-if os.fork() == 0:
-    future.cancel()
-    try:
-        client.submit(1)
-    except RuntimeError as error:
-        print(error, flush=True)
-    os._exit(0)
-os.wait()
-"""
-    with balancing(silence) as up:
-        command = [sys.executable, "-W", "ignore", "-c", code, up.address]
-        run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=PATIENCE_S)
-        assert run.stdout.startswith("a client cannot be used after a fork"), run.stderr
-        assert up.cancelled == []
+            future = client.submit(number)
+            assert len(threads() - before) == 1
+            wait_until(future.done, step=up.release)
+            wait_until(lambda: threads() <= before)

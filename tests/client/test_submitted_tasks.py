@@ -16,10 +16,11 @@ from tests.client.fake_balancer import (
     balancing,
     echo,
     failed,
+    held,
     silence,
-    wait_until,
 )
 from tests.client.test_async_client import has_come, numbers, run
+from tests.support.waiting import wait_until, wait_until_async
 
 
 def later(asked: Asked) -> Answer:
@@ -46,15 +47,17 @@ def test_a_task_has_the_result_or_the_exception_of_its_call() -> None:
         assert [asked.header.id for asked in up.asked] == [None, "mine"]
 
 
-def test_thousands_are_answered_and_few_are_in_flight() -> None:
+def test_hundreds_are_answered_and_few_are_in_flight() -> None:
     async def main() -> None:
         async with AsyncClient(up.address) as client:
-            tasks = [client.submit(number) for number in range(2000)]
-            assert await asyncio.gather(*tasks) == list(range(2000))
+            results = asyncio.gather(*[client.submit(number) for number in range(300)])
+            await has_come(up, IN_FLIGHT_MAX)
+            await wait_until_async(lambda: up.release() or results.done())
+            assert results.result() == list(range(300))
 
-    with balancing(later) as up:
+    with balancing(held) as up:
         run(main())
-        assert 8 < up.most_open <= IN_FLIGHT_MAX
+        assert up.most_open == IN_FLIGHT_MAX
 
 
 def test_a_call_of_high_priority_is_the_next_that_is_sent() -> None:
@@ -65,8 +68,10 @@ def test_a_call_of_high_priority_is_the_next_that_is_sent() -> None:
             await asyncio.sleep(0)
             for task in tasks[IN_FLIGHT_MAX : IN_FLIGHT_MAX + 10]:
                 task.cancel()
+            await wait_until_async(lambda: up.release() or all(task.done() for task in tasks))
+            up.release()
 
-    with balancing(lambda asked: Later(0.1, answered(asked.payload))) as up:
+    with balancing(held) as up:
         run(main())
         payloads = [asked.payload for asked in up.asked]
     assert payloads.index("urgent") == IN_FLIGHT_MAX
@@ -81,7 +86,7 @@ def test_cancelling_the_task_tells_the_balancer_even_if_the_client_is_closed_nex
             first.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await first
-            await asyncio.to_thread(wait_until, lambda: up.cancelled == [1])
+            await wait_until_async(lambda: up.cancelled == [1])
             last = client.submit(3)
             await has_come(up, 3)
             last.cancel()
@@ -93,20 +98,6 @@ def test_cancelling_the_task_tells_the_balancer_even_if_the_client_is_closed_nex
         run(main())
         wait_until(lambda: up.cancelled == [1, 3])
         assert [asked.payload for asked in up.asked] == [1, 2, 3]
-
-
-def test_a_cancelled_task_that_awaits_call_does_not_stop_the_work() -> None:
-    """A program may use short timeouts with workers that take long to start."""
-
-    async def main() -> None:
-        async with AsyncClient(up.address) as client:
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(client.call("slow"), 0.05)
-            assert await client.call("quick") == "quick"
-
-    with balancing(lambda asked: echo(asked) if asked.payload == "quick" else None) as up:
-        run(main())
-        assert up.cancelled == []
 
 
 def test_the_end_of_the_block_waits_for_the_results_and_close_does_not() -> None:

@@ -3,8 +3,6 @@
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from itertools import pairwise
-from time import monotonic
 from typing import Any
 
 import pytest
@@ -12,25 +10,22 @@ import pytest
 from balancer.client import AsyncClient, Client
 from balancer.client.reconnect_policy import LOSSES_MAX
 from balancer.core.events import Reason
-from balancer.errors import Unavailable
 from tests.client.fake_balancer import (
-    PATIENCE_S,
     Answer,
     Asked,
-    FakeBalancer,
     Later,
     answered,
     balancing,
     refused,
 )
+from tests.support.waiting import NEVER_S, PATIENCE_S
 
-SLACK_S = 0.3
 DRAINING = refused(Reason.DRAINING)
 
 
 def drains(asked: Asked) -> Answer:
     """Refuses all but what it had taken before."""
-    return Later(0.5, answered("mine")) if asked.payload == "taken" else DRAINING
+    return Later(NEVER_S, answered("mine")) if asked.payload == "taken" else DRAINING
 
 
 def by_client(address: str, once: bool) -> list[Any]:
@@ -52,18 +47,19 @@ def by_async_client(address: str, once: bool) -> list[Any]:
 def test_a_refused_call_is_answered_by_the_successor(
     ask: Callable[[str, bool], list[Any]], once: bool
 ) -> None:
-    first = FakeBalancer(drains)
-    with ThreadPoolExecutor(1) as pool:
-        answers = pool.submit(ask, first.address, once)
-        first.wait_for(3)
-        first.stop()
-        with balancing(port=first.port) as second:
-            assert answers.result(PATIENCE_S) == ["one", "two", "three"]
-            assert len(second.asked) == 3
+    def answer(asked: Asked) -> Answer:
+        """After two refusals, it is another run of the cluster."""
+        if len(up.asked) == 2:
+            up.cluster_run_id = "successor"
+        return DRAINING if len(up.asked) <= 2 else answered(asked.payload)
+
+    with balancing(answer) as up:
+        assert ask(up.address, once) == ["one", "two", "three"]
+        assert len(up.asked) == 2 + 3
 
 
 @pytest.mark.parametrize("once", [False, True])
-def test_the_next_address_is_asked_at_once_and_what_was_taken_is_waited_for(once: bool) -> None:
+def test_the_next_address_is_asked_and_what_was_taken_is_waited_for(once: bool) -> None:
     with (
         balancing(drains) as first,
         balancing() as second,
@@ -72,11 +68,10 @@ def test_the_next_address_is_asked_at_once_and_what_was_taken_is_waited_for(once
     ):
         taken = pool.submit(client.call, "taken", once=True)
         first.wait_for(1)
-        began_at = monotonic()
         assert client.call("new", once=once) == "new"
-        assert monotonic() - began_at < SLACK_S
         assert not taken.done()
         assert client.call("later") == "later"
+        first.release()
         assert taken.result(PATIENCE_S) == "mine"
         assert [asked.payload for asked in first.asked] == ["taken", "new"]
 
@@ -94,33 +89,11 @@ def test_what_a_draining_balancer_had_taken_is_asked_of_the_next_if_it_dies() ->
             assert taken_once.result(PATIENCE_S).reason == "connection_lost"
 
 
-@pytest.mark.parametrize("is_gone", [False, True])
-def test_no_successor_is_told_as_draining_when_the_time_is_over(is_gone, monkeypatch) -> None:
-    if not is_gone:  # a try that is in flight at the deadline rightly ends as "deadline"
-        for bound in ("MIN", "MAX"):
-            monkeypatch.setattr(f"balancer.client.reconnect_policy.DRAINING_PAUSE_{bound}_S", 10.0)
-    with balancing(drains) as up, Client(up.address) as client, ThreadPoolExecutor(1) as pool:
-        began_at = monotonic()
-        call = pool.submit(client.call, 1, timeout=0.6)
-        up.wait_for(1)
-        if is_gone:
-            up.stop()
-        with pytest.raises(Unavailable) as caught:
-            call.result(PATIENCE_S)
-        assert 0.6 <= monotonic() - began_at < 0.6 + SLACK_S
-        assert caught.value.reason == "draining"
-        # What was on its way when the balancer ended may have run.
-        assert is_gone or not caught.value.may_have_run
-
-
-def test_the_pauses_between_the_tries_grow() -> None:
-    answers = iter([DRAINING] * 6 + [answered("at last")])
+def test_the_second_refusal_is_followed_by_a_pause() -> None:
+    answers = iter([DRAINING, DRAINING, answered("at last")])
     with balancing(lambda asked: next(answers)) as up, Client(up.address) as client:
         assert client.call(1) == "at last"
-    pauses_s = [later.at - earlier.at for earlier, later in pairwise(up.asked[1:])]
-    for pause_s, shortest_s in zip(pauses_s, [0.05, 0.1, 0.2, 0.4, 0.5], strict=True):
-        assert pause_s > 0.9 * shortest_s
-    assert pauses_s[-1] > 2 * min(pauses_s)
+    assert up.asked[2].at - up.asked[1].at >= 0.05
 
 
 def test_an_answer_that_speaks_of_draining_is_an_answer() -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from balancer.client import AsyncClient, Client
 from tests.client.fake_balancer import balancing
+from tests.support.waiting import PATIENCE_S
 
 HUGE = [1e17, 1e308, 10**400, math.inf]
 
@@ -30,7 +31,7 @@ def test_so_it_is_on_an_event_loop(name: str, value: float) -> None:
     options: dict[str, Any] = {name: value}
 
     async def main(address: str) -> None:
-        async with asyncio.timeout(10), AsyncClient(address) as client:
+        async with asyncio.timeout(PATIENCE_S), AsyncClient(address) as client:
             assert await client.call(1, **options) == 1
             assert [answer async for answer in client.map([2], once=True, **options)] == [2]
             assert await client.submit(3, **options) == 3
