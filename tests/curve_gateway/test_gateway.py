@@ -1,6 +1,5 @@
 """A gateway in this process, with small limits, in front of a real cluster."""
 
-import time
 from contextlib import closing
 from selectors import EVENT_READ
 from tempfile import TemporaryDirectory
@@ -15,11 +14,13 @@ from balancer.keys.curve import Authenticator, new_secret
 from balancer.keys.key_file import KeyFile
 from balancer.launcher.event_loop import Loop
 from balancer.server.listener import Listener
+from tests.curve_gateway.conftest import LONG_LIMITS
 from tests.curve_gateway.jobs import send
 from tests.keys.files import write_keys
-from tests.slow_relay import SlowRelay
 from tests.support.cluster import Cluster
 from tests.support.ports import free_address
+from tests.support.proxy import Proxy
+from tests.support.waiting import NEVER_S, wait_until
 
 MESSAGE_BYTES_MAX = 4000
 
@@ -28,7 +29,13 @@ MESSAGE_BYTES_MAX = 4000
 def balancer_path():
     with (
         TemporaryDirectory(dir="/tmp") as folder,
-        Cluster("tests.curve_gateway.jobs:work", "-w", "2", bind=f"ipc://{folder}/balancer"),
+        Cluster(
+            "tests.curve_gateway.jobs:work",
+            "-w",
+            "1",
+            *LONG_LIMITS,
+            bind=f"ipc://{folder}/balancer",
+        ),
     ):
         yield f"{folder}/balancer"
 
@@ -36,10 +43,7 @@ def balancer_path():
 @pytest.fixture
 def gateway(balancer_path, tmp_path):
     def run_until(condition):
-        deadline = time.monotonic() + 60
-        while not condition():
-            assert time.monotonic() < deadline, log
-            loop.turn()
+        wait_until(condition, step=loop.turn)
 
     secret, address, log, zmq_context = new_secret(), free_address(), [], zmq.Context()
     keys = KeyFile(write_keys(tmp_path / "key", secret))
@@ -59,9 +63,9 @@ def gateway(balancer_path, tmp_path):
 
 
 def test_heartbeats_do_not_count_toward_the_limit_of_a_message(gateway, connect):
-    with SlowRelay(gateway.address, bytes_per_s=1e9) as relay:
-        connect(relay, gateway.secret, heartbeat_ivl=10, heartbeat_timeout=60_000)
-        gateway.run_until(lambda: relay.copied_bytes > 3 * MESSAGE_BYTES_MAX)
+    with Proxy(gateway.address) as proxy:
+        connect(proxy, gateway.secret, heartbeat_ivl=10, heartbeat_timeout=int(NEVER_S * 1000))
+        gateway.run_until(lambda: proxy.copied_bytes > 3 * MESSAGE_BYTES_MAX)
         assert (gateway.log, len(gateway.tunnels)) == ([], 1)
 
 

@@ -3,15 +3,15 @@
 from balancer.keys.curve import new_secret
 from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys
-from tests.slow_relay import SlowRelay
+from tests.support.proxy import Proxy
 from tests.support.waiting import wait_until
 
 
 def test_an_answer_that_is_on_its_way_arrives(own_cluster, connect, tmp_path):
-    with SlowRelay(own_cluster.address, bytes_per_s=8_000_000) as relay:
-        client = connect(relay, own_cluster.secret)
+    with Proxy(own_cluster.address, bytes_per_s=8_000_000) as proxy:
+        client = connect(proxy, own_cluster.secret)
         send(client, {"size": 15_000_000})
-        wait_until(lambda: relay.copied_bytes > 100_000, 30)
+        wait_until(lambda: proxy.copied_bytes > 100_000)
         write_keys(tmp_path / "cluster.key", new_secret())
         assert len(receive(client)["body"]) == 15_000_000
         own_cluster.wait_for_log("its key was removed")

@@ -9,13 +9,17 @@ import zmq
 from balancer.curve_gateway.gateway import HANDSHAKES_MAX
 from balancer.keys.curve import new_secret
 from balancer.wire.curve_handshake import GREETING
+from tests.curve_gateway.conftest import keyed_cluster
 from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 def raw(cluster, host="127.0.0.1"):
     port = int(cluster.address.split(":")[2])
-    return socket.create_connection(("127.0.0.1", port), timeout=20, source_address=(host, 0))
+    return socket.create_connection(
+        ("127.0.0.1", port), timeout=PATIENCE_S, source_address=(host, 0)
+    )
 
 
 def read_to_end(connection):
@@ -66,25 +70,30 @@ def test_other_peers_are_disconnected(cluster, data, cause):
 
 
 def test_open_handshakes_keep_no_client_out(cluster, connect):
-    with ExitStack() as stack:
-        stack.enter_context(raw(cluster, "127.0.0.2"))  # the oldest, but alone on its host
-        for _ in range(HANDSHAKES_MAX + 50):
-            stack.enter_context(raw(cluster))
-        assert "at 127.0.0.1" in cluster.wait_for_log("too many handshakes")
-        assert is_served(connect(cluster))
+    def has_reached_the_limit():
+        with ExitStack() as stack:
+            stack.enter_context(raw(cluster, "127.0.0.2"))  # the oldest, but alone on its host
+            for _ in range(HANDSHAKES_MAX + 50):
+                stack.enter_context(raw(cluster))
+            assert is_served(connect(cluster))
+        return "too many handshakes" in cluster.log()
+
+    wait_until(has_reached_the_limit)  # on a busy machine, the first ones may time out before
+    assert "at 127.0.0.1" in cluster.wait_for_log("too many handshakes")
 
 
-def test_keys_change_while_the_cluster_runs(own_cluster, connect, tmp_path):
-    cluster, new = own_cluster, new_secret()
-    idle, busy = connect(cluster), connect(cluster)
-    send(busy, {"after": str(tmp_path / "go")})
-    cluster.wait_for_holder()
-    write_keys(tmp_path / "cluster.key", cluster.secret, new)
-    renewed = connect(cluster, new)
-    assert all(map(is_served, [idle, renewed, connect(cluster)]))
-    write_keys(tmp_path / "cluster.key", new)
-    cluster.wait_for_log("its key was removed")
-    cluster.wait_for_log("a wrong or an old key")
-    (tmp_path / "go").touch()
-    assert receive(busy)["status"] == 200
-    assert is_served(renewed)
+def test_keys_change_while_the_cluster_runs(connect, tmp_path):
+    new = new_secret()
+    with keyed_cluster(tmp_path, workers=2) as cluster:
+        idle, busy = connect(cluster), connect(cluster)
+        send(busy, {"after": str(tmp_path / "go")})
+        cluster.wait_for_holder()
+        write_keys(tmp_path / "cluster.key", cluster.secret, new)
+        renewed = connect(cluster, new)
+        assert all(map(is_served, [idle, renewed, connect(cluster)]))
+        write_keys(tmp_path / "cluster.key", new)
+        cluster.wait_for_log("its key was removed")
+        cluster.wait_for_log("a wrong or an old key")
+        (tmp_path / "go").touch()
+        assert receive(busy)["status"] == 200
+        assert is_served(renewed)

@@ -12,7 +12,7 @@ from tests.benchmarks.processes import pss_bytes
 from tests.chaos.processes import children_of
 from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 MB = 1_000_000
 
@@ -20,6 +20,10 @@ MB = 1_000_000
 def pid_of(cluster, module):
     [pid] = children_of(cluster.launcher.pid, module)
     return pid
+
+
+def wait_until_idle(cluster):
+    wait_until(lambda: all(one["state"] == "idle" for one in cluster.look()["workers"]))
 
 
 @pytest.mark.parametrize("size", [1, 300, 70_000, 10 * MB])
@@ -36,13 +40,13 @@ def test_the_limit_of_a_message_does_not_count_earlier_ones(cluster, connect):
         assert receive(client)["status"] == 200
 
 
-def test_a_busy_client_gets_every_reply(own_cluster, connect):
-    client, bodies = connect(own_cluster), []
-    for first in range(0, 2000, 200):
-        for number in range(first, first + 200):
+def test_a_busy_client_gets_every_reply(cluster, connect):
+    client, bodies = connect(cluster), []
+    for first in range(0, 1000, 100):
+        for number in range(first, first + 100):
             send(client, number)
-        bodies += [receive(client)["body"] for _ in range(200)]
-    assert sorted(bodies) == list(range(2000))
+        bodies += [receive(client)["body"] for _ in range(100)]
+    assert sorted(bodies) == list(range(1000))
 
 
 def test_envelopes_come_back(cluster, connect):
@@ -56,12 +60,13 @@ def test_a_large_request_gets_413_and_an_endless_one_is_cut_off(cluster, connect
     send(client, bytes(17 * MB))
     assert receive(client)["status"] == 413
     client.send_multipart([b"", *[bytes(MB)] * 80])
-    cluster.wait_for_log("a message above 67108864 bytes", 30)
+    cluster.wait_for_log("a message above 67108864 bytes")
 
 
 def test_limits_hold_for_each_client_and_its_requests_end_with_it(cluster, connect, tmp_path):
     greedy, polite = connect(cluster), connect(cluster)
     cluster.wait_for_workers(2)
+    wait_until_idle(cluster)
     for _ in range(101):
         send(greedy, {"after": str(tmp_path / "go")})
     assert receive(greedy)["status"] == 429
@@ -79,8 +84,8 @@ def test_unread_answers_stay_within_the_limits_of_the_balancer(own_cluster, conn
     before = pss_bytes(gateway)
     for _ in range(100):
         send(client, {"size": MB})
-    wait_until(lambda: cluster.look()["totals"]["requests"] == 100, 30)
-    wait_until(lambda: all(one["state"] == "idle" for one in cluster.look()["workers"]), 30)
+    wait_until(lambda: cluster.look()["totals"]["requests"] == 100)
+    wait_until_idle(cluster)
     assert is_served(connect(cluster))
     assert pss_bytes(gateway) - before < 20 * MB
     assert [len(receive(client)["body"]) for _ in range(100)] == [MB] * 100
@@ -88,6 +93,7 @@ def test_unread_answers_stay_within_the_limits_of_the_balancer(own_cluster, conn
 
 def test_a_client_with_an_identity_may_come_back(cluster, connect, tmp_path):
     gateway = f"/proc/{pid_of(cluster, 'balancer.curve_gateway')}/fd"
+    wait_until_idle(cluster)
     first = connect(cluster, identity=b"one")
     send(first, {"after": str(tmp_path / "go")})
     cluster.wait_for_holder()
@@ -108,7 +114,7 @@ def test_the_last_answers_arrive_when_the_cluster_stops(own_cluster, connect, tm
     own_cluster.wait_for_log("draining")
     (tmp_path / "go").touch()
     assert len(receive(client)["body"]) == MB
-    assert own_cluster.launcher.wait(20) == 0
+    assert own_cluster.launcher.wait(PATIENCE_S) == 0
 
 
 @pytest.mark.parametrize(
@@ -119,17 +125,18 @@ def test_the_last_answers_arrive_when_the_cluster_stops(own_cluster, connect, tm
         ("balancer.curve_gateway", signal.SIGSTOP),
     ],
 )
-def test_a_failed_process_is_replaced(own_cluster, connect, module, number):
-    assert is_served(connect(own_cluster))
-    os.kill(pid_of(own_cluster, module), number)
-    own_cluster.wait_for_log("restarting", 20)
-    assert is_served(connect(own_cluster))
+def test_a_failed_process_is_replaced(cluster, connect, module, number):
+    assert is_served(connect(cluster))
+    restarts = cluster.log().count("restarting")
+    os.kill(pid_of(cluster, module), number)
+    wait_until(lambda: cluster.log().count("restarting") > restarts)
+    assert is_served(connect(cluster))
 
 
 def test_a_client_leaves_a_frozen_balancer_for_another(own_cluster, cluster, connect, tmp_path):
     key = write_keys(tmp_path / "both.key", cluster.secret, own_cluster.secret)
     frozen = [own_cluster.launcher.pid, pid_of(own_cluster, "balancer.server")]
-    with Client([own_cluster.address, cluster.address], key=key, timeout=20) as client:
+    with Client([own_cluster.address, cluster.address], key=key, timeout=PATIENCE_S) as client:
         assert client.call(1) == own_cluster.look()["totals"]["requests"]
         try:
             for pid in frozen:

@@ -29,7 +29,8 @@ class Jobs:
             time.sleep(0.01)
         return "finished"
 
-    def spin(self, request):
+    def spin(self, path):
+        Path(path).touch()
         return re.match(r"(a+)+$", "a" * 80 + "b")
 
     def count(self, number):

@@ -10,10 +10,9 @@ from balancer.keys.curve import new_secret
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster
 from tests.support.processes import PROJECT
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 SECRET = new_secret()
-TIMEOUT_S = 30
 
 
 class Worker:
@@ -41,7 +40,7 @@ class Worker:
     def __exit__(self, *_):
         self.process.terminate()
         try:
-            self.process.wait(TIMEOUT_S)
+            self.process.wait(PATIENCE_S)
         finally:
             self.process.kill()
             print(self.log())
@@ -52,7 +51,7 @@ class Worker:
         return text[: text.rfind("\n") + 1]
 
     def wait_for_log(self, text, times=1):
-        wait_until(lambda: self.log().count(text) >= times, TIMEOUT_S, f"{text!r} in the log")
+        wait_until(lambda: self.log().count(text) >= times, what=f"{text!r} in the log")
 
 
 @contextmanager
@@ -65,7 +64,7 @@ def cluster_for(folder, address, *options, secrets=(SECRET,)):
     cluster.key = key
     cluster.start()
     try:
-        with Client(cluster.address) as cluster.client:
+        with Client(cluster.address, timeout=PATIENCE_S) as cluster.client:
             yield cluster
     finally:
         cluster.close()
@@ -83,4 +82,4 @@ def linked(folder, *options, **worker_options):
 
 
 def wait_for_links(cluster, number):
-    wait_until(lambda: cluster.log().count("is in rotation") >= number, TIMEOUT_S, "a link")
+    wait_until(lambda: cluster.log().count("is in rotation") >= number, what="a link")

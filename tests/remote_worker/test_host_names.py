@@ -7,6 +7,7 @@ import threading
 from balancer.server import host_names
 from balancer.server.host_names import HostNames
 from tests.remote_worker.running import Worker, cluster_for, wait_for_links
+from tests.support.waiting import PATIENCE_S
 
 
 def test_a_worker_is_reached_through_a_lookup(tmp_path):
@@ -21,7 +22,7 @@ def test_a_slow_lookup_runs_once_and_blocks_no_other_address(monkeypatch):
 
     def name_server(host, *_, **__):
         asked.append(host)
-        may_answer.wait(30)
+        may_answer.wait(PATIENCE_S)
         return [(0, 0, 0, "", (one, 0)) for one in ("::1", "127.0.0.2")]
 
     monkeypatch.setattr(socket, "getaddrinfo", name_server)
@@ -32,7 +33,7 @@ def test_a_slow_lookup_runs_once_and_blocks_no_other_address(monkeypatch):
     timers.run()
     assert results == [["tcp://127.0.0.1:3"], [], []]
 
-    monkeypatch.setattr(host_names, "TIMEOUT_S", 30)
+    monkeypatch.setattr(host_names, "TIMEOUT_S", PATIENCE_S)
     names.resolve("tcp://slow.test:1", results.append)
     may_answer.set()
     timers.run()

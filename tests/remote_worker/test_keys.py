@@ -5,14 +5,7 @@ import zmq
 
 from balancer.keys.curve import new_secret
 from tests.keys.files import write_keys
-from tests.remote_worker.running import (
-    SECRET,
-    TIMEOUT_S,
-    Worker,
-    cluster_for,
-    linked,
-    wait_for_links,
-)
+from tests.remote_worker.running import SECRET, Worker, cluster_for, linked, wait_for_links
 from tests.support.waiting import wait_until
 
 OTHER = new_secret()
@@ -23,7 +16,7 @@ def test_a_wrong_key_is_named_at_both_ends_until_the_file_has_the_right_one(tmp_
         Worker(tmp_path) as worker,
         cluster_for(tmp_path, worker.address, secrets=[OTHER]) as cluster,
     ):
-        cluster.wait_for_log("cannot be used: it has a wrong or an old key", TIMEOUT_S)
+        cluster.wait_for_log("cannot be used: it has a wrong or an old key")
         worker.wait_for_log("a peer at 127.0.0.1 was refused: it has a wrong or an old key")
         write_keys(cluster.key, SECRET, OTHER)
         wait_for_links(cluster, 1)
@@ -32,7 +25,7 @@ def test_a_wrong_key_is_named_at_both_ends_until_the_file_has_the_right_one(tmp_
 
 def test_a_balancer_without_a_key_is_named_at_both_ends(tmp_path):
     with Worker(tmp_path) as worker, cluster_for(tmp_path, worker.address, secrets=()) as cluster:
-        cluster.wait_for_log("start the cluster with --key", TIMEOUT_S)
+        cluster.wait_for_log("start the cluster with --key")
         worker.wait_for_log("was refused: it has no key")
 
 
@@ -42,7 +35,7 @@ def test_a_worker_without_curve_is_named_and_gets_no_message(tmp_path, is_plain,
         rep.plain_server = is_plain
         rep.bind("tcp://127.0.0.1:*")
         with cluster_for(tmp_path, rep.last_endpoint.decode()) as cluster:
-            cluster.wait_for_log(f"cannot be used: {cause}", TIMEOUT_S)
+            cluster.wait_for_log(f"cannot be used: {cause}")
             assert not rep.poll(0)
 
 
@@ -59,7 +52,7 @@ def test_the_key_changes_under_requests_that_may_run_only_once(tmp_path, first):
         write_keys(worker.key, SECRET, OTHER)
         write_keys(cluster.key, SECRET, OTHER)
         write_keys(worker.key if first == "worker" else cluster.key, OTHER)
-        wait_until(is_served_by_a_new_link, TIMEOUT_S)
+        wait_until(is_served_by_a_new_link)
         assert "was removed from the key file" in cluster.log()
         assert "refused" not in worker.log()
 
@@ -67,12 +60,12 @@ def test_the_key_changes_under_requests_that_may_run_only_once(tmp_path, first):
 def test_an_idle_connection_with_a_removed_key_is_closed(tmp_path):
     with linked(tmp_path) as (worker, cluster):
         write_keys(worker.key, OTHER)
-        cluster.wait_for_log("it has a wrong or an old key", TIMEOUT_S)
+        cluster.wait_for_log("it has a wrong or an old key")
 
 
 def test_a_worker_without_a_key_is_named_at_both_ends(tmp_path):
     with Worker(tmp_path, secrets=()) as worker, cluster_for(tmp_path, worker.address) as cluster:
-        cluster.wait_for_log("cannot be used: it has no key", TIMEOUT_S)
+        cluster.wait_for_log("cannot be used: it has no key")
         worker.wait_for_log("start this worker with --key")
 
 

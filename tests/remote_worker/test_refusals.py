@@ -9,7 +9,8 @@ import zmq
 from balancer.keys.curve import new_secret, protect_client, public_key
 from balancer.remote_worker.connections import HANDSHAKES_MAX
 from balancer.wire.curve_handshake import GREETING
-from tests.remote_worker.running import SECRET, TIMEOUT_S, linked
+from tests.remote_worker.running import SECRET, linked
+from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture(scope="module")
@@ -25,12 +26,12 @@ def worker(tmp_path_factory):
 @pytest.fixture
 def peer():
     with zmq.Context() as context, context.socket(zmq.REQ) as peer:
-        peer.linger, peer.rcvtimeo = 0, TIMEOUT_S * 1000
+        peer.linger, peer.rcvtimeo = 0, int(PATIENCE_S * 1000)
         yield peer
 
 
 def raw(worker):
-    return socket.create_connection(("127.0.0.1", worker.port), timeout=TIMEOUT_S)
+    return socket.create_connection(("127.0.0.1", worker.port), timeout=PATIENCE_S)
 
 
 def test_plain_is_named(worker, peer):

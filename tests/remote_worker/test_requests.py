@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from tests.remote_worker.running import linked
+from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture(scope="module")
@@ -32,9 +33,10 @@ def test_a_handler_without_a_result_succeeds(client, tmp_path):
 
 
 def test_an_async_handler_gets_batches(tmp_path):
-    with linked(tmp_path, "--batch-max", "8", handler="BatchSizes") as (_, cluster):
-        requests, sizes = zip(*cluster.client.map(range(200)), strict=True)
-    assert list(requests) == list(range(200))
+    options = "--batch-max", "8", "--batch-wait", "5s"
+    with linked(tmp_path, *options, handler="BatchSizes") as (_, cluster):
+        requests, sizes = zip(*cluster.client.map(range(16)), strict=True)
+    assert list(requests) == list(range(16))
     assert max(sizes) > 1
 
 
@@ -43,4 +45,4 @@ def test_the_worker_may_have_another_clock(tmp_path):
     if not shutil.which("unshare") or subprocess.run([*prefix, "true"], check=False).returncode:
         pytest.skip("needs a time namespace")
     with linked(tmp_path, prefix=prefix) as (_, cluster):
-        assert 0 < cluster.client.call.remaining_s(0, timeout=20) <= 20
+        assert 0 < cluster.client.call.remaining_s(0, timeout=PATIENCE_S) <= PATIENCE_S

@@ -9,9 +9,9 @@ import pytest
 
 from tests.keys.files import write_keys
 from tests.manual.pages import page
-from tests.remote_worker.running import SECRET, TIMEOUT_S, cluster_for, wait_for_links
+from tests.remote_worker.running import SECRET, cluster_for, wait_for_links
 from tests.support.ports import free_port
-from tests.support.processes import PROJECT, is_alive
+from tests.support.processes import PROJECT, is_alive, running
 from tests.support.waiting import wait_until
 
 SSH, SSHD = shutil.which("ssh"), shutil.which("sshd")
@@ -48,17 +48,12 @@ def test_the_worker_answers_and_ends_with_ssh(tmp_path):
     write_program(tmp_path / ".venv/bin/python", f"env PYTHONPATH={PROJECT} {sys.executable}")
     write_keys(tmp_path / "cluster.key", SECRET)
     port = free_port()
-    ssh = subprocess.Popen(
-        ["sh", "ssh-worker.sh", "other", tmp_path, "tests.remote_worker.jobs:Jobs", str(port)],
-        cwd=tmp_path,
-        env={"PATH": f"{tmp_path}/bin:{os.defpath}"},
-        stdin=subprocess.DEVNULL,
-    )
-    try:
-        with cluster_for(tmp_path, f"tcp://127.0.0.1:{port}") as cluster:
-            wait_for_links(cluster, 1)
-            pid = cluster.client.call.pid(0)
-    finally:
-        ssh.kill()
-        ssh.wait()
-    wait_until(lambda: not is_alive(pid), TIMEOUT_S)
+    command = ["sh", "ssh-worker.sh", "other", tmp_path, "tests.remote_worker.jobs:Jobs", str(port)]
+    environment = {"PATH": f"{tmp_path}/bin:{os.defpath}"}
+    with (
+        running(command, cwd=tmp_path, env=environment, stdin=subprocess.DEVNULL),
+        cluster_for(tmp_path, f"tcp://127.0.0.1:{port}") as cluster,
+    ):
+        wait_for_links(cluster, 1)
+        pid = cluster.client.call.pid(0)
+    wait_until(lambda: not is_alive(pid))

@@ -8,24 +8,32 @@ import sys
 import pytest
 
 from tests.chaos.processes import children_of
+from tests.curve_gateway.conftest import LONG_LIMITS
 from tests.keys.files import write_keys
-from tests.remote_worker.running import SECRET, TIMEOUT_S, Worker, linked, wait_for_links
+from tests.remote_worker.running import SECRET, Worker, linked, wait_for_links
 from tests.support.processes import PROJECT, is_alive
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.mark.parametrize(
     ("options", "timeout_s"),
-    [((), 1), (("--try-timeout", "1s", "--deadline", "100s"), 100)],
+    [((), 0.3), (("--try-timeout", "300ms", "--deadline", "300s"), 300)],
     ids=["at the deadline", "without overtime"],
 )
 def test_a_request_that_spins_in_c_code_costs_a_restart(tmp_path, options, timeout_s):
+    def spins():
+        reply = cluster.client.send(
+            str(tmp_path / "begun"), route="spin", once=True, timeout=timeout_s
+        )
+        assert reply.status >= 500
+        return (tmp_path / "begun").exists()
+
     with linked(tmp_path, *options) as (worker, cluster):
-        before = cluster.client.call.pid(0)
-        assert cluster.client.send(0, route="spin", timeout=timeout_s, once=True).status >= 500
+        before = cluster.client.call.pid(0, try_timeout=PATIENCE_S)
+        wait_until(spins)  # on a busy machine, its time may be over before it begins
         worker.wait_for_log(" in spin\n")
         wait_for_links(cluster, 2)
-        assert cluster.client.call.pid(0) != before
+        assert cluster.client.call.pid(0, try_timeout=PATIENCE_S) != before
         assert not is_alive(before)
 
 
@@ -36,16 +44,16 @@ def test_a_long_job_finishes_in_overtime(tmp_path):
 
 
 def test_a_killed_worker_returns_and_sigterm_lets_its_request_finish(tmp_path):
-    with linked(tmp_path) as (worker, cluster):
+    with linked(tmp_path, *LONG_LIMITS) as (worker, cluster):
         os.kill(cluster.client.call.pid(0), signal.SIGKILL)
         wait_for_links(cluster, 2)
         call = cluster.client.submit(str(tmp_path / "go"), route="wait_for", once=True)
-        wait_until((tmp_path / "go.begun").exists, TIMEOUT_S)
+        wait_until((tmp_path / "go.begun").exists)
         worker.process.terminate()
         worker.wait_for_log("stops")
         (tmp_path / "go").touch()
         assert call.result() == "finished"
-        assert worker.process.wait(TIMEOUT_S) == 0
+        assert worker.process.wait(PATIENCE_S) == 0
 
 
 def test_the_worker_ends_with_its_supervisor(tmp_path):
@@ -67,7 +75,7 @@ def test_a_mistake_ends_the_program_with_its_cause(tmp_path, arguments, text):
     arguments = arguments.format(key=write_keys(tmp_path / "key", SECRET)).split()
     command = [sys.executable, "-m", "workers", *arguments]
     done = subprocess.run(
-        command, cwd=PROJECT, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+        command, cwd=PROJECT, capture_output=True, text=True, timeout=PATIENCE_S, check=False
     )
     assert done.returncode == 2
     assert text in done.stderr
