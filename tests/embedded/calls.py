@@ -1,5 +1,6 @@
 """Functions that tests run in an Executor."""
 
+import atexit
 import os
 import sys
 import threading
@@ -32,7 +33,7 @@ class Guarded:
         self.lock = threading.Lock()
 
     def __getstate__(self):
-        if not self.lock.acquire(timeout=20):
+        if not self.lock.acquire(timeout=60):
             raise TimeoutError("another thread has the lock")
         self.lock.release()
         return {}
@@ -128,9 +129,28 @@ def exit_after(path: Path):
     sys.exit(1)
 
 
-def get_pid_after(seconds):
-    time.sleep(seconds)
+def meet(folder: Path):
+    """Wait until two processes have called this, and return the id of this one."""
+    (folder / str(os.getpid())).touch()
+    while len([*folder.iterdir()]) < 2:
+        time.sleep(0.01)
     return os.getpid()
+
+
+def fail_together(folder: Path):
+    meet(folder)
+    raise ValueError("no model")
+
+
+def fail_and_log_late(log: Path):
+    """Write the log at the exit, as the thread of a queue may do."""
+    atexit.register(log.write_text, "failed")
+    atexit.register(time.sleep, 0.1)
+    raise ValueError("no model")
+
+
+def has_imported(module):
+    return module in sys.modules
 
 
 class PaymentError(Exception):

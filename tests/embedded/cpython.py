@@ -1,7 +1,8 @@
 """Run CPython's tests of ProcessPoolExecutor on ``Executor``: ``python -m tests.embedded.cpython``.
 
 Each test has a process of its own, and fails if that hangs or leaves a process behind. The exit
-code is 1 if a test fails that DIFFERENCES does not name, or passes although it does.
+code is 1 if a test fails that DIFFERENCES does not name, or passes although it does. It is also 1
+if fewer tests pass than PASSED_MIN, or if no test runs with ``--only``.
 
 Some builds of Python come without these tests. Debian has them in libpython3.11-testsuite.
 """
@@ -30,9 +31,9 @@ SUITE = "test.test_concurrent_futures"
 CONTEXTS = ("spawn", "forkserver")
 """The tests come once for each way to start processes. An Executor has one way, which must do for
 programs that name either of these. Those that name ``fork`` expect a copy of their own process."""
-TEST_TIMEOUT_S = 120
-END_TIMEOUT_S = 30
-"""How long the processes of a test may outlive it."""
+TEST_TIMEOUT_S = 300
+PASSED_MIN = 90
+"""Python 3.11 has the fewest tests."""
 SKIPPED = 3
 MARK = "CPYTHON_TEST"
 """A variable by which all processes that a test has started are found."""
@@ -78,7 +79,7 @@ def main() -> int:
             parser.error(f"{error}: install the tests of this Python, or name their folder")
         with ThreadPoolExecutor(options.jobs) as threads:
             outcomes = dict(zip(names, threads.map(partial(run, folder), names), strict=True))
-    return report(outcomes)
+    return report(outcomes, passed_min=0 if options.only else PASSED_MIN)
 
 
 def make_test_package(folder: Path, suite: Path | None) -> None:
@@ -121,7 +122,7 @@ def run(folder: str, name: str) -> str:
         )
         try:
             code = process.wait(TEST_TIMEOUT_S)
-            wait_until(lambda: not processes_of(name), END_TIMEOUT_S)
+            wait_until(lambda: not processes_of(name))
         except (subprocess.TimeoutExpired, AssertionError):
             for pid in processes_of(name):
                 os.kill(pid, signal.SIGKILL)
@@ -151,7 +152,7 @@ def run_here(name: str) -> int:
     replace_in_programs()
     suite = unittest.TestSuite(test for test in load() if name_of(test) == name)
     result = unittest.TextTestRunner().run(suite)
-    if not result.wasSuccessful():
+    if not result.wasSuccessful() or suite.countTestCases() != 1:
         return 1
     return SKIPPED if result.skipped else 0
 
@@ -185,7 +186,7 @@ def replace_in_programs() -> None:
 # --- the result -----------------------------------------------------------------------------------
 
 
-def report(outcomes: dict[str, str]) -> int:
+def report(outcomes: dict[str, str], passed_min: int) -> int:
     surprises = 0
     for name, outcome in outcomes.items():
         why = next((why for end, why in DIFFERENCES.items() if name.endswith(end)), None)
@@ -197,7 +198,13 @@ def report(outcomes: dict[str, str]) -> int:
     counts = {kind: [*outcomes.values()].count(kind) for kind in ("passed", "skipped")}
     failed = len(outcomes) - sum(counts.values())
     print(f"{counts['passed']} passed, {failed} failed, {counts['skipped']} skipped")
-    return 1 if surprises or not outcomes else 0
+    if counts["passed"] < passed_min:
+        print(f"UNEXPECTED: at least {passed_min} tests should pass")
+        return 1
+    if counts["skipped"] == len(outcomes):
+        print("UNEXPECTED: no test has run")
+        return 1
+    return 1 if surprises else 0
 
 
 if __name__ == "__main__":

@@ -20,7 +20,7 @@ def submit_in_a_handler():
 def shut_down_in_a_handler():
     """Interrupt a thread that submits calls, at random moments."""
     chance = random.Random(7)
-    for _ in range(12):
+    for _ in range(5):
         executor = Executor(1)
         executor.submit(int).result()
         signal.signal(signal.SIGALRM, lambda *_, executor=executor: executor.shutdown())

@@ -9,6 +9,9 @@ from typing import Any
 
 from balancer import Cluster, Decline, Retry, current, task
 
+LONG_LIMITS = {"timeout": 600, "deadline": 600, "deadline_max": 600, "try_timeout": 500}
+"""Options of a cluster whose handlers wait for the test."""
+
 
 def double(request: Any) -> Any:
     if request == "takes longer than the test waits":
@@ -68,17 +71,14 @@ async def async_ask_itself(request: Any) -> Any:
 clusters: list[Cluster] = []
 
 
-def linger(duration_s: float) -> float:
-    time.sleep(duration_s)
-    return duration_s
-
-
-def note_and_linger(request: tuple[str, str, float]) -> str:
-    """Write a name to a file, sleep and return the name."""
-    path, name, duration_s = request
-    with open(path, "a") as file:
+def note_and_wait(request: tuple[str, str, bool]) -> str:
+    """Append a name to the file "begun" of a folder and return it. If told so, first wait for a
+    file of that name."""
+    folder, name, must_wait = request
+    with Path(folder, "begun").open("a") as file:
         file.write(f"{name}\n")
-    time.sleep(duration_s)
+    while must_wait and not Path(folder, name).exists():
+        time.sleep(0.01)
     return name
 
 
@@ -107,3 +107,28 @@ def charge(request: str) -> int:
     if path.read_text() == "run\n":
         os.kill(os.getpid(), signal.SIGKILL)
     return current().earlier_runs
+
+
+@task
+def echo(request: Any) -> Any:
+    return request
+
+
+def add(left: int, right: int) -> int:
+    return left + right
+
+
+@task(try_timeout=0.1, retries=0)
+def hang(request: Any) -> None:
+    time.sleep(600)
+
+
+class LimitedMethods:
+    @task(try_timeout=0.001)
+    def wait(self, request: Any) -> None:
+        time.sleep(600)
+
+    @task(try_timeout=600)
+    def crash(self, request: Any) -> None:
+        time.sleep(0.01)  # longer than the limit of the other method
+        os._exit(1)

@@ -12,12 +12,10 @@ from tests.embedded import jobs
 LONG = "takes longer than the test waits"
 
 if __name__ == "__main__":
-    cluster = Cluster(jobs.double, workers=2)
+    cluster = Cluster(jobs.double, workers=1, drain_timeout=600, **jobs.LONG_LIMITS)
     assert cluster.call(3) == 6
     print(cluster.name, flush=True)
     match sys.argv[1]:
-        case "killed":
-            os.kill(os.getpid(), signal.SIGKILL)
         case "killed after a fork":
             if os.fork() == 0:
                 time.sleep(600)

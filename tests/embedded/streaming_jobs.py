@@ -82,9 +82,25 @@ class Jobs:
             time.sleep(pause_s)
             yield pause_s
 
-    @task(try_timeout=1)
+    @task(try_timeout=0.3)
     def pause_briefly(self, request: list[float]) -> Iterator[float]:
         return (yield from self.pause(request))
+
+    @task(try_timeout=600)
+    def limits(self, request: None) -> Iterator[list[float]]:
+        """Yield the time after a pause, then when the call and the task would end at the latest."""
+        time.sleep(0.05)
+        yield [time.monotonic()]
+        left_s = current().remaining_s(), signal.getitimer(signal.ITIMER_REAL)[0]
+        yield [one_s + time.monotonic() for one_s in left_s]
+
+    def wait_then_hang(self, path: str) -> Iterator[int]:
+        """Yield one piece when the file exists, and never a second one."""
+        Path(f"{path}.begun").touch()
+        while not Path(path).exists():
+            time.sleep(0.01)
+        yield 0
+        time.sleep(600)
 
     def fill(self, request: list[int]) -> Iterator[bytes]:
         """Yield so many pieces of so many bytes."""

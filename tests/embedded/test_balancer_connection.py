@@ -13,7 +13,7 @@ from balancer.embedded.balancer_connection import LOSSES_MAX, BalancerConnection
 from balancer.wire.zmtp_frames import Message
 from balancer.wire.zmtp_handshake import Peer
 from balancer.wire.zmtp_heads import FRAMING, MORE
-from tests.support.waiting import wait_until
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 Connection = BalancerConnection[str]
 MEBIBYTE = 1024 * 1024
@@ -27,6 +27,7 @@ class Balancer:
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(self.path)
         self._listener.listen()
+        self._listener.settimeout(PATIENCE_S)
         self.accept_next()
 
     def accept_next(self) -> None:
@@ -37,7 +38,7 @@ class Balancer:
         if self.socket is None:
             connection.receive(monotonic())
             self.socket, _ = self._listener.accept()
-            self.socket.settimeout(0.2)
+            self.socket.setblocking(False)
         messages: list[Message] = []
         try:
             while not messages:
@@ -46,8 +47,8 @@ class Balancer:
                 connection.receive(monotonic())
                 self.peer.feed(self.socket.recv(65536))
                 messages += self.peer.take(100)
-        except TimeoutError:
-            pass
+        except BlockingIOError:
+            pass  # both ends run in this thread, so nothing more can come
         return [frames[-1].decode(errors="replace") for frames, _ in messages]
 
     def reply(self, id: int, body: bytes) -> None:
@@ -73,12 +74,12 @@ def balancer(tmp_path: Path) -> Iterator[Balancer]:
 def ended(connection: Connection) -> list[tuple[str, object]]:
     """Wait until requests have ended."""
     found: list[tuple[str, object]] = []
-    wait_until(lambda: found.extend(connection.receive(monotonic())) or found, 5)
+    wait_until(lambda: found.extend(connection.receive(monotonic())) or found)
     return found
 
 
 def test_requests_wait_for_the_handshake(balancer: Balancer) -> None:
-    with closing(Connection(balancer.path, 60, once=True)) as connection:
+    with closing(Connection(balancer.path, NEVER_S, once=True)) as connection:
         connection.send(b"early", "first")
         assert balancer.requests(connection) == ["early"]
         connection.send(b"late", "second")
@@ -88,22 +89,22 @@ def test_requests_wait_for_the_handshake(balancer: Balancer) -> None:
 
 
 def test_a_request_that_may_run_once_ends_with_its_connection(balancer: Balancer) -> None:
-    with closing(Connection(balancer.path, 60, once=True)) as connection:
+    with closing(Connection(balancer.path, NEVER_S, once=True)) as connection:
         connection.send(b"one", "first")
         assert balancer.requests(connection) == ["one"]
         balancer.die()
         ((owner, reply),) = ended(connection)
         assert (owner, reply.reason, reply.may_have_run) == ("first", "connection_lost", True)
         connection.send(b"two", "second")
-        wait_until(lambda: connection.receive(monotonic()) == [] and connection.filenos(), 5)
+        wait_until(lambda: connection.receive(monotonic()) == [] and connection.filenos())
         assert balancer.requests(connection) == ["two"]
 
 
 def test_another_request_is_sent_again_until_it_was_lost_too_often(balancer: Balancer) -> None:
-    with closing(Connection(balancer.path, 60, once=False)) as connection:
+    with closing(Connection(balancer.path, NEVER_S, once=False)) as connection:
         connection.send(b"one", "first")
         for _ in range(LOSSES_MAX):
-            wait_until(lambda: connection.receive(monotonic()) == [] and connection.filenos(), 5)
+            wait_until(lambda: connection.receive(monotonic()) == [] and connection.filenos())
             assert balancer.requests(connection) == ["one"]
             balancer.die()
         ((owner, reply),) = ended(connection)
@@ -113,7 +114,7 @@ def test_another_request_is_sent_again_until_it_was_lost_too_often(balancer: Bal
 def test_small_requests_are_sent_at_once_only_if_the_balancer_takes_them_whole(
     balancer: Balancer,
 ) -> None:
-    with closing(Connection(balancer.path, 60, once=True)) as connection:
+    with closing(Connection(balancer.path, NEVER_S, once=True)) as connection:
         assert not connection.send_at_once(b"early", "first")
         assert balancer.requests(connection) == []
         sent = 0
@@ -127,10 +128,10 @@ def test_small_requests_are_sent_at_once_only_if_the_balancer_takes_them_whole(
 def test_a_balancer_that_reads_only_after_its_replies_gets_large_requests(
     balancer: Balancer,
 ) -> None:
-    with closing(Connection(balancer.path, 60, once=True)) as connection:
+    with closing(Connection(balancer.path, NEVER_S, once=True)) as connection:
         connection.send(b"one", "first")
         assert balancer.requests(connection) == ["one"]
-        balancer.socket.settimeout(10)
+        balancer.socket.settimeout(PATIENCE_S)
         replies = threading.Thread(
             target=balancer.reply, args=(1, bytes(4 * MEBIBYTE)), daemon=True
         )
@@ -139,12 +140,12 @@ def test_a_balancer_that_reads_only_after_its_replies_gets_large_requests(
             target=connection.send, args=(bytes(4 * MEBIBYTE), "second"), daemon=True
         )
         sender.start()
-        replies.join(10)
+        replies.join(PATIENCE_S)
         assert not replies.is_alive()
         received = 0
         while received < 4 * MEBIBYTE:
             received += len(balancer.socket.recv(65536))
-        sender.join(10)
+        sender.join(PATIENCE_S)
         assert [(owner, len(reply)) for owner, reply in ended(connection)] == [
             ("first", 4 * MEBIBYTE)
         ]

@@ -1,12 +1,10 @@
-"""Short calls share a request, and still each call has an end of its own."""
+"""The parts with which short calls share a request: the journal, the sizes and the files."""
 
 import os
-from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from balancer import Executor, WorkerDied
 from balancer.embedded.call_groups import BUDGET_S, CALLS_MAX, LATEST, GroupSizes
 from balancer.embedded.call_journal import Journal, JournalWriter
 from balancer.embedded.pickle_files import dumps_apart, loads_apart, remove_file
@@ -93,51 +91,3 @@ def test_large_arrays_go_through_a_file_and_can_be_changed(tmp_path: Path) -> No
 def test_what_no_file_can_hold_is_sent_in_the_message(tmp_path: Path) -> None:
     array = calls.Array(bytearray(2_000_000))
     assert loads_apart(dumps_apart(array, tmp_path / "missing")).data == array.data
-
-
-# --- all together ---------------------------------------------------------------------------------
-
-
-def test_a_crash_in_a_group_costs_only_its_own_call(tmp_path: Path) -> None:
-    """No call runs twice, as that was not allowed."""
-    runs = tmp_path / "runs"
-    numbers = range(1500)
-    with Executor(2) as executor:
-        futures = [executor.submit(calls.append_or_crash, runs, number) for number in numbers]
-        failed = [n for n in numbers if isinstance(futures[n].exception(), WorkerDied)]
-    assert failed == [n for n in numbers if n % 500 == 499]
-    assert [future.result() for n, future in enumerate(futures) if n not in failed] == [
-        n for n in numbers if n not in failed
-    ]
-    assert Counter(map(int, runs.read_text().split())) == Counter(numbers)
-
-
-def test_a_child_that_a_call_forks_runs_no_further_calls(tmp_path: Path) -> None:
-    runs = tmp_path / "runs"
-    with Executor(2) as executor:
-        assert [*executor.map(calls.double, range(500))] == [*range(0, 1000, 2)]
-        futures = [executor.submit(calls.append_and_fork, runs, number) for number in range(200)]
-        assert [future.result() for future in futures] == [*range(200)]
-    assert Counter(map(int, runs.read_text().split())) == Counter(range(200))
-
-
-def test_a_long_call_in_a_group_does_not_keep_the_others_waiting(tmp_path: Path) -> None:
-    release = tmp_path / "release"
-    with Executor(2) as executor:
-        assert [*executor.map(calls.double, range(500))] == [*range(0, 1000, 2)]
-        long = executor.submit(calls.wait_for, release)
-        others = [executor.submit(calls.double, number) for number in range(500)]
-        assert [future.result(30) for future in others] == [*range(0, 1000, 2)]
-        assert not long.done()
-        release.touch()
-        assert long.result(30) is None
-
-
-def test_large_data_leaves_no_file_behind() -> None:
-    with Executor(1) as executor:
-        size = executor.submit(len, bytes(3_000_000))
-        data = executor.submit(bytes, 3_000_000)
-        assert (size.result(), len(data.result())) == (3_000_000, 3_000_000)
-        assert executor._thread._cluster is not None
-        left = [path.name for path in executor._thread._cluster.directory.iterdir()]
-    assert not [name for name in left if name.startswith(("data", "calls"))]

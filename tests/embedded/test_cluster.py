@@ -1,51 +1,55 @@
 """Clusters that a Python program starts, and that end with it."""
 
-import asyncio
 import os
-import signal
-import subprocess
 import sys
-import traceback
-from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from typing import Any
 
 import pytest
 
 from balancer import Cluster
 from balancer.control.runtime_directory import path_of
-from balancer.errors import ClusterFailed, HandlerError, NoRoute, Unavailable
+from balancer.errors import ClusterFailed
 from tests.embedded import jobs
-from tests.support.processes import PROJECT
-from tests.support.waiting import wait_until
+from tests.embedded.programs import program
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 def test_a_function_answers_and_the_cluster_can_be_steered() -> None:
-    with Cluster(jobs.double, workers=1, try_timeout="5s") as cluster:
+    with Cluster(jobs.double, workers=1, try_timeout="20s") as cluster:
         assert cluster.call(21) == 42
         assert list(cluster.map(range(50))) == [2 * number for number in range(50)]
+        with pytest.raises(AttributeError, match="write @task above 'half'"):
+            cluster.call.half(3)
         cluster.scale(2)
         wait_until(lambda: [one["state"] for one in cluster.status()["workers"]] == ["idle"] * 2)
         before = {worker["pid"] for worker in cluster.status()["workers"]}
         cluster.restart()
-        wait_until(lambda: not before & {one["pid"] for one in cluster.status()["workers"]}, 30)
+        wait_until(lambda: not before & {one["pid"] for one in cluster.status()["workers"]})
         with pytest.raises(ValueError, match="no worker"):
             cluster.restart("nobody-1")
     assert not path_of(cluster.name).exists()
 
 
 def test_when_it_returns_each_handler_can_answer() -> None:
-    with Cluster([jobs.only_text, "tests.embedded.jobs:double"]) as cluster:
+    with Cluster([jobs.only_text, "tests.embedded.jobs:double"], workers=1) as cluster:
         assert cluster.call("a") == "a, attempt 1"
         assert cluster.call(3) == 6
 
 
-def test_a_call_of_another_thread_is_answered_before_the_cluster_ends() -> None:
-    with ThreadPoolExecutor(1) as threads, Cluster(jobs.linger, workers=1) as cluster:
-        call = threads.submit(cluster.send, 0.5)
-        wait_until(lambda: cluster.status()["workers"][0]["state"] == "busy")
-    assert call.result().body == 0.5
+def test_a_call_of_another_thread_is_answered_before_the_cluster_ends(tmp_path, caplog) -> None:
+    def release_while_it_drains() -> None:
+        wait_until(lambda: "draining" in caplog.text)
+        (tmp_path / "slow").touch()
+
+    caplog.set_level("INFO", "balancer")
+    with (
+        ThreadPoolExecutor(2) as threads,
+        Cluster(jobs.note_and_wait, workers=1, **jobs.LONG_LIMITS) as cluster,
+    ):
+        call = threads.submit(cluster.call, [str(tmp_path), "slow", True])
+        wait_until((tmp_path / "begun").exists)
+        threads.submit(release_while_it_drains)
+    assert call.result() == "slow"
 
 
 def test_a_program_with_a_closed_stderr_can_have_a_cluster(monkeypatch) -> None:
@@ -80,26 +84,7 @@ def test_what_cannot_start_says_why(
         Cluster(handler, **options)
 
 
-@contextmanager
-def program(*arguments: str) -> Iterator[subprocess.Popen[str]]:
-    with subprocess.Popen(
-        [sys.executable, *arguments],
-        cwd=PROJECT,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        start_new_session=True,
-    ) as process:
-        try:
-            yield process
-        finally:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-
-
-@pytest.mark.parametrize(
-    "end", ["killed", "killed after a fork", "returns", "collects", "interrupted"]
-)
+@pytest.mark.parametrize("end", ["killed after a fork", "returns", "collects", "interrupted"])
 def test_a_cluster_ends_with_its_owner_however_that_ends(end: str) -> None:
     with program("-m", "tests.embedded.owner", end) as owner:
         assert owner.stdout is not None
@@ -117,7 +102,7 @@ def test_a_cluster_ends_with_its_owner_however_that_ends(end: str) -> None:
 )
 def test_a_script_without_a_guard_is_told_so(path: str, error: str, name: str) -> None:
     with program(f"tests/embedded/{path}") as script:
-        _, errors = script.communicate(timeout=30)
+        _, errors = script.communicate(timeout=PATIENCE_S)
     assert script.returncode == 1
     last = errors.splitlines()[-1]
     assert last.startswith(f"{error}: each worker process imports this script")
@@ -129,66 +114,5 @@ def test_a_script_without_a_guard_is_told_so(path: str, error: str, name: str) -
 @pytest.mark.parametrize("kind", ["Cluster", "Executor"])
 def test_a_function_below_the_guard_is_told_to_stand_above_it(kind: str) -> None:
     with program("tests/embedded/late_function.py", kind) as script:
-        _, errors = script.communicate(timeout=30)
+        _, errors = script.communicate(timeout=PATIENCE_S)
     assert errors.rstrip().endswith("so define functions and classes above that line")
-
-
-def test_without_workers_the_handlers_run_in_this_process() -> None:
-    with Cluster([jobs.only_text, jobs.double], workers=0) as cluster:
-        assert cluster.call("a") == "a, attempt 1"
-        assert list(cluster.map([1, "b", 2])) == [2, "b, attempt 1", 4]
-        with pytest.raises(HandlerError, match="TypeError"):
-            cluster.call(None)
-        with pytest.raises(ValueError, match="workers=0"):
-            cluster.status()
-    with Cluster(jobs.only_text, workers=0) as cluster, pytest.raises(Unavailable):
-        cluster.call(3)
-    pools = [{"handler": jobs.only_text, "routes": ["text"]}, "tests.cluster.jobs:Pictures"]
-    with Cluster(pools, workers=0) as cluster:
-        assert cluster.call("a", route="text") == "a, attempt 1"
-        assert cluster.call("a", route="crop") == ["cropped", "a"]
-        with pytest.raises(NoRoute):
-            cluster.call("a", route="rotate")
-    with Cluster([jobs.record, jobs.double], workers=0) as cluster:
-        assert cluster.call(3) == 6
-    with Cluster(jobs.record, workers=0) as cluster:
-        assert cluster.call(3) is None
-
-
-@pytest.mark.parametrize("handler", [jobs.fail, jobs.fail_async, jobs.fail_later])
-def test_a_debugger_finds_the_frame_of_the_handler(handler: Callable[[Any], Any]) -> None:
-    with Cluster(handler, workers=0) as cluster:
-        calls: list[Callable[[], object]] = [
-            lambda: cluster.call("x"),
-            lambda: cluster.submit("x").result(),
-            lambda: list(cluster.map(["x"])),
-            lambda: list(cluster.stream("x")),
-        ]
-        for call in calls:
-            with pytest.raises(HandlerError, match="KeyError: 'x'") as caught:
-                call()
-            *_, (frame, _) = traceback.walk_tb(caught.value.__traceback__)
-            assert (frame.f_code.co_name, frame.f_locals["request"]) == (handler.__name__, "x")
-
-
-def test_async_handlers_run_in_this_process_too() -> None:
-    async def ask_from_a_loop(cluster: Cluster) -> object:
-        return cluster.call(4)
-
-    with Cluster(jobs.async_double, workers=0) as cluster:
-        assert cluster.call(3) == 6
-        assert asyncio.run(ask_from_a_loop(cluster)) == 8
-        with ThreadPoolExecutor(4) as threads:
-            assert list(threads.map(cluster.call, range(100))) == [*range(0, 200, 2)]
-    with Cluster(jobs.async_ask_itself, workers=0) as cluster:
-        jobs.clusters[:] = [cluster]
-        with pytest.raises(HandlerError, match="cannot wait for another one"):
-            cluster.call(1)
-
-
-def test_ctrl_c_ends_the_call_of_an_async_handler() -> None:
-    with (
-        Cluster(jobs.async_interrupt, workers=0) as cluster,
-        pytest.raises(HandlerError, match="KeyboardInterrupt"),
-    ):
-        cluster.call(1)

@@ -15,15 +15,23 @@ from typing import Any
 import pytest
 
 from balancer import CallTimedOut, Executor, WorkerDied
+from balancer.embedded import call_sender
 from balancer.embedded.call_runner import EXIT_CALLS_MAX
 from tests.embedded import calls
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 lock = multiprocessing.get_context("spawn").Lock()
 
 
+@pytest.fixture(autouse=True)
+def wait_for_the_cause_of_a_death(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An error would otherwise lack its cause if the log is slow."""
+    monkeypatch.setattr(call_sender, "LOG_TIMEOUT_S", PATIENCE_S)
+
+
 @pytest.fixture(scope="module")
 def executor() -> Iterator[Executor]:
-    with Executor(2, initializer=calls.set_lock, initargs=(lock,), timeout=20) as executor:
+    with Executor(2, initializer=calls.set_lock, initargs=(lock,), timeout=NEVER_S) as executor:
         yield executor
 
 
@@ -106,6 +114,18 @@ def test_asyncio_can_wait_for_it(executor: Executor) -> None:
     assert isinstance(error, WorkerDied)
 
 
+def test_asyncio_can_stop_waiting_for_a_call(executor: Executor, tmp_path: Path) -> None:
+    async def run() -> int:
+        loop = asyncio.get_running_loop()
+        call = loop.run_in_executor(executor, calls.wait_for, tmp_path / "release")
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(call, 0.05)
+        (tmp_path / "release").touch()
+        return await loop.run_in_executor(executor, calls.double, 2)
+
+    assert asyncio.run(run()) == 4
+
+
 def test_a_callback_that_exits_costs_no_other_call(executor: Executor, tmp_path: Path) -> None:
     """The result of a call may be SystemExit, which its callback then raises."""
     has_callback = tmp_path / "has_callback"
@@ -113,7 +133,7 @@ def test_a_callback_that_exits_costs_no_other_call(executor: Executor, tmp_path:
     left.add_done_callback(lambda future: future.result())
     has_callback.touch()
     futures = [executor.submit(calls.double, number) for number in range(4)]
-    assert [future.result(20) for future in futures] == [0, 2, 4, 6]
+    assert [future.result(PATIENCE_S) for future in futures] == [0, 2, 4, 6]
 
 
 def test_a_worker_runs_no_more_calls_than_it_may() -> None:
@@ -125,20 +145,22 @@ def test_a_worker_runs_no_more_calls_than_it_may() -> None:
 
 
 def test_a_call_that_ends_its_worker_like_a_planned_end_is_not_repeated() -> None:
-    with Executor(1, max_tasks_per_child=2, timeout=20) as executor:
+    with Executor(1, max_tasks_per_child=2) as executor:
         failed = executor.submit(calls.leave, EXIT_CALLS_MAX)
-        assert isinstance(failed.exception(20), WorkerDied)
+        assert isinstance(failed.exception(PATIENCE_S), WorkerDied)
 
 
-def test_a_call_is_repeated_only_if_that_is_allowed(tmp_path) -> None:
-    with Executor(1, retries=1, timeout=0.5) as executor:
-        once = executor.submit(calls.crash_once, tmp_path / "marker")
-        hung = executor.submit(calls.hang)
-        assert once.result() == "survived"
-        with pytest.raises(CallTimedOut, match=r"(?s)within 0.5 s \(try 2\).*in hang"):
-            hung.result()
+def test_a_call_that_hangs_is_repeated_as_often_as_allowed_and_says_where() -> None:
+    def names_the_function() -> bool:
+        with pytest.raises(CallTimedOut, match=r"within 0.2 s \(try 2\)") as raised:
+            executor.submit(calls.hang).result()
+        return "in hang" in str(raised.value)
+
+    with Executor(1, initializer=calls.double, initargs=(1,), retries=1, timeout=0.2) as executor:
+        wait_until(names_the_function)  # a slow worker may not have reached it
 
 
-def test_infinite_timeouts_are_forever() -> None:
-    with Executor(1, timeout=math.inf) as executor:
-        assert list(executor.map(abs, [-1], timeout=math.inf)) == [1]
+def test_a_retry_survives_a_crash_and_infinite_timeouts_are_forever(tmp_path: Path) -> None:
+    with Executor(1, retries=1, timeout=math.inf) as executor:
+        results = executor.map(calls.crash_once, [tmp_path / "marker"], timeout=math.inf)
+        assert list(results) == ["survived"]

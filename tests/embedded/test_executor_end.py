@@ -14,8 +14,8 @@ from balancer import Executor, WorkerDied
 from balancer.control.queries import ask
 from balancer.control.runtime_directory import path_of
 from tests.embedded import calls
-from tests.embedded.test_cluster import program
-from tests.support.waiting import wait_until
+from tests.embedded.programs import program
+from tests.support.waiting import PATIENCE_S, wait_until
 
 ENDS = {
     "returns": (0, "runs\nan Executor cannot be used after a fork: .*\n0\n1\n2\n"),
@@ -40,7 +40,7 @@ def directories_of(pid: int) -> list[Path]:
 def test_nothing_outlives_its_program(end: str) -> None:
     exit_code, output = ENDS[end]
     with program("-m", "tests.embedded.executor_owner", end) as owner:
-        shown, _ = owner.communicate(timeout=60)
+        shown, _ = owner.communicate(timeout=PATIENCE_S)
         assert owner.returncode == exit_code
         assert re.fullmatch(output, shown)
         wait_until(lambda: not directories_of(owner.pid))
@@ -48,7 +48,7 @@ def test_nothing_outlives_its_program(end: str) -> None:
 
 def test_a_signal_handler_may_submit_and_shut_down() -> None:
     with program("-m", "tests.embedded.executor_signals") as signalled:
-        assert signalled.communicate(timeout=60) == ("7\n", "")
+        assert signalled.communicate(timeout=PATIENCE_S) == ("7\n", "")
         assert signalled.returncode == 0
 
 
@@ -81,16 +81,19 @@ def test_a_callback_may_shut_down_the_executor_that_calls_it(tmp_path: Path) -> 
     future = executor.submit(calls.wait_for, tmp_path / "has_callback")
     future.add_done_callback(shut_down)
     (tmp_path / "has_callback").touch()
-    assert has_shut_down.wait(20)
+    assert has_shut_down.wait(PATIENCE_S)
     executor.shutdown()
     assert not directories_of(os.getpid())
 
 
-def test_shutdown_cancels_what_has_not_begun() -> None:
+def test_shutdown_cancels_what_has_not_begun(tmp_path: Path) -> None:
     executor = Executor(1)
-    executor.submit(calls.double, 1).result()
+    executor.submit(calls.append_and_wait, tmp_path / "runs", tmp_path / "release")
+    wait_until((tmp_path / "runs").exists)
     futures = [executor.submit(calls.double, number) for number in range(50)]
-    executor.shutdown(cancel_futures=True)
+    executor.shutdown(wait=False, cancel_futures=True)
+    (tmp_path / "release").touch()
+    executor.shutdown()
     assert all(future.done() for future in futures)
     assert futures[-1].cancelled()
     assert not directories_of(os.getpid())

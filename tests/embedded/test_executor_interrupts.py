@@ -8,22 +8,30 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from balancer import Executor
-from tests.client.test_interrupts import Interrupted, handling, interrupt
+from tests.client.alarms import Interrupted, handling, interrupt
 from tests.embedded import calls
+from tests.support.waiting import PATIENCE_S
 
 INTERRUPTS = 300
 
 
+@pytest.fixture(scope="module")
+def executor():
+    with Executor(2) as executor:
+        executor.submit(calls.double, 1).result()  # an interrupted start would be final
+        yield executor
+
+
 # A handler that raises in a callback of a weak reference is only reported.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-def test_interrupts_at_any_moment_leave_the_executor_to_all_its_threads() -> None:
+def test_interrupts_at_any_moment_leave_the_executor_to_all_its_threads(executor) -> None:
     chance, interrupts, stop = random.Random(7), 0, threading.Event()
-    with Executor(2) as executor, ThreadPoolExecutor(1) as threads:
+    with ThreadPoolExecutor(1) as threads:
 
         def submit() -> int:
             count = 0
             while not stop.is_set():
-                assert executor.submit(calls.double, count).result(20) == 2 * count
+                assert executor.submit(calls.double, count).result(PATIENCE_S) == 2 * count
                 count += 1
             return count
 
@@ -32,17 +40,16 @@ def test_interrupts_at_any_moment_leave_the_executor_to_all_its_threads() -> Non
             with handling(interrupt):
                 while interrupts < INTERRUPTS:
                     interrupts += submit_until_interrupted(executor, chance.uniform(1e-5, 2e-3))
-            assert executor.submit(calls.double, 3).result(20) == 6
+            assert executor.submit(calls.double, 3).result(PATIENCE_S) == 6
         finally:
             stop.set()
-        assert other.result(20)
+        assert other.result(PATIENCE_S)
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-def test_an_interrupt_while_a_large_call_is_submitted_costs_no_other_call() -> None:
+def test_an_interrupt_while_a_large_call_is_submitted_costs_no_other_call(executor) -> None:
     chance, interrupts = random.Random(7), 0
-    with Executor(2) as executor, handling(interrupt):
-        executor.submit(calls.double, 1).result()  # an interrupted start would be final
+    with handling(interrupt):
         while interrupts < INTERRUPTS / 10:
             interrupts += submit_until_interrupted(executor, chance.uniform(1e-5, 2e-3), 900_000)
 
@@ -58,5 +65,5 @@ def submit_until_interrupted(executor: Executor, after_s: float, extra_bytes: in
         signal.setitimer(signal.ITIMER_REAL, 0)
     except Interrupted:
         is_interrupted = True
-    assert [future.result(20) for future in futures] == [*range(0, 2 * len(futures), 2)]
+    assert [future.result(PATIENCE_S) for future in futures] == [*range(0, 2 * len(futures), 2)]
     return is_interrupted

@@ -5,7 +5,6 @@ import sys
 import tempfile
 import threading
 import traceback
-from collections.abc import Callable
 from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
 from pickle import PicklingError
@@ -17,6 +16,7 @@ from balancer.embedded import pickled_calls, private_directory
 from balancer.worker.handler import load
 from tests.embedded import calls
 from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S
 
 NOTEBOOK = """
 from balancer import Executor
@@ -74,16 +74,15 @@ def test_without_cloudpickle_a_notebook_is_told_what_is_missing(
     pickled_calls.check_call(abs)
 
 
-@pytest.mark.parametrize("nameless", [lambda: 1, calls.make_local()], ids=["lambda", "local"])
-def test_without_cloudpickle_a_function_without_a_name_is_told_what_is_missing(
-    monkeypatch: pytest.MonkeyPatch, nameless: Callable[[], int]
-) -> None:
+def test_without_cloudpickle_a_function_without_a_name_is_told_what_is_missing(monkeypatch) -> None:
+    nameless = [lambda: 1, calls.make_local()]
     with Executor(1) as executor:
-        assert executor.submit(nameless).result() == 1
+        assert [executor.submit(function).result() for function in nameless] == [1, 1]
         monkeypatch.setattr(pickled_calls, "IS_AVAILABLE", False)
-        for call in ((nameless,), (calls.double, nameless)):
-            error = executor.submit(*call).exception()
-            assert "failover-cluster[notebook]" in "".join(traceback.format_exception(error))
+        for function in nameless:
+            for call in ((function,), (calls.double, function)):
+                error = executor.submit(*call).exception()
+                assert "failover-cluster[notebook]" in "".join(traceback.format_exception(error))
         error = executor.submit(calls.double, threading.Lock()).exception()
         assert "cloudpickle" not in str(getattr(error, "__notes__", ""))
 
@@ -91,20 +90,25 @@ def test_without_cloudpickle_a_function_without_a_name_is_told_what_is_missing(
 def test_a_notebook_needs_no_module() -> None:
     """Its functions are sent by value, and find what the initializer has set."""
     shown = subprocess.run(
-        [sys.executable], input=NOTEBOOK, cwd=PROJECT, capture_output=True, text=True, timeout=60
+        [sys.executable],
+        input=NOTEBOOK,
+        cwd=PROJECT,
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE_S,
     )
     assert (shown.stdout, shown.stderr) == ("[10, 20]\n[11, 21]\n", "")
 
 
-def test_workers_start_as_they_are_needed() -> None:
-    with Executor(3) as executor:
+def test_workers_start_as_they_are_needed(tmp_path: Path) -> None:
+    with Executor(2) as executor:
         for number in range(5):
             assert executor.submit(calls.double, number).result() == 2 * number
         (first,) = executor._processes.values()
-        sleeping = [executor.submit(calls.get_pid_after, 0.5) for _ in range(3)]
-        pids = {future.result() for future in sleeping}
+        meeting = [executor.submit(calls.meet, tmp_path) for _ in range(2)]
+        pids = {future.result(PATIENCE_S) for future in meeting}
         assert first.pid in pids
-        assert pids <= {*executor._processes}
+        assert pids == {*executor._processes}
         first.kill()
         first.join()
         assert not first.is_alive()

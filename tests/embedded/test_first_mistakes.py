@@ -4,17 +4,9 @@ import inspect
 
 import pytest
 
-from balancer import AsyncClient, Cluster, task
-from balancer.errors import ClusterFailed, TooLarge, Unavailable
-
-
-@task
-def echo(request):
-    return request
-
-
-def add(left, right):
-    return left + right
+from balancer import AsyncClient, Cluster
+from balancer.errors import ClusterFailed, NoRoute, TooLarge, Unavailable
+from tests.embedded.jobs import add, echo
 
 
 class Model:
@@ -36,6 +28,12 @@ def test_several_values_belong_in_a_list(cluster, name):
             call(1, 2)
     with pytest.raises(TypeError, match=rf"{name}\.echo\(\) .* or a dict"):
         method.echo(left=1, right=2)
+
+
+def test_the_only_task_needs_no_name_but_refuses_a_wrong_one(cluster):
+    assert cluster.call(1) == 1
+    with pytest.raises(NoRoute):
+        cluster.call.ecko(1)
 
 
 def test_the_payload_may_be_a_keyword_argument(cluster):

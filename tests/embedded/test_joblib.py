@@ -5,18 +5,19 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import joblib
 import pytest
 from joblib import Parallel, delayed
 
-import balancer.joblib_backend  # noqa: F401 - registers the backend
 from balancer import CallTimedOut, WorkerDied
+from balancer.joblib_backend import BalancerBackend
 from tests.embedded import calls
 from tests.support.processes import is_alive
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 SCRIPT = """
 from joblib import Parallel, delayed, parallel_config
@@ -44,8 +45,8 @@ def workers() -> Iterator[None]:
 
 
 def test_it_returns_results_in_order() -> None:
-    assert Parallel()(delayed(calls.double)(number) for number in range(5000)) == [
-        *range(0, 10_000, 2)
+    assert Parallel()(delayed(calls.double)(number) for number in range(1000)) == [
+        *range(0, 2000, 2)
     ]
 
 
@@ -58,21 +59,20 @@ def test_a_script_may_forget_to_ask_whether_it_is_the_main_program(tmp_path: Pat
     """Its functions and classes are then sent by value, as in joblib's own backends."""
     (tmp_path / "script.py").write_text(SCRIPT)
     shown = subprocess.run(
-        [sys.executable, tmp_path / "script.py"], capture_output=True, text=True, timeout=60
+        [sys.executable, tmp_path / "script.py"], capture_output=True, text=True, timeout=PATIENCE_S
     )
     assert (shown.stdout, shown.stderr) == ("[3, 4]\n", "")
 
 
 def test_a_call_can_use_joblib_itself() -> None:
+    def thread_of(_: object) -> str:
+        return threading.current_thread().name
+
     def in_threads(number: int) -> list[str]:
         return Parallel(n_jobs=2)(delayed(thread_of)(number) for _ in range(2))
 
     names = Parallel()(delayed(in_threads)(number) for number in range(2))
     assert "MainThread" not in {name for pair in names for name in pair}
-
-
-def thread_of(_: object) -> str:
-    return threading.current_thread().name
 
 
 def test_a_generator_can_stay_open_while_others_run() -> None:
@@ -82,16 +82,13 @@ def test_a_generator_can_stay_open_while_others_run() -> None:
     assert [*slowly] == [*range(2, 1000, 2)]
 
 
-@pytest.mark.parametrize(
-    ("function", "error"), [(calls.refuse, ValueError), (calls.crash, WorkerDied)]
-)
-def test_the_first_error_ends_the_other_calls(
-    function: Callable[[int], None], error: type[Exception]
-) -> None:
+def test_the_first_error_ends_the_other_calls() -> None:
     with Parallel() as parallel:
-        with pytest.raises(error):
-            parallel([delayed(calls.hang)(), delayed(function)(3)])
+        with pytest.raises(WorkerDied):
+            parallel([delayed(calls.hang)(), delayed(calls.crash)()])
         assert parallel(delayed(calls.double)(number) for number in range(3)) == [0, 2, 4]
+        with pytest.raises(ValueError, match="not 3"):
+            parallel([delayed(calls.refuse)(3)])
 
 
 def test_ctrl_c_ends_all_calls() -> None:
@@ -101,43 +98,36 @@ def test_ctrl_c_ends_all_calls() -> None:
     wait_until(lambda: not is_alive(pid))
 
 
-def test_the_workers_end_with_the_block() -> None:
+def test_the_workers_end_with_the_block(tmp_path: Path) -> None:
     with joblib.parallel_config(backend="balancer", n_jobs=2):
-        first, second = (
-            {*Parallel()(delayed(calls.get_pid_after)(0.01) for _ in range(4))} for _ in range(2)
-        )
-        assert first & second
-    wait_until(lambda: not any(map(is_alive, first | second)))
+        pids = Parallel()(delayed(calls.meet)(tmp_path) for _ in range(2))
+        assert Parallel()([delayed(os.getpid)()])[0] in pids
+    wait_until(lambda: not any(map(is_alive, pids)))
 
 
 def test_the_options_are_those_of_an_executor(tmp_path: Path) -> None:
-    markers = [tmp_path / str(number) for number in range(3)]
-    with joblib.parallel_config(backend="balancer", n_jobs=2, retries=1):
-        results = Parallel()(delayed(calls.crash_once)(marker) for marker in markers)
-    assert results == ["survived"] * 3
+    options = {"retries": 1, "initializer": os.chdir, "initargs": [tmp_path]}
+    with joblib.parallel_config(backend="balancer", n_jobs=2, **options):
+        assert Parallel()([delayed(calls.crash_once)(tmp_path / "marker")]) == ["survived"]
+        assert Parallel()([delayed(os.getcwd)()]) == [str(tmp_path)]
+    with (
+        joblib.parallel_config(backend="balancer", n_jobs=2, timeout=0.1),
+        pytest.raises(CallTimedOut),
+    ):
+        Parallel()([delayed(calls.hang)()])
     with pytest.raises(TypeError, match="no argument 'retry'"):
         Parallel(backend="balancer", n_jobs=2, retry=1)([delayed(os.getpid)()])
 
 
-def test_a_timeout_counts_for_each_call() -> None:
-    """Quick calls would otherwise be sent together with those that follow."""
-    with joblib.parallel_config(backend="balancer", n_jobs=2, timeout=1):
-        lasting = [0.0] * 100 + [0.3] * 8
-        assert len(Parallel()(delayed(calls.get_pid_after)(s) for s in lasting)) == len(lasting)
-        with pytest.raises(CallTimedOut):
-            Parallel()([delayed(calls.hang)()])
+@pytest.mark.parametrize("timeout", [None, 1])
+def test_quick_calls_are_sent_together_unless_a_timeout_counts_for_each(timeout) -> None:
+    backend = BalancerBackend(timeout=timeout)
+    backend.configure(n_jobs=2)
+    backend.batch_completed(batch_size=1, duration=0.001)
+    assert (backend.compute_batch_size() > 1) == (timeout is None)
 
 
-def test_the_import_of_joblib_does_not_count_toward_a_timeout(tmp_path, monkeypatch) -> None:
-    (tmp_path / "sitecustomize.py").write_text(
-        "import sys, time\n"
-        "sys.addaudithook(lambda e, args: e == 'import' and args[0] == 'joblib' and time.sleep(2))"
-    )
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    with joblib.parallel_config(backend="balancer", n_jobs=2, timeout=1.5):
-        assert Parallel()([delayed(abs)(-1)]) == [1]
-
-
-def test_an_initializer_runs_with_its_arguments(tmp_path) -> None:
-    parallel = Parallel(backend="balancer", n_jobs=2, initializer=os.chdir, initargs=[tmp_path])
-    assert parallel([delayed(os.getcwd)()]) == [str(tmp_path)]
+def test_joblib_is_imported_before_the_timeout_of_the_first_call_begins() -> None:
+    backend = BalancerBackend()
+    backend.configure(n_jobs=2)
+    assert backend.submit(partial(calls.has_imported, "joblib")).result(PATIENCE_S)

@@ -8,7 +8,7 @@ import pytest
 from balancer import Cluster
 from balancer.errors import Unavailable
 from tests.embedded import jobs
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.mark.parametrize("workers", [0, 1])
@@ -24,7 +24,7 @@ def test_a_handler_is_asked_again_until_it_can_answer(tmp_path: Path, workers: i
             wait_until(lambda: cluster.status()["totals"]["tries"] >= 3)
             assert cluster.call("now") == 1
         path.touch()
-        reply = waiting.result(10)
+        reply = waiting.result(PATIENCE_S)
     assert reply.body > 1
     assert {attempt.why for attempt in reply.tried} == ({"retry"} if workers else set())
 
@@ -44,7 +44,7 @@ def test_a_task_that_asks_for_later_attempts_still_runs_once(tmp_path: Path) -> 
         wait_until(lambda: cluster.status()["totals"]["tries"] >= 3)
         path.touch()
         with pytest.raises(Unavailable) as caught:
-            waiting.result(20)
+            waiting.result(PATIENCE_S)
         assert "died" in {attempt.why for attempt in caught.value.tries}
         assert path.read_text() == "run\n"
         assert cluster.call.charge(str(path)) == 0

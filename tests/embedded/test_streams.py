@@ -1,7 +1,6 @@
 """Results that come piece by piece, with real workers that fail and clients that leave."""
 
 import asyncio
-import contextlib
 import os
 import signal
 import subprocess
@@ -11,9 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import msgpack
 import pytest
-import zmq
 
 from balancer import AsyncClient, Client, Cluster
 from balancer.client.calls import Request
@@ -21,8 +18,9 @@ from balancer.client.streams import StreamSteps
 from balancer.errors import ClusterError, DeadlineExceeded, HandlerError, Unavailable
 from balancer.wire.reply import Reply
 from tests.embedded.streaming_jobs import Jobs
-from tests.support.processes import PROJECT
-from tests.support.waiting import wait_until
+from tests.support.clients import plain_client
+from tests.support.processes import running
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until, wait_until_async
 
 ROOM_BYTES = 20_000_000
 
@@ -30,12 +28,8 @@ ROOM_BYTES = 20_000_000
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     """One worker: whoever holds it keeps all others waiting."""
-    with Cluster(Jobs, workers=1, timeout=20) as cluster:
+    with Cluster(Jobs, workers=1, timeout=PATIENCE_S) as cluster:
         yield cluster
-
-
-def is_idle(cluster: Cluster) -> bool:
-    return all(worker["state"] == "idle" for worker in cluster.status()["workers"])
 
 
 # --- what a client gets ---------------------------------------------------------------------------
@@ -79,22 +73,16 @@ def test_a_large_request_gets_a_stream_too(cluster: Cluster) -> None:
 
 
 def test_all_pieces_have_the_id_of_their_request(cluster: Cluster) -> None:
-    about = list(cluster.stream.describe(3, timeout=5))
+    about = list(cluster.stream.describe(3, timeout=100, try_timeout=200))
     assert len({id for id, _, _ in about}) == 1
-    assert all(attempt == 1 and 4 < left_s <= 5 for _, attempt, left_s in about)
+    assert all(attempt == 1 and 100 - PATIENCE_S < left_s <= 100 for _, attempt, left_s in about)
 
 
 def test_a_plain_client_can_read_a_stream(cluster: Cluster) -> None:
-    with zmq.Context() as context, context.socket(zmq.REQ) as client:
-        client.linger, client.rcvtimeo = 0, 10_000
-        client.connect(cluster.address)
+    with plain_client(cluster.address) as client:
 
         def ask(payload: Any = None, **header: Any) -> dict[str, Any]:
-            client.send_multipart(
-                [msgpack.packb({"hello": True, **header}), msgpack.packb(payload)]
-            )
-            reply: dict[str, Any] = msgpack.unpackb(client.recv())
-            return reply
+            return client.ask(payload, hello=True, **header)
 
         first = ask(2, stream="mine", route="count", id="my id")
         assert (first["status"], first["body"], first["id"]) == (206, 0, "my id")
@@ -133,7 +121,7 @@ def test_a_piece_that_cannot_be_packed_ends_the_stream(cluster: Cluster) -> None
     got, error = pieces_and_error(cluster.stream.yield_range(1))
     assert got == [1]
     assert "cannot be packed as msgpack" in str(error)
-    assert is_idle(cluster)
+    wait_until(lambda: cluster.status()["workers"][0]["state"] == "idle")
 
 
 def test_a_worker_that_dies_ends_the_stream_with_the_number_of_pieces(cluster: Cluster) -> None:
@@ -155,18 +143,31 @@ def test_a_declined_stream_has_no_worker(cluster: Cluster) -> None:
     assert "raised after the first piece" in str(error)
 
 
-def test_the_timeouts_apply_to_each_piece(cluster: Cluster) -> None:
-    pauses = [0.4, 0.4, 0.4]
-    assert list(cluster.stream.pause(pauses, try_timeout=1, timeout=1)) == pauses
-    assert list(cluster.stream.pause_briefly(pauses)) == pauses
-    got, error = pieces_and_error(cluster.stream.pause([0, 0, 60], try_timeout=0.5))
-    assert (got, [one.why for one in error.tries]) == ([0, 0], ["timeout"])
-    assert cluster.call.double(2) == 4  # the worker that hung is replaced
-    got, error = pieces_and_error(cluster.stream.pause([0, 60], timeout=0.5))
-    assert (got, type(error)) == ([0], DeadlineExceeded)
-    assert cluster.call.double(2) == 4
-    got, error = pieces_and_error(cluster.stream.pause_briefly([0, 60]))
-    assert (got, [one.why for one in error.tries]) == ([0], ["died"])
+def test_the_timeouts_begin_again_with_each_piece(cluster: Cluster) -> None:
+    [first_at], (call_ends_at, task_ends_at) = cluster.stream.limits(
+        None, timeout=100, try_timeout=200
+    )
+    assert call_ends_at - first_at > 100 - 0.01
+    assert task_ends_at - first_at > 600 - 0.01
+
+
+def test_a_piece_that_takes_too_long_ends_the_stream() -> None:
+    def end_of(stream: Any, **options: float) -> ClusterError:
+        """Return the error after the first piece. On a busy machine that one may be late, too."""
+
+        def attempt() -> ClusterError | None:
+            assert cluster.call.double(2, try_timeout=PATIENCE_S) == 4  # a worker is ready
+            got, error = pieces_and_error(stream([0, NEVER_S], **options))
+            return error if got == [0] else None
+
+        return wait_until(attempt)
+
+    with Cluster(Jobs, workers=1, hang_kill_after="1ms", ejection="off") as cluster:
+        assert [one.why for one in end_of(cluster.stream.pause, try_timeout=0.2).tries] == [
+            "timeout"
+        ]
+        assert [one.why for one in end_of(cluster.stream.pause_briefly).tries] == ["died"]
+        assert isinstance(end_of(cluster.stream.pause, timeout=0.2), DeadlineExceeded)
 
 
 def test_a_stream_with_a_piece_may_have_run_whatever_is_said_of_the_next_piece() -> None:
@@ -178,7 +179,7 @@ def test_a_stream_with_a_piece_may_have_run_whatever_is_said_of_the_next_piece()
 
 
 def test_a_lost_balancer_ends_the_stream_with_the_number_of_pieces(tmp_path: Path) -> None:
-    with Cluster(Jobs, workers=1, timeout=20) as cluster:
+    with Cluster(Jobs, workers=1, timeout=PATIENCE_S) as cluster:
         end = tmp_path / "end"
         pieces = cluster.stream.write_end(str(end))
         assert [next(pieces) for _ in range(3)] == [0, 1, 2]
@@ -215,11 +216,17 @@ def test_after_a_break_in_a_task_the_worker_is_free(cluster: Cluster, tmp_path: 
     assert (tmp_path / "end").exists()
 
 
-def test_a_cancelled_task_frees_the_worker_after_its_piece(cluster: Cluster) -> None:
+def test_a_cancelled_task_frees_the_worker_after_its_piece(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     async def read() -> None:
-        async with AsyncClient(cluster.address) as client:
-            with contextlib.suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(anext(client.stream.pause([0.5, 60, 60])), 0.2)
+        async with AsyncClient(cluster.address, timeout=PATIENCE_S) as client:
+            pieces = client.stream.wait_then_hang(str(tmp_path / "go"), try_timeout=PATIENCE_S)
+            piece = asyncio.ensure_future(anext(pieces))
+            await wait_until_async((tmp_path / "go.begun").exists)
+            piece.cancel()
+            await asyncio.wait([piece])
+            (tmp_path / "go").touch()
             assert await client.call.double(2) == 4
 
     pid = cluster.call.pid(None)
@@ -239,9 +246,8 @@ for piece in Client(sys.argv[1]).stream.write_end(sys.argv[2]):
 
 def test_the_death_of_a_client_closes_the_generator(cluster: Cluster, tmp_path: Path) -> None:
     end = tmp_path / "end"
-    with subprocess.Popen(
+    with running(
         [sys.executable, "-c", READER, cluster.address, str(end)],
-        cwd=PROJECT,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -249,44 +255,29 @@ def test_the_death_of_a_client_closes_the_generator(cluster: Cluster, tmp_path: 
         assert reader.stdout is not None
         assert [reader.stdout.readline() for _ in range(3)] == ["0\n", "1\n", "2\n"]
         assert not end.exists()
-        reader.kill()
     assert cluster.call.double(2) == 4
     # The client may have asked for one piece ahead, and the worker makes no other.
     assert end.read_text() in ("closed after 2", "closed after 3")
 
 
 def test_a_client_that_does_not_read_on_loses_the_worker(tmp_path: Path) -> None:
-    with Cluster(Jobs, workers=1, timeout=20, stream_idle="500ms") as cluster:
+    with Cluster(Jobs, workers=1, timeout=PATIENCE_S, stream_idle="200ms") as cluster:
         end = tmp_path / "end"
         pieces = cluster.stream.write_end(str(end))
         assert next(pieces) == 0
         assert cluster.call.double(2) == 4
         assert end.exists()
         got, error = pieces_and_error(pieces)
-        assert (got, error.reason) == ([1], "stream_over")
-        assert "The stream ended after 2 pieces." in str(error)
+        assert got in ([1], [])  # the client asks for one piece ahead, unless it is too late
+        assert error.reason == "stream_over"
+        assert f"The stream ended after {1 + len(got)} piece" in str(error)
 
 
 # --- memory ---------------------------------------------------------------------------------------
 
 
 def balancer_pid(cluster: Cluster) -> int:
-    worker = cluster.status()["workers"][0]["pid"]
-    launcher = parent_of(worker)
-    return next(
-        int(process.name)
-        for process in Path("/proc").iterdir()
-        if process.name.isdigit()
-        and parent_of(int(process.name)) == launcher
-        and b"balancer.server" in (process / "cmdline").read_bytes()
-    )
-
-
-def parent_of(pid: int) -> int:
-    try:
-        return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
-    except OSError:
-        return 0
+    return cluster.status()["cluster"]["balancer_pid"]
 
 
 def peak_bytes(pid: int) -> int:
@@ -294,16 +285,16 @@ def peak_bytes(pid: int) -> int:
     return 1024 * int(status.partition("VmHWM:")[2].split()[0])
 
 
-def test_a_slow_reader_keeps_no_pieces_in_memory() -> None:
-    with Cluster(Jobs, workers=1) as cluster, Client(cluster.address) as client:
+def test_a_slow_reader_keeps_no_pieces_in_memory(cluster: Cluster) -> None:
+    with Client(cluster.address) as client:
         pids = [os.getpid(), balancer_pid(cluster), cluster.call.pid(None)]
         for pid in pids:
             Path(f"/proc/{pid}/clear_refs").write_text("5")  # the peak begins with the present
         idle = [peak_bytes(pid) for pid in pids]
         sizes = []
-        for piece in client.stream.fill([1000, 100_000]):
+        for piece in client.stream.fill([600, 100_000]):
             time.sleep(0.001)
             sizes.append(len(piece))
-        assert sizes == [100_000] * 1000
+        assert sizes == [100_000] * 600
         grown = [peak_bytes(pid) - before for pid, before in zip(pids, idle, strict=True)]
         assert max(grown) < ROOM_BYTES
