@@ -18,7 +18,7 @@ READY_AT = time.monotonic()
 
 def work(request: Any) -> dict[str, Any]:
     """Take ``sleep_s``, and longer until there is a file ``until``. Then do what ``do`` says, only
-    in its first ``tries`` if that is given.
+    in its first ``tries`` if that is given. ``{attempt}`` in ``until`` is the try's number.
 
     Each run is a line in the file ``record``, so that no run stays unseen, whatever becomes of it.
     """
@@ -26,7 +26,8 @@ def work(request: Any) -> dict[str, Any]:
     if "record" in request:
         _write_down(request, started_at)
     time.sleep(request.get("sleep_s", 0.0))
-    while "until" in request and not Path(request["until"]).exists():
+    until = request.get("until", "").replace("{attempt}", str(current().attempt))
+    while until and not Path(until).exists():
         time.sleep(0.01)
     if current().attempt <= request.get("tries", sys.maxsize):
         _DEEDS[request.get("do", "answer")]()
@@ -71,9 +72,9 @@ def _start_a_process() -> None:
 def _leave_a_daemon() -> None:
     if os.fork() == 0:
         os.setsid()  # out of everybody's reach, with a copy of each of our descriptors
-        time.sleep(3.0)
+        time.sleep(120.0)
         os._exit(0)
-    time.sleep(3.0)
+    time.sleep(120.0)
 
 
 _DEEDS: dict[str, Callable[[], None]] = {

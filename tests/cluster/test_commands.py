@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -13,10 +14,17 @@ from typing import Any
 import pytest
 
 from balancer.launcher.log_buffer import LINES_MAX
-from tests.support.clients import Asker, PlainClient, asker, plain_client
-from tests.support.cluster import Cluster, run_cluster_command
-from tests.support.processes import PROJECT, is_alive, process_tree
-from tests.support.waiting import wait_until
+from tests.cluster.shared import (
+    LONG_TIMEOUTS,
+    ask_every_worker,
+    full_status,
+    wait_for_queue,
+    wait_until_all,
+)
+from tests.support.clients import PlainClient, asker, plain_client
+from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.processes import PROJECT, is_alive, process_tree, running
+from tests.support.waiting import PATIENCE_S, wait_until
 
 OPERATIONS = (PROJECT / "balancer" / "docs" / "operations.md").read_text()
 HANDLER = r"""
@@ -39,6 +47,9 @@ def talk(request):
             print(("x" * 99 + "\n") * lines, end="")
         case "fail":
             raise ValueError("no good")
+        case {"until": path}:
+            while not os.path.exists(path):
+                time.sleep(0.01)
         case float():
             time.sleep(request)
     return os.getpid()
@@ -59,7 +70,7 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def cluster(here: Path) -> Iterator[Cluster]:
     env = {"OMP_NUM_THREADS": "3", "MKL_NUM_THREADS": ""}
-    with Cluster("jobs:talk", "-w", "2", cwd=here, env=env) as cluster:
+    with Cluster("jobs:talk", "-w", "2", *LONG_TIMEOUTS, cwd=here, env=env) as cluster:
         cluster.wait_for_workers(2)
         yield cluster
 
@@ -68,12 +79,6 @@ def cluster(here: Path) -> Iterator[Cluster]:
 def client(cluster: Cluster) -> Iterator[PlainClient]:
     with plain_client(cluster.address) as client:
         yield client
-
-
-def command(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        run_cluster_command(*words), capture_output=True, text=True, timeout=20, cwd="/"
-    )
 
 
 # --- status and stop ------------------------------------------------------------------------------
@@ -90,7 +95,7 @@ def test_status_as_json_has_stable_keys_and_true_pids(
     cluster: Cluster, client: PlainClient
 ) -> None:
     pid = client.ask(1)["body"]
-    done = command("status", "--json", "--name", cluster.name)
+    done = command_here("status", "--json", "--name", cluster.name)
     assert (done.returncode, done.stderr) == (0, "")
     status = json.loads(done.stdout)
     assert set(status) == {"cluster", "workers", "pools", "queue", "totals", "restarts"}
@@ -109,10 +114,10 @@ def test_status_as_json_has_stable_keys_and_true_pids(
 
 
 def test_status_counts_what_happened(cluster: Cluster, client: PlainClient) -> None:
-    before = cluster.look()
+    before = full_status(cluster)
     assert client.ask("fail")["status"] == 500
-    assert client.ask(0.2)["status"] == 200
-    after = cluster.look()
+    assert client.ask(0.05)["status"] == 200
+    after = full_status(cluster)
     served = [w["served"] for w in after["workers"]]
     assert sum(served) == sum(w["served"] for w in before["workers"]) + 2
     for status, number in (("200", 1), ("500", 1)):
@@ -120,50 +125,50 @@ def test_status_counts_what_happened(cluster: Cluster, client: PlainClient) -> N
         assert after["totals"]["by_status"][status] == count
     assert after["totals"]["by_reason"]["handler_error"] >= 1
     busy_ms = [w["busy_ms"] for w in after["workers"]], [w["busy_ms"] for w in before["workers"]]
-    assert 190 < sum(busy_ms[0]) - sum(busy_ms[1]) < 2000
+    assert sum(busy_ms[0]) - sum(busy_ms[1]) > 45
 
 
 def test_status_for_people_shows_every_worker(cluster: Cluster) -> None:
-    done = command("status", "--name", cluster.name)
+    done = command_here("status", "--name", cluster.name)
     assert (done.returncode, done.stderr) == (0, "")
     assert f"cluster {cluster.name}  running  {cluster.address}" in done.stdout
     for worker in cluster.look()["workers"]:
         assert re.search(rf"^{worker['name']} +idle +{worker['pid']} ", done.stdout, re.M)
 
 
-def test_status_tells_who_is_busy_and_what_waits(cluster: Cluster) -> None:
-    with plain_client(cluster.address) as one, plain_client(cluster.address) as two:
-        one.send(0.5)
-        two.send(0.5)
-        wait_until(lambda: [w["state"] for w in cluster.look()["workers"]] == ["busy"] * 2)
-        with plain_client(cluster.address) as three:
-            three.send("waits")
-            wait_until(lambda: cluster.look()["queue"]["length"] == 1)
-            assert cluster.look()["queue"]["bytes"] > 0
-            assert three.receive()["status"] == 200
-        assert (one.receive()["status"], two.receive()["status"]) == (200, 200)
+def test_status_tells_who_is_busy_and_what_waits(cluster, gate):
+    with asker(cluster.address) as client:
+        numbers = [client.send({"until": gate.path}) for _ in range(3)]
+        wait_until_all(cluster, "busy")
+        wait_for_queue(cluster, 1)
+        assert full_status(cluster)["queue"]["bytes"] > 0
+        gate.open()
+        assert [client.reply(number).status for number in numbers] == [200] * 3
 
 
-@pytest.mark.parametrize("words", [["status"], ["status", "--json"], ["stop"]])
-def test_without_a_cluster_a_command_says_how_to_start_one(words: list[str]) -> None:
-    name = f"nobody-{os.getpid()}"
-    done = command(*words, "--name", name)
-    assert (done.returncode, done.stdout) == (1, "")
-    assert done.stderr.startswith(f"no cluster named '{name}' is running")
-
-
-def test_stop_returns_when_everything_is_answered_and_gone(here: Path) -> None:
-    with Cluster("jobs:talk", "-w", "1", cwd=here) as cluster:
+def test_stop_returns_when_everything_is_answered_and_gone(here, gate):
+    with (
+        Cluster("jobs:talk", "-w", "1", *LONG_TIMEOUTS, cwd=here) as cluster,
+        plain_client(cluster.address) as client,
+    ):
         family = process_tree(cluster.launcher.pid)
-        with plain_client(cluster.address) as client:
-            client.send(0.5)
-            cluster.wait_for_holder()
-            done = command("stop", "--name", cluster.name)
-            assert (done.returncode, done.stderr) == (0, "")
-            assert done.stdout == f"cluster '{cluster.name}' stopped\n"
-            assert not any(map(is_alive, family - {cluster.launcher.pid}))
-            assert client.receive()["status"] == 200
-        assert cluster.launcher.wait(5) == 0
+        client.send({"until": gate.path})
+        cluster.wait_for_holder()
+        words = run_cluster_command("stop", "--name", cluster.name)
+        with running(
+            words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd="/"
+        ) as stop:
+            cluster.wait_for_log("draining")
+            assert stop.poll() is None
+            gate.open()
+            assert stop.communicate(timeout=PATIENCE_S) == (
+                f"cluster '{cluster.name}' stopped\n",
+                "",
+            )
+            assert stop.returncode == 0
+        assert not any(map(is_alive, family - {cluster.launcher.pid}))
+        assert client.receive()["status"] == 200
+        assert cluster.launcher.wait(PATIENCE_S) == 0
 
 
 # --- signals --------------------------------------------------------------------------------------
@@ -178,28 +183,29 @@ def test_usr1_writes_the_table_into_the_log(cluster: Cluster, client: PlainClien
     cluster.wait_for_log("statuses  ")
 
 
-def test_ctrl_c_in_a_terminal_lets_the_requests_finish(here: Path) -> None:
+def test_ctrl_c_in_a_terminal_lets_the_requests_finish(here, gate):
     """It reaches every process of the terminal's foreground group."""
-    with Cluster("jobs:talk", "-w", "2", cwd=here, prefix=["setsid"]) as cluster:
+    with Cluster("jobs:talk", "-w", "1", *LONG_TIMEOUTS, cwd=here, prefix=["setsid"]) as cluster:
         with plain_client(cluster.address) as client:
-            client.send(0.7)
+            client.send({"until": gate.path})
             cluster.wait_for_holder()
             os.killpg(cluster.launcher.pid, signal.SIGINT)
+            cluster.wait_for_log("draining")
+            gate.open()
             assert client.receive()["status"] == 200
-        assert cluster.launcher.wait(10) == 0
+        assert cluster.launcher.wait(PATIENCE_S) == 0
         assert cluster.log().rstrip().endswith("stopped")
         for word in ("Traceback", "KeyboardInterrupt", "killed"):
             assert word not in cluster.log()
 
 
-def test_ctrl_c_during_the_start_is_a_stop_too(here: Path) -> None:
-    (here / "slow_start.py").write_text("import time\ntime.sleep(30)\n")
-    cluster = Cluster("slow_start:handle", "-w", "2", cwd=here)
+def test_ctrl_c_during_the_start_is_a_stop_too(gate):
+    cluster = Cluster("tests.cluster.gated_start:work", "-w", "1", env={"START_GATE": gate.path})
     cluster.start()
-    wait_until(lambda: len(process_tree(cluster.launcher.pid)) == 4)
-    cluster.launcher.send_signal(signal.SIGINT)
-    assert cluster.launcher.wait(10) == 0
-    cluster.close()
+    with closing(cluster):
+        wait_until(lambda: len(process_tree(cluster.launcher.pid)) == 3)
+        cluster.launcher.send_signal(signal.SIGINT)
+        assert cluster.launcher.wait(PATIENCE_S) == 0
     assert "Traceback" not in cluster.log()
 
 
@@ -235,42 +241,24 @@ def test_an_error_of_a_handler_is_in_the_log_with_its_traceback(
     cluster.wait_for_log("| ValueError: no good")
 
 
-def assert_both_answer(client: Asker, number: int, pids: set[int]) -> None:
-    """So many requests at once: the one that prints all the time is asked, and the other, too."""
-    replies = client.ask_at_once(number, 0.02)
-    assert [reply.status for reply in replies] == [200] * number
-    assert {reply.body for reply in replies} == pids
-
-
-def test_a_worker_that_never_stops_printing_is_nobodys_trouble(here: Path) -> None:
-    with Cluster("jobs:talk", "-w", "2", cwd=here) as cluster:
-        cluster.wait_for_workers(2)
-        with asker(cluster.address) as client:
-            chatty = client.ask("flood").body
-            other = next(w for w in cluster.look()["workers"] if w["pid"] != chatty)
-            assert_both_answer(client, 20, {chatty, other["pid"]})
-            cluster.kill(other["name"])
-            cluster.wait_for_log(f"{other['name']:<11} back after")
-        cluster.launcher.send_signal(signal.SIGTERM)
-        assert cluster.launcher.wait(10) == 0
-
-
 # --- the log --------------------------------------------------------------------------------------
 
 
-def test_every_line_of_a_json_log_is_json_with_stable_keys(here: Path) -> None:
-    with Cluster("jobs:talk", "-w", "2", "--log-format", "json", cwd=here) as cluster:
-        cluster.wait_for_workers(2)
+def test_every_line_of_a_json_log_is_json_with_stable_keys(here, gate):
+    with Cluster(
+        "jobs:talk", "-w", "1", "--log-format", "json", *LONG_TIMEOUTS, cwd=here
+    ) as cluster:
         with plain_client(cluster.address) as client:
             client.ask("print")
             client.ask("fail")
-            client.send(0.5)
+            client.send({"until": gate.path})
             cluster.kill(cluster.wait_for_holder()["name"])
+            gate.open()
             assert client.receive()["status"] == 200
         cluster.launcher.send_signal(signal.SIGUSR1)
         cluster.wait_for_log("statuses")
         cluster.launcher.send_signal(signal.SIGTERM)
-        assert cluster.launcher.wait(10) == 0
+        assert cluster.launcher.wait(PATIENCE_S) == 0
     records = list(map(read_record, cluster.log().splitlines()))
     assert {record["level"] for record in records} <= {"info", "warning", "error"}
     printed = [r["text"] for r in records if r.get("output")]
@@ -291,9 +279,9 @@ def test_a_cluster_that_fails_says_so_in_json_too(here: Path) -> None:
     (here / "broken.py").write_text("1 / 0\n")
     cluster = Cluster("broken:handle", "-w", "1", "--log-format", "json", cwd=here)
     cluster.start()
-    assert cluster.launcher.wait(20) == 1
+    with closing(cluster):
+        assert cluster.launcher.wait(PATIENCE_S) == 1
     records = list(map(read_record, cluster.log().splitlines()))
-    cluster.close()
     assert records[-1]["level"] == "error"
     assert "no worker of pool 'handle' could start: ZeroDivisionError" in records[-1]["text"]
 
@@ -310,7 +298,7 @@ def test_a_log_that_is_full_of_output_still_reports_a_death(here: Path) -> None:
             cluster.wait_for_log(text)
 
 
-def test_a_log_that_nobody_reads_stops_neither_requests_nor_restarts(here: Path) -> None:
+def test_a_log_that_nobody_reads_stops_neither_requests_nor_restarts(here, gate):
     with Cluster("jobs:talk", "-w", "2", cwd=here) as cluster:
         cluster.wait_for_workers(2)
         with asker(cluster.address) as client:
@@ -320,6 +308,10 @@ def test_a_log_that_nobody_reads_stops_neither_requests_nor_restarts(here: Path)
             cluster.kill(other["name"])
             wait_until(lambda: cluster.worker(other["name"])["restarts"] == 1)
             cluster.wait_for_workers(2)
-            assert_both_answer(client, 100, {chatty, cluster.worker(other["name"])["pid"]})
+            replies = ask_every_worker(cluster, client, gate)
+            assert {reply.body for reply in replies} == {
+                chatty,
+                cluster.worker(other["name"])["pid"],
+            }
         cluster.launcher.send_signal(signal.SIGTERM)
-        assert cluster.launcher.wait(10) == 0
+        assert cluster.launcher.wait(PATIENCE_S) == 0

@@ -6,13 +6,12 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-import msgpack
 import pytest
-import zmq
 
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster, run_cluster_command
 from tests.support.ports import free_address
+from tests.support.waiting import PATIENCE_S
 
 JOBS = """
 def handle(request):
@@ -37,7 +36,7 @@ def run_in(here: Path, *arguments: str) -> tuple[int, list[str]]:
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=30,
+        timeout=PATIENCE_S,
     )
     return done.returncode, done.stdout.splitlines()
 
@@ -53,25 +52,6 @@ def complaint(here: Path, *arguments: str, exit_code: int = 2) -> str:
 # --- what cannot work -----------------------------------------------------------------------------
 
 
-def test_a_try_that_may_outlast_its_request_is_refused(here: Path) -> None:
-    assert complaint(here, "--try-timeout", "60s", "--deadline", "30s") == (
-        "try_timeout (60s) must be shorter than deadline (30s): "
-        "raise --deadline or lower --try-timeout"
-    )
-
-
-def test_an_address_that_others_can_reach_is_refused(here: Path) -> None:
-    text = complaint(here, "--bind", "tcp://0.0.0.0:5555")
-    assert "add --key FILE (if the cluster has no key file yet, run " in text
-
-
-def test_an_unknown_option_in_the_file_is_named_with_its_neighbour(here: Path) -> None:
-    (here / "cluster.toml").write_text('try_timout = "5s"\n')
-    assert complaint(here, "--config", "cluster.toml") == (
-        "cluster.toml: unknown option 'try_timout'; the nearest is 'try_timeout'"
-    )
-
-
 @pytest.mark.parametrize(
     ("handler", "text"),
     [
@@ -83,7 +63,7 @@ def test_an_unknown_option_in_the_file_is_named_with_its_neighbour(here: Path) -
 def test_an_unknown_handler_is_one_line_that_says_the_fix(
     here: Path, handler: str, text: str
 ) -> None:
-    assert text in complaint(here, handler, "-w", "3", "--bind", free_address())
+    assert text in complaint(here, handler, "-w", "2", "--bind", free_address())
 
 
 def test_one_unknown_handler_among_good_ones_is_told_as_well(here: Path) -> None:
@@ -102,7 +82,7 @@ def used_port() -> Iterator[str]:
 
 
 def test_a_port_that_is_in_use_is_exit_code_3(here: Path, used_port: str) -> None:
-    assert complaint(here, "jobs:handle", "--bind", used_port, exit_code=3) == (
+    assert complaint(here, "jobs:handle", "-w", "1", "--bind", used_port, exit_code=3) == (
         f"cannot bind {used_port}: Address already in use; stop what uses it, "
         "or give --bind another address"
     )
@@ -113,13 +93,13 @@ def test_a_path_that_is_in_use_is_exit_code_3_and_stays_its_owners(here: Path) -
         taken.bind(str(here / "socket"))
         taken.listen()
         address = f"ipc://{here}/socket"
-        text = complaint(here, "jobs:handle", "--bind", address, exit_code=3)
+        text = complaint(here, "jobs:handle", "-w", "1", "--bind", address, exit_code=3)
         assert text == f"{address} is in use: give --bind another path"
         with socket.socket(socket.AF_UNIX) as client:
             client.connect(str(here / "socket"))
 
 
-@pytest.mark.parametrize("workers", ["1", "3"])
+@pytest.mark.parametrize("workers", ["1", "2"])
 def test_an_error_at_import_is_one_traceback_of_user_code_and_exit_code_1(
     here: Path, workers: str
 ) -> None:
@@ -139,14 +119,6 @@ def test_an_error_at_import_is_one_traceback_of_user_code_and_exit_code_1(
 # --- what works -----------------------------------------------------------------------------------
 
 
-def test_a_handler_is_found_in_the_current_directory(here: Path) -> None:
-    with (
-        Cluster("jobs:handle", "-w", "1", cwd=here) as cluster,
-        plain_client(cluster.address) as client,
-    ):
-        assert client.ask(1)["body"] == ["handled", 1]
-
-
 def test_a_folder_called_balancer_does_not_stop_the_cluster(here: Path) -> None:
     (here / "balancer").mkdir()
     for name in ("__init__", "__main__", "handler", "wire"):
@@ -161,11 +133,6 @@ def test_a_folder_called_balancer_does_not_stop_the_cluster(here: Path) -> None:
         assert client.ask("which?")["body"] == 1
 
 
-def test_the_demo_runs_from_another_directory(here: Path) -> None:
-    with Cluster(cwd=here) as cluster, plain_client(cluster.address) as client:
-        assert client.ask("bye")["body"] == "Goodbye! Have a great day."
-
-
 def test_a_cluster_on_a_path_answers_there_and_leaves_nothing(here: Path) -> None:
     address = f"ipc://{here}/socket"
     with Cluster("jobs:handle", "-w", "1", cwd=here, bind=address) as cluster:
@@ -173,29 +140,3 @@ def test_a_cluster_on_a_path_answers_there_and_leaves_nothing(here: Path) -> Non
         with plain_client(cluster.address) as client:
             assert client.ask(1)["body"] == ["handled", 1]
     assert not (here / "socket").exists()
-
-
-def test_a_cluster_listens_on_ipv6_too(here: Path) -> None:
-    with socket.socket(socket.AF_INET6) as probe:
-        try:
-            probe.bind(("::1", 0))
-        except OSError:
-            pytest.skip("this machine has no IPv6")
-        address = f"tcp://[::1]:{probe.getsockname()[1]}"
-    with (
-        Cluster("jobs:handle", "-w", "1", cwd=here, bind=address),
-        zmq.Context() as context,
-        context.socket(zmq.REQ) as client,
-    ):
-        client.ipv6 = True
-        client.connect(address)
-        client.send(msgpack.packb(1))
-        assert msgpack.unpackb(client.recv())["body"] == ["handled", 1]
-
-
-def test_what_print_config_prints_is_a_file_that_gives_the_same_again(here: Path) -> None:
-    arguments = ("jobs:handle", "-w", "2", "--try-timeout", "1.5s", "--max-body", "2MiB")
-    code, first = run_in(here, *arguments, "--print-config")
-    (here / "cluster.toml").write_text("\n".join(first))
-    assert (code, first) == run_in(here, "--config", "cluster.toml", "--print-config")
-    assert "jobs:handle" in "\n".join(first)

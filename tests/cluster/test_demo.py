@@ -1,11 +1,13 @@
 """The demo as a newcomer meets it: three servers that know one word each."""
 
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster
+from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture(scope="module")
@@ -42,11 +44,9 @@ def test_what_nobody_knows_is_an_honest_503(demo: Cluster) -> None:
     )
 
 
-def test_a_request_that_comes_before_the_workers_is_answered() -> None:
-    cluster = Cluster()
+def test_from_any_directory_it_answers_a_request_that_comes_before_the_workers(tmp_path):
+    cluster = Cluster(cwd=tmp_path)
     cluster.start()
-    try:
-        with plain_client(cluster.address) as client:
-            assert client.ask("hello", timeout_ms=20_000)["status"] == 200
-    finally:
-        cluster.close()
+    with closing(cluster), plain_client(cluster.address) as client:
+        reply = client.ask("bye", timeout_ms=int(PATIENCE_S * 1000))
+    assert reply["body"] == "Goodbye! Have a great day."

@@ -1,264 +1,239 @@
 """``events`` and ``trace``: what happens, as it happens, and how a request went."""
 
-import contextlib
 import json
 import os
 import signal
 import socket
 import subprocess
-import threading
-import time
-from collections.abc import Iterator
-from typing import Any
+from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
 from balancer import Client
-from balancer.control.queries import ask, connect
+from balancer.control import queries
 from balancer.server.log_filter import LINES_BURST
+from tests.cluster.shared import LONG_TIMEOUTS, WORK, balancer_pid, hang, paused, wait_until_all
+from tests.support.clients import asker
 from tests.support.cluster import Cluster, command_here, run_cluster_command
-from tests.support.waiting import wait_until
-
-SLOW = ("workers.demo:slow", "-w", "2", "--try-timeout", "500ms", "--deadline", "5s")
-
-
-@pytest.fixture
-def cluster() -> Iterator[Cluster]:
-    """For whoever ends it, or counts on what has happened in it."""
-    with Cluster(*SLOW, "--hang-kill-after", "100ms") as cluster:
-        cluster.wait_for_workers(2)
-        yield cluster
+from tests.support.processes import is_alive, running
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.fixture(scope="module")
-def started() -> Iterator[Cluster]:
-    with Cluster(*SLOW) as cluster:
+def started():
+    with Cluster(WORK, "-w", "2", *LONG_TIMEOUTS, "--hang-kill-after", "100ms") as cluster:
         yield cluster
 
 
 @pytest.fixture
-def shared(started: Cluster) -> Cluster:
-    """One in which others have asked and killed before, with both workers in rotation."""
-    started.wait_for_workers(2)
+def cluster(started):
+    wait_until_all(started, "idle")
     return started
 
 
-class Watcher:
-    """``events --json`` as a process that runs until it is closed."""
-
-    def __init__(self, cluster: Cluster, *words: str) -> None:
-        self.process = subprocess.Popen(
-            run_cluster_command("events", "--json", "--name", cluster.name, *words),
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-        )
-        assert self.process.stdout is not None
-        os.set_blocking(self.process.stdout.fileno(), False)
-        self._output = b""
-
-    def __enter__(self) -> "Watcher":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.process.send_signal(signal.SIGINT)
-        self.process.communicate(timeout=10)
-
-    def events(self) -> list[dict[str, Any]]:
-        assert self.process.stdout is not None
-        self._output += self.process.stdout.read() or b""
-        return [json.loads(line) for line in self._output.splitlines(keepends=False)]
-
-    def wait_for(self, **fields: object) -> dict[str, Any]:
-        """The first event with these fields."""
-
-        def find() -> dict[str, Any] | None:
-            return next(
-                (e for e in self.events() if all(e.get(k) == v for k, v in fields.items())), None
-            )
-
-        found = wait_until(find, what=f"{fields} in {self.events()}")
-        assert found is not None
-        return found
+@pytest.fixture
+def client(cluster):
+    with asker(cluster.address) as client:
+        yield client
 
 
-def command(cluster: Cluster, *words: str) -> subprocess.CompletedProcess[str]:
+class Events:
+    """The lines of JSON that arrive on a descriptor."""
+
+    def __init__(self, source):
+        self._descriptor, self._data = source.fileno(), b""
+        os.set_blocking(self._descriptor, False)
+
+    def all(self):
+        with suppress(BlockingIOError):
+            while data := os.read(self._descriptor, 1 << 16):
+                self._data += data
+        return [json.loads(line) for line in self._data.split(b"\n")[:-1]]
+
+    def find(self, **fields):
+        return next((event for event in self.all() if fields.items() <= event.items()), None)
+
+    def wait_for(self, **fields):
+        return wait_until(lambda: self.find(**fields), what=f"an event with {fields}")
+
+
+def connect(cluster):
+    return queries.connect(cluster.name, PATIENCE_S)
+
+
+@contextmanager
+def following(cluster):
+    """Yield the events from now on."""
+    with connect(cluster) as connection:
+        # The status is answered by way of the balancer, which then knows that it is watched.
+        connection.sendall(b'{"op": "events", "last": 0, "follow": true}\n{"op": "status"}\n')
+        events = Events(connection)
+        events.wait_for(op="status")
+        yield events
+
+
+def command(cluster, *words):
     return command_here(*words, "--name", cluster.name)
 
 
-def test_a_death_is_told_by_the_try_the_worker_and_the_answer(cluster: Cluster) -> None:
-    with Watcher(cluster) as watcher, Client(cluster.address) as client:
-        watcher.wait_for(event="ready", worker="slow-2")  # of those that were before
-        results: list[Any] = []
-        asker = threading.Thread(target=lambda: results.append(client.send(0.4)))
-        asker.start()
-        name = cluster.wait_for_holder()["name"]
-        pid = cluster.kill(name)
-        asker.join()
-        tried = watcher.wait_for(event="try_failed", why="died")
-        died = watcher.wait_for(event="died", worker=name)
-        answered = watcher.wait_for(event="failed_over")
-    assert results[0].attempts == 2
-    assert tried["worker"] == name
-    assert (died["pid"], died["request"]) == (pid, tried["request"])
+def test_a_death_is_told_by_the_try_the_worker_and_the_answer(cluster, client, record, gate):
+    with following(cluster) as events:
+        number = client.send({"until": gate.path, "record": record.path})
+        record.wait_for_runs(1)
+        holder = cluster.wait_for_holder()
+        # The launcher waits only 0.1 s for the balancer to name the request.
+        with paused(cluster.launcher.pid):
+            os.kill(holder["pid"], signal.SIGKILL)
+            record.wait_for_runs(2)
+            wait_until(lambda: not is_alive(holder["pid"]))
+        gate.open()
+        assert client.reply(number).fields["attempts"] == 2
+        tried = events.wait_for(event="try_failed", why="died")
+        died = events.wait_for(event="died", worker=holder["name"])
+        answered = events.wait_for(event="failed_over")
+    assert tried["worker"] == holder["name"]
+    assert (died["pid"], died["request"]) == (holder["pid"], tried["request"])
     assert (answered["request"], answered["status"]) == (tried["request"], 200)
 
 
-def test_what_is_too_ordinary_for_the_log_is_told_to_who_watches() -> None:
-    handlers = ("workers.demo:server1", "workers.demo:server2")
-    with Cluster(*handlers) as cluster, Client(cluster.address) as client:
-        cluster.wait_for_workers(2)
-        assert client.call("world").startswith("World")
-        with Watcher(cluster, "--last", "0") as watcher:
-            wait_until(lambda: client.call("world") and "try_failed" in str(watcher.events()))
-            empty = watcher.wait_for(event="try_failed", why="empty", worker="server1-1")
+def test_a_hang_brings_the_stack(cluster, client, record):
+    with following(cluster) as events:
+        assert hang(client, record, once=True).status == 503
+        pid = record.runs()[0]["pid"]
+        wait_until(lambda: not is_alive(pid))
+        stack = wait_until(
+            lambda: [e for e in events.all() if e.get("event") == "stack" and "_spin" in e["text"]]
+        )[0]
+        assert events.find(event="hung", worker=stack["worker"], request=stack["request"])
+
+
+def test_what_is_too_ordinary_for_the_log_is_told_to_who_watches_and_counted_in_a_storm():
+    with (
+        Cluster("workers.demo:server1", "-w", "1") as cluster,
+        asker(cluster.address) as client,
+        following(cluster) as events,
+    ):
+        client.ask("world")
+        empty = events.wait_for(event="try_failed", why="empty", worker="server1-1")
         assert empty["level"] == "info"
+        client.ask_at_once(2 * LINES_BURST, "world")
+        told = wait_until(lambda: client.ask_at_once(20, "world") and events.find(event="left_out"))
+        assert told["text"].endswith("messages about requests suppressed")
         assert "got an empty reply" not in cluster.log()
 
 
-def test_in_a_storm_who_watches_is_told_how_much_was_left_out() -> None:
-    handlers = ("workers.demo:server1", "workers.demo:server2")
-    with Cluster(*handlers) as cluster, Client(cluster.address) as client:
-        cluster.wait_for_workers(2)
-        with Watcher(cluster, "--last", "0") as watcher:
-            wait_until(lambda: client.call("world") and watcher.events())
-            answers = list(client.map(["world"] * 2 * LINES_BURST))
-            assert len(answers) == 2 * LINES_BURST
-            wait_until(lambda: client.call("world") and "left_out" in str(watcher.events()))
-            told = watcher.wait_for(event="left_out")
-        assert told["text"].endswith("messages about requests suppressed")
-        assert cluster.launcher.poll() is None, cluster.log()
+def test_the_command_prints_the_last_ones_and_follows_until_an_interrupt_or_the_end():
+    with Cluster(WORK, "-w", "1") as cluster, ExitStack() as stack:
+        done = command(cluster, "events", "--no-follow", "--last", "1")
+        assert (done.returncode, done.stderr, len(done.stdout.splitlines())) == (0, "", 1)
+        assert "ready after" in command(cluster, "events", "--no-follow").stdout
+        words = run_cluster_command("events", "--json", "--name", cluster.name)
+        interrupted, staying = (
+            stack.enter_context(running(words, stdout=subprocess.PIPE)) for _ in range(2)
+        )
+        Events(interrupted.stdout).wait_for(event="ready")
+        interrupted.send_signal(signal.SIGINT)
+        assert interrupted.wait(PATIENCE_S) == 0
+        events = Events(staying.stdout)
+        events.wait_for(event="ready")
+        cluster.launcher.terminate()
+        assert staying.wait(PATIENCE_S) == 0
+        assert events.find(text="stopped")
 
 
-def test_a_hang_brings_the_stack_and_the_status_shows_it(cluster: Cluster) -> None:
-    with Watcher(cluster) as watcher, Client(cluster.address) as client:
-        reply = client.send(60, timeout=1.4)
-        assert reply.status != 200
-        hung = watcher.wait_for(event="hung")
-        stack = watcher.wait_for(event="stack", worker=hung["worker"])
-    assert stack["request"] == hung["request"]
-    assert "in slow" in stack["text"]
+def test_a_reader_that_never_reads_costs_no_request(cluster, client):
+    with connect(cluster) as stuck:
+        stuck.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        stuck.sendall(b'{"op": "events", "follow": true}\n')
+        # Each one has a traceback of several events. More would use up the burst of the log.
+        for _ in range(LINES_BURST // 4):
+            assert client.ask("nonsense").status == 500
+        assert command(cluster, "status").returncode == 0
 
 
-def test_text_for_people_and_the_last_ones_only(cluster: Cluster) -> None:
-    done = command(cluster, "events", "--no-follow", "--last", "2")
-    assert (done.returncode, done.stderr) == (0, "")
-    lines = done.stdout.splitlines()
-    assert len(lines) == 2
-    assert all("ready after" in line for line in lines)
-
-
-def test_the_stream_ends_with_the_cluster(cluster: Cluster) -> None:
-    with Watcher(cluster) as watcher:
-        watcher.wait_for(event="ready")
-        cluster.launcher.send_signal(signal.SIGTERM)
-        assert watcher.process.wait(10) == 0
-        assert watcher.wait_for(text="stopped")
-
-
-def test_a_reader_that_never_reads_costs_no_request(shared: Cluster) -> None:
-    """Nor does it cost the launcher memory: what it does not take is dropped and counted."""
-    stuck = connect(shared.name)
-    stuck.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-    stuck.sendall(b'{"op": "events", "follow": true}\n')
-    with Client(shared.address) as client:
-        began_at = time.monotonic()
-        while time.monotonic() - began_at < 1.5:
-            assert client.send({"no": "sleep"}).status == 500
-            shared.look()
-    assert command(shared, "status").returncode == 0
-    stuck.close()
-
-
-def test_who_asks_without_reading_is_cut_off_and_nobody_else_notices(shared: Cluster) -> None:
-    balancer_pid = shared.look()["cluster"]["balancer_pid"]
-    with Client(shared.address) as client:
-        for question in (b'{"op":"status"}\n', b'{"op":"trace","last":1000}\n', b"x" * 100_000):
-            greedy = connect(shared.name)
-            with contextlib.suppress(OSError):  # cut off before it has said it all
+def test_who_asks_without_reading_is_cut_off_and_nobody_else_notices(cluster, client):
+    pid = balancer_pid(cluster)
+    for question in (b'{"op":"status"}\n', b'{"op":"trace","last":1000}\n', b"x" * 100_000):
+        with connect(cluster) as greedy:
+            with suppress(ConnectionError):  # cut off before it has said it all
                 greedy.sendall(question * min(20_000, 20_000_000 // len(question)))
-            began_at = time.monotonic()
-            assert client.send({"no": "sleep"}).status == 500
-            assert time.monotonic() - began_at < 0.5
-            greedy.close()
-    assert shared.look()["cluster"]["balancer_pid"] == balancer_pid
+            assert client.ask({}).status == 200
+            with suppress(ConnectionError):
+                while greedy.recv(1 << 16):
+                    pass
+    assert balancer_pid(cluster) == pid
 
 
-def test_questions_sent_at_one_go_are_answered_in_their_order(shared: Cluster) -> None:
-    with connect(shared.name) as connection:
-        ops = ["status", "drain", "trace", "events", "status"] * 5
+def test_questions_sent_at_one_go_are_answered_in_their_order(cluster):
+    ops = ["status", "drain", "trace", "events", "status"] * 5
+    with connect(cluster) as connection, connection.makefile("rb") as stream:
         connection.sendall(b"".join(json.dumps({"op": op}).encode() + b"\n" for op in ops))
-        with connection.makefile("rb") as stream:
-            told: list[str] = []
-            while len(told) < len(ops):
-                op = json.loads(stream.readline())["op"]
-                told += [op] if op != "event" else []
+        told = []
+        while len(told) < len(ops):
+            op = json.loads(stream.readline())["op"]
+            told += [op] if op != "event" else []
     assert told == ops
 
 
-def test_who_asks_to_follow_twice_hears_everything_once(shared: Cluster) -> None:
-    with connect(shared.name) as connection, connection.makefile("rb") as stream:
-        for _ in range(2):
-            connection.sendall(b'{"op": "events", "last": 0, "follow": true}\n')
-        shared.look()  # asked after it, answered after it
-        connection.sendall(b'{"op": "kill", "worker": "slow-1"}\n')
+def test_who_asks_to_follow_twice_hears_everything_once(cluster):
+    with connect(cluster) as connection, connection.makefile("rb") as stream:
+        connection.sendall(b'{"op": "events", "last": 0, "follow": true}\n' * 2)
+        connection.sendall(b'{"op": "kill", "worker": "work-1"}\n')
         heard = []
         while "kill" not in (told := json.loads(stream.readline()))["op"]:
             heard.append(told["text"])
-    assert len([text for text in heard if text.startswith("kill: slow-1")]) == 1
+        wait_until(lambda: json.loads(stream.readline()).get("event") == "died")
+    assert len([text for text in heard if text.startswith("kill: work-1")]) == 1
 
 
-def test_idle_connections_keep_nobody_out(cluster: Cluster) -> None:
+def test_idle_connections_keep_nobody_out(cluster):
     """The one that has asked the longest ago makes room, unless it follows the events."""
-    with Watcher(cluster) as watcher:
-        watcher.wait_for(event="ready", worker="slow-2")
-        idle = [connect(cluster.name) for _ in range(100)]
-        assert command(cluster, "kill", "slow-1").returncode == 0
-        idle[0].settimeout(10)
+    with following(cluster) as events, ExitStack() as stack:
+        idle = [stack.enter_context(connect(cluster)) for _ in range(100)]
+        assert command(cluster, "kill", "work-2").returncode == 0
         assert idle[0].recv(1) == b""
-        watcher.wait_for(event="died", worker="slow-1")
-    for connection in idle:
-        connection.close()
+        events.wait_for(event="died", worker="work-2")
 
 
-def test_what_an_asker_says_after_its_end_is_not_heard(cluster: Cluster) -> None:
+def test_what_an_asker_says_after_its_end_is_not_heard(cluster):
     """It is cut off for a line above the limit: it must not become a follower all the same."""
-    rude = connect(cluster.name)
     long = json.dumps({"op": "x" * 100_000}).encode()
-    with contextlib.suppress(OSError):
+    with connect(cluster) as rude, suppress(ConnectionError):
         rude.sendall(long + b'\n{"op": "events", "follow": true}\n')
         assert rude.recv(1) == b""
-    rude.close()
-    with Watcher(cluster) as watcher:
-        watcher.wait_for(event="ready")
-    assert ask(cluster.name, "kill", worker="slow-1", by="\n" + "z" * 10_000)["changed"]
-    assert r"(by \nzzz" in cluster.wait_for_log("kill: slow-1")
-    record = ask(cluster.name, "events", last=1000)
-    assert len(json.dumps(record)) < 2000
+    by = "\n" + "z" * 10_000
+    with following(cluster) as events:
+        assert queries.ask(cluster.name, "kill", PATIENCE_S, worker="work-1", by=by)["changed"]
+        assert len(json.dumps(events.wait_for(event="command"))) < 2000
+        events.wait_for(event="died", worker="work-1")
+    assert "kill: work-1" in cluster.wait_for_log(r"(by \nzzz")
 
 
 # --- trace ----------------------------------------------------------------------------------------
 
 
-def test_a_trace_tells_the_whole_story(cluster: Cluster) -> None:
-    with Client(cluster.address) as client:
-        client.call(0.01)
-        assert client.send(60, timeout=1.4).status != 200
-        stories = json.loads(command(cluster, "trace", "--json").stdout)
-        good, bad = stories
-        assert (good["status"], len(good["tries"])) == (200, 1)
-        assert bad["tries"][0]["ended"] == "timeout"
-        assert bad["tries"][0]["took_ms"] == pytest.approx(500, abs=150)
-        shown = command(cluster, "trace", bad["request"]).stdout
-        assert f"request {bad['request']}" in shown
-        assert "attempt 1: slow-" in shown
-        assert "timed out" in shown
-        failed = json.loads(command(cluster, "trace", "--failed", "--json").stdout)
-        assert [story["request"] for story in failed] == [bad["request"]]
-        assert json.loads(command(cluster, "trace", "--last", "1", "--json").stdout) == [bad]
+def test_a_trace_tells_the_whole_story(cluster, client, gate):
+    def traces(*words):
+        return json.loads(command(cluster, "trace", "--json", *words).stdout)
+
+    client.ask({})
+    assert client.ask({"until": gate.path}, once=True, try_timeout_ms=200).status == 503
+    gate.open()
+    good, bad = traces("--last", "2")
+    assert (good["status"], len(good["tries"])) == (200, 1)
+    assert bad["tries"][0]["ended"] == "timeout"
+    assert bad["tries"][0]["took_ms"] >= 199
+    shown = command(cluster, "trace", bad["request"]).stdout
+    assert f"request {bad['request']}" in shown
+    assert "attempt 1: work-" in shown
+    assert "timed out" in shown
+    failed = [story["request"] for story in traces("--failed")]
+    assert bad["request"] in failed
+    assert good["request"] not in failed
 
 
-def test_a_request_that_nobody_knows_is_said_so(shared: Cluster) -> None:
-    done = command(shared, "trace", "nobody-1")
+def test_a_request_that_nobody_knows_is_said_so(cluster):
+    done = command(cluster, "trace", "nobody-1")
     assert (done.returncode, done.stdout) == (1, "")
     assert done.stderr == (
         "run_cluster.py: error: no request 'nobody-1' among the latest: see 'trace'\n"
@@ -268,14 +243,14 @@ def test_a_request_that_nobody_knows_is_said_so(shared: Cluster) -> None:
 # --- the access log -------------------------------------------------------------------------------
 
 
-def test_the_access_log_has_one_line_for_each_request() -> None:
+def test_the_access_log_has_one_line_for_each_request():
     arguments = ("workers.demo:slow", "-w", "1", "--access-log", "--log-format", "json")
     with Cluster(*arguments) as cluster, Client(cluster.address) as client:
         for _ in range(3):
             client.call(0.001)
         client.send("nonsense")
 
-        def lines() -> list[dict[str, Any]]:
+        def lines():
             records = [json.loads(line) for line in cluster.log().splitlines()]
             return [record for record in records if "attempts" in record]
 

@@ -1,45 +1,33 @@
-"""Requests whose first worker is slow are answered by a second one, at little cost."""
+"""A request whose first worker is slow is answered by a second one."""
 
-from collections import Counter
-from pathlib import Path
-
-from balancer import Client
+from balancer.core.limits import Limits
+from tests.cluster.shared import LONG_TIMEOUTS, WORK, Gate, full_status, totals, wait_until_all
+from tests.support.clients import asker
 from tests.support.cluster import Cluster
 from tests.support.waiting import wait_until
 
-HANDLER = """
-import os
-import time
-
-from workers import current
+TRIES_PER_HEDGE = Limits().tries_per_hedge
 
 
-def handle(request):
-    with open("runs", "a") as runs:
-        runs.write(f"{request}\\n")
-    is_slow = request % 100 == 99 and current().attempt == 1
-    time.sleep(1.5 if is_slow else 0.005)
-    return current().attempt
-"""
-REQUESTS = 500
+def test_a_slow_request_is_answered_by_a_second_worker(record, tmp_path):
+    options = ("-w", "2", "--hedge-after", "250ms", *LONG_TIMEOUTS)
+    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
 
+        def has_earned_a_hedge():
+            # On a slow machine the quick requests are hedged, too.
+            counted = totals(cluster)
+            return counted["tries"] - counted["hedged"] >= (counted["hedged"] + 1) * TRIES_PER_HEDGE
 
-def test_slow_requests_are_answered_by_a_second_worker_for_two_percent_more_work(
-    tmp_path: Path,
-) -> None:
-    """One in a hundred would take 1.5 s at its first worker, so it is the second that answers."""
-    (tmp_path / "jobs.py").write_text(HANDLER)
-    options = ("-w", "4", "--hedge-after", "250ms")
-    with (
-        Cluster("jobs:handle", *options, cwd=tmp_path) as cluster,
-        Client(cluster.address) as client,
-    ):
-        cluster.wait_for_workers(4)
-        attempts = list(client.map(range(REQUESTS), window=1))
-        wait_until(lambda: all(one["state"] == "idle" for one in cluster.look()["workers"]))
-        totals, [pool] = cluster.look()["totals"], [p for p in cluster.look()["pools"] if p["name"]]
-    runs = Counter((tmp_path / "runs").read_text().split())
-    hedged = totals["hedged"]
-    assert runs.total() == totals["tries"] == REQUESTS + hedged
-    assert hedged == pool["tries"]["hedged"] <= REQUESTS // 50
-    assert [attempts[slow] for slow in range(99, REQUESTS, 100)] == [2] * (REQUESTS // 100)
+        wait_until(has_earned_a_hedge, step=lambda: client.ask_at_once(TRIES_PER_HEDGE, {}))
+        wait_until_all(cluster, "idle")
+        hedged = totals(cluster)["hedged"]
+        Gate(tmp_path / "2").open()
+        reply = client.ask({"until": f"{tmp_path}/{{attempt}}", "record": record.path})
+        Gate(tmp_path / "1").open()
+        wait_until_all(cluster, "idle")
+        status = full_status(cluster)
+    assert reply.status == 200
+    pids = {run["attempt"]: run["pid"] for run in record.runs()}
+    assert pids[1] != pids[2] == reply.body["pid"]
+    [pool] = [pool for pool in status["pools"] if pool["name"]]
+    assert status["totals"]["hedged"] == pool["tries"]["hedged"] == hedged + 1

@@ -1,31 +1,42 @@
-"""Clients and workers reach the balancer by IPv6, too."""
+"""Clients and workers reach a cluster by IPv6, too."""
 
+import http.client
 import socket
-import subprocess
 import sys
+from contextlib import closing
 
 import pytest
 
-from balancer import Cluster
-from tests.support.processes import PROJECT
+import balancer
+from tests.support.cluster import Cluster
+from tests.support.ports import free_port
+from tests.support.processes import running
+from tests.support.waiting import PATIENCE_S
 
 
-def free_address() -> str:
-    with socket.socket(socket.AF_INET6) as found:
-        try:
-            found.bind(("::1", 0))
-        except OSError:
-            pytest.skip("this machine has no IPv6")
-        return f"tcp://[::1]:{found.getsockname()[1]}"
+@pytest.fixture(autouse=True)
+def _needs_ipv6():
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("this machine has no IPv6")
 
 
-def test_a_cluster_can_have_ipv6_addresses_alone() -> None:
-    worker_address, address = free_address(), free_address()
-    command = [sys.executable, "-m", "workers", "workers.demo:echo", "--bind", worker_address]
-    with subprocess.Popen(command, cwd=PROJECT) as worker:
-        try:
-            with Cluster({"endpoints": [worker_address]}, bind=address) as cluster:
-                assert cluster.address == address
-                assert cluster.call("hello") == "hello"
-        finally:
-            worker.terminate()
+def test_a_cluster_can_have_ipv6_addresses_alone():
+    worker_address, address = (f"tcp://[::1]:{free_port()}" for _ in range(2))
+    with (
+        running([sys.executable, "-m", "workers", "workers.demo:echo", "--bind", worker_address]),
+        balancer.Cluster({"endpoints": [worker_address]}, bind=address) as cluster,
+    ):
+        assert cluster.address == address
+        assert cluster.call("hello") == "hello"
+
+
+def test_http_is_served_on_an_ipv6_address():
+    address = f"[::1]:{free_port()}"
+    with (
+        Cluster("workers.demo:echo", "-w", "1", "--http", address),
+        closing(http.client.HTTPConnection(address, timeout=PATIENCE_S)) as connection,
+    ):
+        connection.request("POST", "/", "1", {"Content-Type": "application/json"})
+        assert connection.getresponse().status == 200

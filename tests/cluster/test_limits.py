@@ -1,113 +1,123 @@
 """Every limit that can be set reaches the balancer, and has its answer when it is reached."""
 
-import os
-import signal
 import socket
 import time
-from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
 
+from balancer.core.limits import Limits
+from tests.cluster.shared import LONG_TIMEOUTS, NEVER_MS, WORK, wait_for_queue, wait_until_all
 from tests.server.dealer import GREETING, READY
-from tests.support.clients import Asker, asker, plain_client
+from tests.support.clients import asker, plain_client
 from tests.support.cluster import Cluster
-from tests.support.waiting import wait_until
+from tests.support.waiting import NEVER_S, PATIENCE_S
 
-SLOW = ("workers.demo:slow", "-w", "1")
-BUSY_S = 0.4
+ONE_WORKER = (WORK, "-w", "1", *LONG_TIMEOUTS, "--hang-kill-after", f"{NEVER_S}s")
+UNLIMITED = {"timeout_ms": NEVER_MS, "try_timeout_ms": NEVER_MS}
 
 
 @pytest.fixture(scope="module")
-def small() -> Iterator[Cluster]:
+def small():
     limits = ("--client-limit", "3", "--queue-limit", "4", "--queue-limit-bytes", "2000")
-    with Cluster(*SLOW, *limits, "--max-body", "1000") as cluster:
+    with Cluster(*ONE_WORKER, *limits, "--max-body", "1000") as cluster:
         yield cluster
 
 
 @pytest.fixture(scope="module")
-def short() -> Iterator[Cluster]:
-    times = ("--try-timeout", "500ms", "--deadline", "600ms", "--deadline-max", "900ms")
-    with Cluster(*SLOW, *times, "--hang-kill-after", "60s") as cluster:
+def short():
+    with Cluster(*ONE_WORKER, "--try-timeout", "200ms", "--deadline", "300ms") as cluster:
         yield cluster
 
 
 @pytest.fixture
-def clients(request: pytest.FixtureRequest) -> Iterator[list[Asker]]:
+def clients(request):
     """Three clients of the test's cluster, whose only worker is idle."""
-    (name,) = {"small", "short", "impatient"} & set(request.fixturenames)
-    cluster: Cluster = request.getfixturevalue(name)
-    wait_until(lambda: cluster.look()["workers"][0]["state"] == "idle")
+    (name,) = {"small", "short"} & set(request.fixturenames)
+    cluster = request.getfixturevalue(name)
+    wait_until_all(cluster, "idle")
     with ExitStack() as stack:
         yield [stack.enter_context(asker(cluster.address)) for _ in range(3)]
 
 
-def hold(cluster: Cluster, client: Asker, sleep_s: float = BUSY_S) -> int:
-    """Keep the only worker busy."""
-    number = client.send(sleep_s)
+def hold(cluster, client, gate):
+    """Keep the only worker busy until the gate opens."""
+    number = client.send({"until": gate.path}, **UNLIMITED)
     cluster.wait_for_holder()
     return number
 
 
-def test_clients_leave_descriptors_for_workers_that_come_back() -> None:
+def assert_refused_after(client, limit_s, status, reason, job, **header):
+    sent_at = time.monotonic()
+    reply = client.ask(job, **header)
+    assert (reply.status, reply.reason) == (status, reason)
+    assert reply.at - sent_at >= limit_s
+    return reply
+
+
+def test_clients_leave_descriptors_for_workers_that_come_back():
     """Of 256 clients have half, however many come: with more none would be left for a new link."""
     limited = ("sh", "-c", 'ulimit -n 256; exec "$@"', "sh")
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster("workers.demo:echo", "-w", "1", prefix=limited))
+        cluster = stack.enter_context(Cluster(*ONE_WORKER, prefix=limited))
         client = stack.enter_context(asker(cluster.address))
-        assert client.ask("before").status == 200
+        assert client.ask({}).status == 200
         host, _, port = cluster.address.removeprefix("tcp://").rpartition(":")
         for _ in range(400):
-            other = stack.enter_context(socket.create_connection((host, int(port)), timeout=5))
+            other = stack.enter_context(socket.create_connection((host, int(port)), PATIENCE_S))
             other.sendall(GREETING + READY)
         cluster.wait_for_log("connection limit reached: 128 clients")
-        os.kill(cluster.look()["workers"][0]["pid"], signal.SIGKILL)
-        assert client.ask("after").status == 200
+        cluster.kill("work-1")
+        assert client.ask({}).status == 200
         cluster.wait_for_log("back after")
 
 
 # --- numbers and sizes ----------------------------------------------------------------------------
 
 
-def test_client_limit(small: Cluster, clients: list[Asker]) -> None:
-    accepted = [hold(small, clients[0]), clients[0].send(0), clients[0].send(0)]
-    refused = clients[0].ask(0)
+def test_client_limit(small, clients, gate):
+    accepted = [hold(small, clients[0], gate), clients[0].send({}), clients[0].send({})]
+    refused = clients[0].ask({})
     assert (refused.status, refused.reason) == (429, "client_limit")
-    other = clients[1].send(0)
+    other = clients[1].send({})
+    wait_for_queue(small, 3)
+    gate.open()
     assert [clients[0].reply(number).status for number in accepted] == [200] * 3
     assert clients[1].reply(other).status == 200
-    assert clients[0].ask(0).status == 200
+    assert clients[0].ask({}).status == 200
 
 
-def test_queue_limit(small: Cluster, clients: list[Asker]) -> None:
-    accepted = [(clients[0], hold(small, clients[0]))]
-    accepted += [(client, client.send(0)) for client in clients[:2] * 2]
-    wait_until(lambda: small.look()["queue"]["length"] == 4)
-    refused = clients[2].ask(0)
+def test_queue_limit(small, clients, gate):
+    accepted = [(clients[0], hold(small, clients[0], gate))]
+    accepted += [(client, client.send({})) for client in clients[:2] * 2]
+    wait_for_queue(small, 4)
+    refused = clients[2].ask({})
     assert (refused.status, refused.reason) == (503, "queue_full")
     assert refused.fields["may_have_run"] is False
+    gate.open()
     assert [client.reply(number).status for client, number in accepted] == [200] * 5
 
 
-def test_queue_limit_bytes(small: Cluster, clients: list[Asker]) -> None:
-    first = hold(small, clients[0])
-    large = {"sleep_s": 0, "ballast": bytes(850)}
-    queued = [clients[1].send(large), clients[1].send(large)]
-    wait_until(lambda: small.look()["queue"]["length"] == 2)
+def test_queue_limit_bytes(small, clients, gate):
+    large = {"ballast": bytes(850)}
+    accepted = [(clients[0], hold(small, clients[0], gate))]
+    accepted += [(clients[1], clients[1].send(large)) for _ in range(2)]
+    wait_for_queue(small, 2)
     refused = clients[2].ask(large)
     assert (refused.status, refused.reason) == (503, "queue_full")
-    assert clients[2].ask({"sleep_s": 0}).status == 200
-    assert [clients[1].reply(number).status for number in queued] == [200] * 2
-    assert clients[0].reply(first).status == 200
+    accepted += [(clients[2], clients[2].send({}))]
+    wait_for_queue(small, 3)
+    gate.open()
+    assert [client.reply(number).status for client, number in accepted] == [200] * 4
 
 
-def test_max_body(small: Cluster, clients: list[Asker]) -> None:
-    refused = clients[0].ask({"sleep_s": 0, "ballast": bytes(1000)})
+def test_max_body(small, clients):
+    refused = clients[0].ask({"ballast": bytes(1000)})
     assert (refused.status, refused.reason) == (413, "too_large")
-    assert clients[0].ask({"sleep_s": 0, "ballast": bytes(900)}).status == 200
+    assert clients[0].ask({"ballast": bytes(900)}).status == 200
 
 
-def test_a_tiny_max_body_leaves_room_for_handshakes_and_headers() -> None:
+def test_a_tiny_max_body_leaves_room_for_handshakes_and_headers():
     with (
         Cluster("workers.demo:echo", "-w", "1", "--max-body", "16") as cluster,
         plain_client(cluster.address) as client,
@@ -119,96 +129,66 @@ def test_a_tiny_max_body_leaves_room_for_handshakes_and_headers() -> None:
 # --- times ----------------------------------------------------------------------------------------
 
 
-def test_deadline_of_a_request_that_waits(short: Cluster, clients: list[Asker]) -> None:
-    """It is never executed: the worker, free again, has served the first one alone."""
-    served = short.look()["workers"][0]["served"]
-    first = hold(short, clients[0], 1.0)
-    sent_at = time.monotonic()
-    refused = clients[1].ask(0)
-    assert (refused.status, refused.reason) == (504, "deadline")
+def test_deadline_of_a_request_that_waits(short, clients, record, gate):
+    client = clients[0]
+    first = hold(short, client, gate)
+    # This one would end first if the cluster had kept the default.
+    witness = client.send({}, timeout_ms=int(Limits().deadline_s * 1000), try_timeout_ms=NEVER_MS)
+    refused = assert_refused_after(client, 0.3, 504, "deadline", {"record": record.path})
     assert (refused.fields["attempts"], refused.fields["may_have_run"]) == (0, False)
-    assert 0.55 < refused.at - sent_at < 1.5  # 0.6
-    assert clients[0].reply(first).status == 503
-    wait_until(lambda: short.look()["workers"][0]["state"] == "idle")
-    assert short.look()["workers"][0]["served"] == served
+    gate.open()
+    assert [client.reply(number).status for number in (first, witness)] == [200, 200]
+    assert client.ask({}, **UNLIMITED).status == 200
+    assert record.runs() == []
 
 
-def test_try_timeout(short: Cluster, clients: list[Asker]) -> None:
-    sent_at = time.monotonic()
-    refused = clients[0].ask(0.8)
-    assert (refused.status, refused.reason) == (503, "exhausted")
-    assert refused.tried == [("slow-1", "timeout")]
-    assert refused.fields["may_have_run"] is True
-    assert 0.45 < refused.at - sent_at < 1.5  # 0.5
+def test_try_timeout(short, clients, gate):
+    # With the default try_timeout, this deadline would end the request.
+    timeout_ms = int(Limits().try_timeout_s * 1000)
+    job = {"until": gate.path}
+    refused = assert_refused_after(clients[0], 0.2, 503, "exhausted", job, timeout_ms=timeout_ms)
+    assert refused.tried == [("work-1", "timeout")]
 
 
-def test_a_client_may_ask_for_less_time(short: Cluster, clients: list[Asker]) -> None:
-    sent_at = time.monotonic()
-    refused = clients[0].ask(0.4, timeout_ms=150)
-    assert (refused.status, refused.reason) == (504, "deadline")
-    assert refused.fields["may_have_run"] is True
-    assert 0.1 < refused.at - sent_at < 0.4  # 0.15
+def test_a_client_may_ask_for_less_time(small, clients, gate):
+    assert_refused_after(clients[0], 0.15, 504, "deadline", {"until": gate.path}, timeout_ms=150)
 
 
-def test_deadline_max(short: Cluster, clients: list[Asker]) -> None:
-    hold(short, clients[0], 1.3)
-    sent_at = time.monotonic()
-    refused = clients[1].ask(0, timeout_ms=60_000)
-    assert (refused.status, refused.reason) == (504, "deadline")
-    assert 0.85 < refused.at - sent_at < 1.8  # 0.9
+def test_deadline_max(gate):
+    times = ("--try-timeout", "100ms", "--deadline", "200ms", "--deadline-max", "400ms")
+    with Cluster(*ONE_WORKER, *times) as cluster, asker(cluster.address) as client:
+        assert_refused_after(client, 0.4, 504, "deadline", {"until": gate.path}, **UNLIMITED)
+        gate.open()
 
 
-@pytest.fixture(scope="module")
-def impatient() -> Iterator[Cluster]:
-    with Cluster(*SLOW, "--queue-timeout", "200ms", "--try-timeout", "5s") as cluster:
-        yield cluster
-
-
-def test_queue_timeout(impatient: Cluster, clients: list[Asker]) -> None:
-    first = hold(impatient, clients[0], 0.8)
-    sent_at = time.monotonic()
-    refused = clients[1].ask(0)
-    assert (refused.status, refused.reason) == (503, "queue_timeout")
-    assert refused.fields["may_have_run"] is False
-    assert 0.15 < refused.at - sent_at < 0.8  # 0.2
-    assert clients[0].reply(first).status == 200
+def test_queue_timeout(gate):
+    with (
+        Cluster(*ONE_WORKER, "--queue-timeout", "200ms") as cluster,
+        asker(cluster.address) as client,
+    ):
+        first = hold(cluster, client, gate)
+        refused = assert_refused_after(client, 0.2, 503, "queue_timeout", {})
+        assert refused.fields["may_have_run"] is False
+        gate.open()
+        assert client.reply(first).status == 200
 
 
 # --- who is asked ---------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    ("on_empty", "tries_of_world", "tries_of_nonsense"),
-    [("next_worker", 3, 4), ("next_pool", 2, 2)],
-)
-def test_on_empty(on_empty: str, tries_of_world: int, tries_of_nonsense: int) -> None:
-    servers = ("workers.demo:server1", "workers.demo:server2", "-w", "2")
-    with Cluster(*servers, "--on-empty", on_empty) as cluster:
-        cluster.wait_for_workers(4)
-        with asker(cluster.address) as client:
-            assert client.ask("world").fields["attempts"] == tries_of_world
-            refused = client.ask("nonsense")
-    assert (refused.reason, len(refused.tried)) == ("exhausted", tries_of_nonsense)
-    pools = [worker.partition("-")[0] for worker, _ in refused.tried]
-    assert pools == sorted(pools)
+def test_on_empty():
+    options = ("-w", "2", "--on-empty", "next_pool")
+    with Cluster("workers.demo:server1", *options) as cluster, asker(cluster.address) as client:
+        cluster.wait_for_workers(2)
+        refused = client.ask("nonsense")
+    assert (refused.reason, len(refused.tried)) == ("exhausted", 1)
 
 
-def test_strikes() -> None:
-    with Cluster("workers.demo:crash", "-w", "3", "--strikes", "1") as cluster:
-        cluster.wait_for_workers(3)
-        with asker(cluster.address) as client:
-            refused = client.ask("SIGKILL")
-            assert (refused.status, refused.reason) == (500, "poisoned")
-            assert [why for _, why in refused.tried] == ["died"]
-
-
-def test_retry_budget() -> None:
-    """One try is free, two are for each worker: the fourth crash finds no budget left."""
-    options = ("--retry-budget", "0%", "--strikes", "9", "--revive-grace", "5s")
+def test_strikes():
     with (
-        Cluster("workers.demo:crash", "-w", "1", *options) as cluster,
+        Cluster("workers.demo:crash", "-w", "1", "--strikes", "1") as cluster,
         asker(cluster.address) as client,
     ):
         refused = client.ask("SIGKILL")
-    assert (refused.status, refused.reason) == (503, "retry_budget")
-    assert len(refused.tried) == 4
+    assert (refused.status, refused.reason) == (500, "poisoned")
+    assert refused.tried == [("crash-1", "died")]

@@ -1,101 +1,81 @@
 """Jobs that take longer than a try should, and workers that take long to start."""
 
+import time
 from collections import Counter
-from collections.abc import Iterator
-from pathlib import Path
+from contextlib import closing
 
-import pytest
-
-from balancer import Client
-from tests.support.clients import Record, asker
+from balancer.core.limits import UNSEEN_GRACE_S
+from tests.cluster.shared import LONG_TIMEOUTS, WORK, Gate, totals, wait_for_queue, wait_until_all
+from tests.support.clients import asker
 from tests.support.cluster import Cluster
 from tests.support.processes import is_alive
-from tests.support.waiting import wait_until
+from tests.support.waiting import NEVER_S, wait_until
 
-SHORT_TRIES = ("--try-timeout", "300ms", "--hang-kill-after", "200ms", "--overtime")
-SLOW_IMPORT = """
-import os
-import time
-
-time.sleep(1.5)
+TRY_TIMEOUT_S = 0.3
+SHORT_TRIES = (*LONG_TIMEOUTS, "--try-timeout", f"{TRY_TIMEOUT_S}s", "--overtime")
+GATED_START = "tests.cluster.gated_start:work"
 
 
-def handle(request):
-    if request == "crash":
-        os.abort()
-    return request
-"""
-
-
-@pytest.fixture
-def record(tmp_path: Path) -> Record:
-    return Record(tmp_path / "runs")
-
-
-@pytest.fixture
-def slow_import(tmp_path: Path) -> Iterator[Cluster]:
-    """Two workers, each of which takes longer to start than a request once waited for it."""
-    (tmp_path / "slow_import.py").write_text(SLOW_IMPORT)
-    with Cluster("slow_import:handle", "-w", "2", cwd=tmp_path) as cluster:
-        yield cluster
-
-
-def test_a_long_job_is_answered_by_its_first_run_and_the_next_one_runs_once(
-    record: Record,
-) -> None:
-    with Cluster("tests.cluster.jobs:work", "-w", "2", *SHORT_TRIES) as cluster:
+def test_a_long_job_is_answered_by_its_first_run_and_the_next_one_runs_once(record, tmp_path):
+    options = ("-w", "2", *SHORT_TRIES, "--hang-kill-after", f"{NEVER_S}s")
+    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
+        number = client.send({"until": f"{tmp_path}/{{attempt}}", "record": record.path})
+        record.wait_for_runs(2)
+        Gate(tmp_path / "1").open()
+        reply = client.reply(number)
+        Gate(tmp_path / "2").open()
+        pids = {run["attempt"]: run["pid"] for run in record.runs()}
+        assert (reply.status, reply.body["pid"]) == (200, pids[1])
+
+        def runs_once():
+            # A job that a slow machine delays beyond the learned timeout makes that longer.
+            wait_until_all(cluster, "idle")
+            reply = client.ask({"sleep_s": TRY_TIMEOUT_S + 0.1})
+            return (reply.status, reply.fields["attempts"]) == (200, 1)
+
+        wait_until(runs_once)
+
+
+def test_a_long_job_frees_its_slot_and_goes_on_while_its_client_waits(record, gate):
+    options = ("-w", "1", *SHORT_TRIES, "--hang-kill-after", "1s")
+    with Cluster(WORK, *options) as cluster, asker(cluster.address) as other:
         with asker(cluster.address) as client:
-            first = client.ask({"sleep_s": 1.2, "record": record.path})
-            assert first.status == 200
-            assert first.body["pid"] == record.runs()[0]["pid"]
-            assert [run["attempt"] for run in record.runs()] == [1, 2]
+            number = client.send({"until": gate.path, "record": record.path}, once=True)
+            (first,) = wait_until(record.runs)
+            assert other.ask({}).body["pid"] != first["pid"]
             cluster.wait_for_log("longer --try-timeout and --overtime")
-            wait_until(lambda: cluster.look()["totals"]["open"] == 0)
-            second = client.ask({"sleep_s": 1.2, "record": record.path, "name": "second"})
-            assert second.status == 200
-            assert len(record.runs("second")) == 1
+            gate.open()
+            assert client.reply(number).body["pid"] == first["pid"]
+            assert len(record.runs()) == 1
+            client.send({"sleep_s": NEVER_S, "record": record.path, "name": "hang"})
+            (hanging,) = wait_until(lambda: record.runs("hang"))
+        wait_until(lambda: not is_alive(hanging["pid"]), what="the hanging worker is killed")
 
 
-def test_a_long_job_marked_once_runs_once_and_is_answered(record: Record) -> None:
-    with Cluster("tests.cluster.jobs:work", "-w", "2", *SHORT_TRIES) as cluster:
-        cluster.wait_for_workers(2)
-        with asker(cluster.address) as client:
-            reply = client.ask({"sleep_s": 1.2, "record": record.path}, once=True)
-    assert reply.status == 200
-    assert len(record.runs()) == 1
-
-
-def test_a_hang_frees_its_slot_at_once_and_ends_with_its_call(record: Record) -> None:
-    with Cluster("tests.cluster.jobs:work", "-w", "1", *SHORT_TRIES) as cluster:
-        cluster.wait_for_workers(1)
-        with asker(cluster.address) as client:
-            hanging = client.send({"do": "spin", "record": record.path}, timeout_ms=3000)
-            record.wait_for_runs(1)
-            pid = record.runs()[0]["pid"]
-            assert client.ask({}, timeout_ms=2500).status == 200
-            assert is_alive(pid)
-            reply = client.reply(hanging)
-            assert (reply.status, reply.reason) == (504, "deadline")
-            assert "longer timeout" in reply.fields["error"]
-        wait_until(lambda: not is_alive(pid), 5, "the hanging worker is killed")
-
-
-def test_a_call_waits_for_a_worker_that_is_starting(tmp_path: Path) -> None:
-    (tmp_path / "slow_import.py").write_text(SLOW_IMPORT)
-    cluster = Cluster("slow_import:handle", "-w", "1", cwd=tmp_path)
+def test_a_call_waits_for_a_worker_that_is_starting(gate):
+    cluster = Cluster(GATED_START, "-w", "1", *LONG_TIMEOUTS, env={"START_GATE": gate.path})
     cluster.start()
-    try:
-        with Client(cluster.address, timeout=20) as client:
-            assert client.call("early") == "early"
-    finally:
-        cluster.close()
+    with closing(cluster), asker(cluster.address) as client:
+        number = client.send({})
+        wait_for_queue(cluster, 1)
+        time.sleep(UNSEEN_GRACE_S + 0.1)  # the longest wait for a worker that nobody starts
+        gate.open()
+        assert client.reply(number).status == 200
 
 
-def test_a_crash_costs_only_its_own_call_where_workers_start_slowly(slow_import: Cluster) -> None:
-    slow_import.wait_for_workers(2)
-    work = [*range(20), "crash", *range(20, 40)]
-    with Client(slow_import.address, timeout=30) as client:
-        results = list(client.map(work, return_exceptions=True))
-    kinds = Counter(type(result).__name__ for result in results)
-    assert kinds == {"int": 40, "Poisoned": 1}
+def test_a_crash_costs_only_its_own_call_where_workers_start_slowly(gate):
+    gate.open()
+    with (
+        Cluster(GATED_START, "-w", "2", *LONG_TIMEOUTS, env={"START_GATE": gate.path}) as cluster,
+        asker(cluster.address) as client,
+    ):
+        cluster.wait_for_workers(2)
+        gate.close()
+        numbers = [client.send({"do": "crash"})]
+        wait_until_all(cluster, "starting")
+        numbers += [client.send({}) for _ in range(20)]
+        wait_until(lambda: totals(cluster)["open"] == 21)
+        time.sleep(UNSEEN_GRACE_S + 0.1)
+        gate.open()
+        assert Counter(client.reply(number).reason for number in numbers) == {"": 20, "poisoned": 1}

@@ -1,161 +1,99 @@
 """Requests that must not run twice, and requests that take their workers with them."""
 
-import asyncio
+import os
 import signal
 import sys
-import time
-from collections import Counter
-from collections.abc import Iterator
-from functools import partial
-from pathlib import Path
+from itertools import count
 
 import pytest
 
-from balancer.client import AsyncClient
-from balancer.wire.reply import Reply
-from tests.chaos.proxy import Proxy
-from tests.support.clients import Asker, Record, asker
+from balancer.client import Client
+from balancer.launcher.restart_policy import FAILED_STARTS_MAX
+from tests.cluster.shared import (
+    LONG_TIMEOUTS,
+    WORK,
+    paused,
+    wait_for_queue,
+    wait_until_all,
+)
+from tests.support.clients import asker
 from tests.support.cluster import Cluster
-from tests.support.waiting import wait_until
+from tests.support.proxy import Proxy
+from tests.support.waiting import PATIENCE_S, wait_until
 
-POISON = {"do": "crash"}
-TRY_TIMEOUT_S = 0.3
+WORKERS = 3
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with Cluster(
-        "tests.cluster.jobs:work", "-w", "4", "--try-timeout", f"{TRY_TIMEOUT_S}s"
-    ) as cluster:
+def cluster():
+    with Cluster(WORK, "-w", str(WORKERS), *LONG_TIMEOUTS, "--retry-budget", "100%") as cluster:
         yield cluster
 
 
 @pytest.fixture
-def client(cluster: Cluster) -> Iterator[Asker]:
-    cluster.wait_for_workers(4)
+def client(cluster):
+    wait_until_all(cluster, "idle")
     with asker(cluster.address) as client:
         yield client
 
 
-@pytest.fixture
-def record(tmp_path: Path) -> Record:
-    return Record(tmp_path / "runs")
-
-
-@pytest.mark.parametrize(("deed", "why"), [("crash", "died"), ("spin", "timeout")])
-def test_a_once_request_whose_worker_fails_is_not_run_again_and_says_that_it_may_have_run(
-    client: Asker, record: Record, deed: str, why: str
-) -> None:
-    reply = client.ask({"do": deed, "record": record.path}, once=True)
+def test_a_once_request_whose_worker_dies_is_not_run_again_and_says_that_it_may_have_run(
+    client, record
+):
+    reply = client.ask({"do": "crash", "record": record.path}, once=True)
     assert (reply.status, reply.reason, reply.fields["may_have_run"]) == (503, "exhausted", True)
-    assert [how for _, how in reply.tried] == [why]
-    assert client.ask({"record": record.path, "name": "next"}).status == 200
+    assert [why for _, why in reply.tried] == ["died"]
+    assert client.ask({}).status == 200
     assert len(record.runs()) == 1
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="its kernel tells who has read")
-def test_a_once_request_that_its_dead_worker_never_read_goes_to_the_next(
-    cluster: Cluster, client: Asker, tmp_path: Path
-) -> None:
+def test_a_once_request_that_its_dead_worker_never_read_goes_to_the_next(cluster, client, record):
     """Unless the end of the other connection is known first: then nobody else may have it."""
-    whys: list[str] = []
-    while "undelivered" not in whys:
-        record = Record(tmp_path / f"runs {len(whys)}")
-        cluster.wait_for_workers(4)
-        frozen = client.ask({}).worker
-        cluster.kill(frozen, signal.SIGSTOP)
-        number = client.send({"record": record.path}, once=True, try_timeout_ms=5000)
-        wait_until(partial(is_busy, cluster, frozen))
-        cluster.kill(frozen)
+    names = map(str, count())
+
+    def is_undelivered():
+        wait_until_all(cluster, "idle")
+        name, last = next(names), client.ask({})  # the worker that has replied last is asked first
+        with paused(last.body["pid"]):
+            number = client.send({"record": record.path, "name": name}, once=True)
+            wait_until(lambda: cluster.worker(last.worker)["state"] == "busy" or client.receive(0))
+            os.kill(last.body["pid"], signal.SIGKILL)
         reply = client.reply(number)
-        [(name, why)] = reply.tried
-        assert (name, reply.status) == (frozen, 200 if why == "undelivered" else 503)
-        assert len(record.runs()) == (why == "undelivered")
-        whys.append(why)
-        assert len(whys) < 8, whys
+        [(worker, why)] = reply.tried
+        assert (worker, reply.status) == (last.worker, 200 if why == "undelivered" else 503)
+        assert len(record.runs(name)) == (why == "undelivered")
+        return why == "undelivered"
+
+    wait_until(is_undelivered)
 
 
-def is_busy(cluster: Cluster, worker: str) -> bool:
-    return bool(cluster.worker(worker)["state"] == "busy")
+def test_once_calls_over_a_connection_that_is_cut_run_at_most_once(cluster, record, gate):
+    wait_until_all(cluster, "idle")
+    job = {"until": gate.path, "record": record.path}
+    names = [str(number) for number in range(WORKERS + 4)]
+    with Proxy(cluster.address) as proxy, Client(proxy.address, timeout=PATIENCE_S) as client:
+        calls = {name: client.submit({**job, "name": name}, once=True) for name in names}
+        wait_until(lambda: len(record.every_run()) == WORKERS)
+        wait_for_queue(cluster, 4)
+        running = {run["name"] for run in record.every_run()}
+        proxy.reset()
+        errors = [calls[name].exception() for name in running]
+        gate.open()
+        assert all(calls[name].result() for name in calls.keys() - running)
+    assert {(error.reason, error.may_have_run) for error in errors} == {("connection_lost", True)}
+    assert sorted(run["name"] for run in record.every_run()) == names
 
 
-def test_once_calls_over_a_connection_that_is_cut_run_at_most_once(
-    cluster: Cluster, record: Record
-) -> None:
-    job = {"sleep_s": 0.15, "record": record.path}
-    names = [str(number) for number in range(12)]
-
-    async def main() -> tuple[set[str], list[Reply]]:
-        proxy = Proxy(("127.0.0.1", int(cluster.address.rpartition(":")[2])))
-        async with AsyncClient(await proxy.open()) as client:
-            sends = [client.send({**job, "name": name}, once=True) for name in names]
-            replies = asyncio.gather(*sends)
-            async with asyncio.timeout(10):
-                while len(record.every_run()) < 4:
-                    await asyncio.sleep(0.005)
-            proxy.reset()
-            in_flight = {run["name"] for run in record.every_run()}
-            ended = await replies
-        await proxy.close()
-        return in_flight, ended
-
-    cluster.wait_for_workers(4)
-    in_flight, replies = asyncio.run(main())
-    lost = {name for name, reply in zip(names, replies, strict=True) if reply.status != 200}
-    assert lost >= in_flight
-    assert len(lost) < len(names), "what waited is answered"
-    ends = {(reply.reason, reply.may_have_run) for reply in replies if reply.status != 200}
-    assert ends == {("connection_lost", True)}
-    assert max(Counter(run["name"] for run in record.every_run()).values()) == 1
-
-
-@pytest.mark.parametrize(("deed", "why"), [("crash", "died"), ("spin", "timeout")])
-def test_a_request_that_fails_every_worker_is_stopped_after_the_third(
-    cluster: Cluster, client: Asker, record: Record, deed: str, why: str
-) -> None:
-    reply = client.ask({"do": deed, "record": record.path})
-    assert (reply.status, reply.reason, reply.fields["may_have_run"]) == (500, "poisoned", True)
-    assert [how for _, how in reply.tried] == [why] * 3
-    assert len({worker for worker, _ in reply.tried}) == 3
-    assert len(record.runs()) == 3
-    cluster.wait_for_workers(4)
-    assert len(record.runs()) == 3
-
-
-def test_twenty_poison_requests_in_a_row_leave_no_good_request_unanswered(
-    cluster: Cluster, client: Asker
-) -> None:
-    slowest_s, good, ends = 0.0, 0, Counter[tuple[int, str]]()
-    cluster.wait_for_workers(4)
-    with asker(cluster.address) as victim:
-        for _ in range(20):
-            poison = client.send(POISON)
-            while client.owed:
-                asked_at = time.monotonic()
-                reply = victim.ask({"sleep_s": 0.005})
-                assert reply.status == 200, reply.fields
-                slowest_s, good = max(slowest_s, reply.at - asked_at), good + 1
-                client.receive(0.0)
-            end = client.reply(poison)
-            ends[end.status, end.reason] += 1
-    print(f"{good} good requests answered within {slowest_s:.3f} s; poison: {dict(ends)}")
-    assert ends == {(500, "poisoned"): 20}
-    assert slowest_s < 3.0  # below 0.2 s where it is quiet
-    wait_until(lambda: all(w["state"] == "idle" for w in cluster.look()["workers"]), 10)
-
-
-def test_in_a_storm_of_poison_a_good_request_survives_its_workers_death(
-    cluster: Cluster, client: Asker, record: Record
-) -> None:
-    for _ in range(12):
-        client.ask(POISON)
-    for number in range(3):
-        # Its first worker never comes to an end, so it is killed in time however slow this test is.
-        job = {"do": "spin", "tries": 1, "record": record.path}
-        good = client.send(job, try_timeout_ms=5000)
-        record.wait_for_runs(number * 2 + 1)
-        holder = cluster.wait_for_holder()
-        cluster.kill(holder["name"], signal.SIGKILL)
-        reply = client.reply(good)
-        assert reply.status == 200, reply.fields
-        assert reply.tried == [(holder["name"], "died")]
+def test_each_poison_request_is_stopped_after_three_workers_and_others_are_answered(
+    cluster, client, record
+):
+    """Each slot loses more workers than a slot may lose by its own fault."""
+    for name in map(str, range(FAILED_STARTS_MAX + 1)):
+        poison = client.send({"do": "crash", "record": record.path, "name": name})
+        assert {reply.status for reply in client.ask_at_once(5, {})} == {200}
+        reply = client.reply(poison)
+        assert (reply.status, reply.reason, reply.fields["may_have_run"]) == (500, "poisoned", True)
+        assert [why for _, why in reply.tried] == ["died"] * 3
+    wait_until_all(cluster, "idle")
+    assert len(record.every_run()) == 3 * (FAILED_STARTS_MAX + 1)

@@ -11,20 +11,20 @@ import pytest
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster
 from tests.support.processes import is_alive, process_tree
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 UNSHARE = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
 HANDLER = """
 import os, time
-from pathlib import Path
 
 def leave_an_orphan(request):
-    '''Fork twice: the grandchild has nobody but the first process of all, and ends soon.'''
+    '''Fork twice: the grandchild has nobody but the first process of all, and waits for a file.'''
     child = os.fork()
     if child == 0:
         os.setsid()
         if os.fork() == 0:
-            time.sleep(request)
+            while request and not os.path.exists(request):
+                time.sleep(0.01)
         os._exit(0)
     os.waitpid(child, 0)
     return os.getpid()
@@ -46,9 +46,8 @@ def container(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """The last test stops it."""
     directory = tmp_path_factory.mktemp("container")
     (directory / "jobs.py").write_text(HANDLER)
-    arguments = ("jobs:leave_an_orphan", "-w", "2")
+    arguments = ("jobs:leave_an_orphan", "-w", "1")
     with Cluster(*arguments, cwd=directory, prefix=UNSHARE) as cluster:
-        cluster.wait_for_workers(2)
         yield cluster
         if cluster.launcher.poll() is None:
             os.kill(pid_one(cluster), signal.SIGTERM)  # unshare itself does not pass it on
@@ -74,26 +73,27 @@ def test_it_answers_and_says_that_it_is_the_first_process(container: Cluster) ->
     assert container.look()["cluster"]["launcher_pid"] == 1
 
 
-def test_orphans_of_a_handler_do_not_stay_as_zombies(container: Cluster) -> None:
+def test_orphans_of_a_handler_do_not_stay_as_zombies(container, gate):
     launcher = pid_one(container)
     ours = children_of(launcher)
     with plain_client(container.address) as client:
         for _ in range(5):
-            assert client.ask(0.3)["status"] == 200
+            assert client.ask(gate.path)["status"] == 200
         orphans = children_of(launcher) - ours
-        assert orphans
-        wait_until(lambda: not orphans & children_of(launcher), 5, "the orphans are reaped")
+        assert len(orphans) == 5
+        gate.open()
+        wait_until(lambda: not orphans & children_of(launcher), what="the orphans are reaped")
         assert client.ask(0)["status"] == 200
 
 
 def test_a_worker_that_dies_is_reaped_and_replaced(container: Cluster) -> None:
     launcher = pid_one(container)
     # The orphans of the test before look like workers, too, as long as they last.
-    wait_until(lambda: len(children_of(launcher)) == 3, 5, "only our own children")
-    worker = min(children_of(launcher), key=lambda pid: "workers" not in command_of(pid))
+    wait_until(lambda: len(children_of(launcher)) == 2, what="only our own children")
+    (worker,) = (pid for pid in children_of(launcher) if "balancer.worker" in command_of(pid))
     os.kill(worker, signal.SIGKILL)
     container.wait_for_log("killed by SIGKILL")
-    container.wait_for_workers(2)
+    container.wait_for_workers(1)
     assert not zombies_of(launcher)
     with plain_client(container.address) as client:
         assert client.ask(0)["status"] == 200
@@ -106,7 +106,7 @@ def command_of(pid: int) -> str:
 def test_sigterm_stops_it_in_order(container: Cluster) -> None:
     tree = process_tree(container.launcher.pid)
     os.kill(pid_one(container), signal.SIGTERM)
-    assert container.launcher.wait(10) == 0
-    wait_until(lambda: not any(map(is_alive, tree)), 2, "nothing is left")
+    assert container.launcher.wait(PATIENCE_S) == 0
+    wait_until(lambda: not any(map(is_alive, tree)), what="nothing is left")
     assert container.log().rstrip().endswith("stopped")
     assert "Traceback" not in container.log()

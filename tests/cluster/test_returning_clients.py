@@ -1,102 +1,86 @@
 """Connections are cut between libzmq's own clients and a real cluster, which finds them again."""
 
-import asyncio
-import threading
-from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import msgpack
 import pytest
 import zmq
 
-from tests.chaos.proxy import Proxy
-from tests.support.clients import plain_client
+from tests.cluster.shared import LONG_TIMEOUTS, WORK, totals, wait_until_all
 from tests.support.cluster import Cluster
-from tests.support.waiting import wait_until
-
-SLEEP_S = 0.7
-"""Longer than libzmq takes to connect again, which is 0.1."""
+from tests.support.proxy import Proxy
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with Cluster("workers.demo:slow", "-w", "1") as cluster:
-        cluster.wait_for_workers(1)
+def started():
+    with Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster:
         yield cluster
 
 
-@contextmanager
-def relay(address: str) -> Iterator[tuple[str, Callable[[], object]]]:
-    """The address of a proxy to the cluster, and what cuts all connections through it."""
-    host, _, port = address.removeprefix("tcp://").partition(":")
-    loop, proxy = asyncio.new_event_loop(), Proxy((host, int(port)))
-    thread = threading.Thread(target=loop.run_forever)
-    thread.start()
-    try:
-        yield (
-            asyncio.run_coroutine_threadsafe(proxy.open(), loop).result(5),
-            lambda: loop.call_soon_threadsafe(proxy.reset),
-        )
-    finally:
-        asyncio.run_coroutine_threadsafe(proxy.close(), loop).result(5)
-        loop.call_soon_threadsafe(loop.stop)
-        thread.join()
-        loop.close()
+@pytest.fixture
+def cluster(started):
+    wait_until_all(started, "idle")
+    return started
 
 
 @contextmanager
-def client_of(address: str, kind: int, identity: bytes) -> Iterator[zmq.Socket[bytes]]:
+def client_of(address, kind, identity):
     with zmq.Context() as context, context.socket(kind) as client:
         client.linger = 0
-        client.rcvtimeo = 10_000
+        client.rcvtimeo = int(PATIENCE_S * 1000)
         if identity:
             client.routing_id = identity
         client.connect(address)
         yield client
 
 
+def cut_and_reconnect(proxy, client):
+    with client.get_monitor_socket(zmq.EVENT_HANDSHAKE_SUCCEEDED) as monitor:
+        proxy.reset()
+        assert monitor.poll(PATIENCE_S * 1000)
+        client.disable_monitor()
+
+
 @pytest.mark.parametrize("kind", [zmq.REQ, zmq.DEALER])
-def test_a_client_with_an_identity_gets_its_answer_through_the_next_connection(
-    cluster: Cluster, kind: int
-) -> None:
-    gone = cluster.look()["totals"]["clients_gone"]
-    with (
-        relay(cluster.address) as (address, cut),
-        client_of(address, kind, b"me") as client,
-    ):
+def test_a_client_with_an_identity_gets_its_answer_through_the_next_connection(cluster, gate, kind):
+    gone = totals(cluster)["clients_gone"]
+    with Proxy(cluster.address) as proxy, client_of(proxy.address, kind, b"me") as client:
         delimiter = [] if kind == zmq.REQ else [b""]
         for _ in range(2):
-            client.send_multipart([*delimiter, msgpack.packb(SLEEP_S)])
+            gate.close()
+            client.send_multipart([*delimiter, msgpack.packb({"until": gate.path})])
             cluster.wait_for_holder()
-            cut()
+            cut_and_reconnect(proxy, client)
+            gate.open()
             reply = msgpack.unpackb(client.recv_multipart()[-1])
             assert (reply["status"], reply["attempts"]) == (200, 1)
-            assert reply["body"]["slept_s"] == SLEEP_S
-    assert cluster.look()["totals"]["clients_gone"] == gone
+    assert totals(cluster)["clients_gone"] == gone
 
 
-def test_the_request_of_a_client_without_identity_is_dropped_as_ever(cluster: Cluster) -> None:
-    gone = cluster.look()["totals"]["clients_gone"]
-    with (
-        relay(cluster.address) as (address, cut),
-        client_of(address, zmq.DEALER, b"") as client,
-    ):
-        client.send_multipart([b"", msgpack.packb(SLEEP_S)])
+def test_the_request_of_a_client_without_identity_is_dropped(cluster, gate):
+    gone = totals(cluster)["clients_gone"]
+    with Proxy(cluster.address) as proxy, client_of(proxy.address, zmq.DEALER, b"") as client:
+        client.send_multipart([b"first", b"", msgpack.packb({"until": gate.path})])
         cluster.wait_for_holder()
-        cut()
-        wait_until(lambda: cluster.look()["totals"]["clients_gone"] == gone + 1)
-        client.send_multipart([b"", msgpack.packb(0.01)])
-        assert msgpack.unpackb(client.recv_multipart()[-1])["body"]["slept_s"] == 0.01
+        cut_and_reconnect(proxy, client)
+        wait_until(lambda: totals(cluster)["clients_gone"] == gone + 1)
+        gate.open()
+        client.send_multipart([b"second", b"", msgpack.packb({})])
+        assert client.recv_multipart()[0] == b"second"
 
 
-def test_the_answer_to_a_client_that_does_not_return_is_counted_as_undelivered(
-    cluster: Cluster,
-) -> None:
-    undelivered = cluster.look()["totals"]["replies_undelivered"]
-    with client_of(cluster.address, zmq.DEALER, b"left for good") as client:
-        header = msgpack.packb({"timeout_ms": 1000})
-        client.send_multipart([b"", header, msgpack.packb(0.2)])
-        cluster.wait_for_holder()
-    wait_until(lambda: cluster.look()["totals"]["replies_undelivered"] == undelivered + 1)
-    with plain_client(cluster.address) as other:
-        assert other.ask(0)["status"] == 200
+def test_the_answer_to_a_client_that_does_not_return_is_counted_as_undelivered(cluster, gate):
+    """An answer is kept until the deadline of its request."""
+    request = [b"", msgpack.packb({"timeout_ms": 500}), msgpack.packb({"until": gate.path})]
+
+    def leaves_before_the_deadline():
+        with client_of(cluster.address, zmq.DEALER, b"left for good") as client:
+            client.send_multipart(request)
+            wait_until(lambda: totals(cluster)["open"] or client.poll(0))
+        return totals(cluster)["open"]
+
+    undelivered = totals(cluster)["replies_undelivered"]
+    wait_until(leaves_before_the_deadline)
+    gate.open()
+    wait_until(lambda: totals(cluster)["replies_undelivered"] > undelivered)

@@ -26,7 +26,7 @@ CONFIG = """
 name = "images"
 handler = "shop:answer"
 routes = ["img/*"]
-workers = 2
+workers = 1
 
 [[pool]]
 name = "old"
@@ -38,7 +38,7 @@ workers = 2
 name = "new"
 handler = "shop:answer"
 weight = 1
-workers = 2
+workers = 1
 """
 
 KEYS = [f"user-{number}" for number in range(100)]
@@ -55,7 +55,7 @@ def test_images_and_texts_by_route_two_versions_by_weight_and_sessions_by_key(
         Cluster("--config", "shop.toml", cwd=tmp_path) as cluster,
         Client(cluster.address) as client,
     ):
-        cluster.wait_for_workers(6)
+        cluster.wait_for_workers(4)
         images = Counter(_pool(client.send(n, route="img/a").worker) for n in range(40))
         texts = Counter(_pool(client.send(n).worker) for n in range(400))
         assert images == {"images": 40}
@@ -68,7 +68,7 @@ def test_images_and_texts_by_route_two_versions_by_weight_and_sessions_by_key(
         moved = {key for key, worker in _workers_of_keys(client).items() if worker != before[key]}
         assert moved == {key for key, worker in before.items() if worker == "old-1"}
         may_start.touch()
-        wait_until(lambda: _workers_of_keys(client) == before, 20, "the keys come back")
+        wait_until(lambda: _workers_of_keys(client) == before, what="the keys come back")
 
 
 def _workers_of_keys(client: Client) -> dict[str, str]:

@@ -1,56 +1,59 @@
 """Requests with a key keep to their worker, and only those of a killed worker move."""
 
-from pathlib import Path
+import time
 
 from balancer import Client
+from tests.cluster.shared import LONG_TIMEOUTS, WORK, wait_for_queue
 from tests.support.clients import asker
 from tests.support.cluster import Cluster
 from tests.support.waiting import wait_until
 
 KEYS = [f"user-{number}" for number in range(40)]
 
-SLOW_TO_START = """
-import time
 
-time.sleep(1)
-
-
-def keep(request):
-    time.sleep(request)
-"""
-"""So a killed worker is away for long enough to see who answers for it."""
-
-
-def test_only_the_keys_of_a_killed_worker_move_and_they_come_back(tmp_path: Path) -> None:
-    (tmp_path / "sessions.py").write_text(SLOW_TO_START, encoding="utf-8")
-    with Cluster("sessions:keep", "-w", "4", cwd=tmp_path) as cluster:
-        cluster.wait_for_workers(4)
-        with Client(cluster.address) as client:
-            before = _answered_by(client)
-            assert {sticky for _, sticky in before.values()} == {"hit"}
-            assert {worker for worker, _ in before.values()} == {f"keep-{n}" for n in range(1, 5)}
-            cluster.kill("keep-2")
-            during = _answered_by(client)
-            moved = {key for key in KEYS if during[key] != before[key]}
-            assert moved == {key for key in KEYS if before[key][0] == "keep-2"}
-            assert {during[key][1] for key in moved} == {"moved"}
-            assert len({during[key][0] for key in moved}) > 1
-            wait_until(lambda: _answered_by(client) == before, 20, "the keys come back")
+def test_only_the_keys_of_a_killed_worker_move_and_they_come_back(gate):
+    gate.open()
+    env = {"START_GATE": gate.path}
+    with (
+        Cluster("tests.cluster.gated_start:work", "-w", "3", env=env) as cluster,
+        Client(cluster.address) as client,
+    ):
+        cluster.wait_for_workers(3)
+        before = _answered_by(client)
+        assert set(before.values()) == {(f"work-{n}", "hit") for n in (1, 2, 3)}
+        gate.close()
+        cluster.kill("work-2")
+        during = _answered_by(client)
+        moved = {key for key in KEYS if during[key] != before[key]}
+        assert moved == {key for key in KEYS if before[key][0] == "work-2"}
+        assert {during[key] for key in moved} == {("work-1", "moved"), ("work-3", "moved")}
+        gate.open()
+        wait_until(lambda: _answered_by(client) == before, what="the keys come back")
 
 
-def _answered_by(client: Client) -> dict[str, tuple[str, str]]:
-    replies = {key: client.send(0, key=key) for key in KEYS}
+def _answered_by(client):
+    replies = {key: client.send({}, key=key) for key in KEYS}
     return {key: (reply.worker, reply.sticky) for key, reply in replies.items()}
 
 
-def test_a_busy_worker_is_waited_for_and_then_left(tmp_path: Path) -> None:
-    (tmp_path / "sessions.py").write_text(SLOW_TO_START, encoding="utf-8")
-    with Cluster("sessions:keep", "-w", "2", "--sticky-wait", "1s", cwd=tmp_path) as cluster:
+def test_a_busy_worker_is_waited_for_while_other_requests_pass(gate):
+    options = ("-w", "2", "--sticky-wait", "forever", *LONG_TIMEOUTS)
+    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
-        with asker(cluster.address) as client:
-            for busy_s, expected in ((0.5, "hit"), (3.0, "moved")):
-                first, second = client.send(busy_s, key="ann"), client.send(0, key="ann")
-                other = client.ask(0)
-                assert client.reply(second).fields["sticky"] == expected
-                assert other.at < client.reply(second).at
-                assert client.reply(first).fields["sticky"] == "hit"
+        numbers = [client.send({"until": gate.path}, key="ann"), client.send({}, key="ann")]
+        assert client.ask({}).status == 200
+        wait_for_queue(cluster, 1)
+        gate.open()
+        assert [client.reply(number).fields["sticky"] for number in numbers] == ["hit", "hit"]
+
+
+def test_a_busy_worker_is_left_after_sticky_wait(gate):
+    options = ("-w", "2", "--sticky-wait", "300ms", *LONG_TIMEOUTS)
+    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+        cluster.wait_for_workers(2)
+        sent_at = time.monotonic()
+        first = client.send({"until": gate.path}, key="ann")
+        second = client.ask({}, key="ann")
+        gate.open()
+        assert (client.reply(first).fields["sticky"], second.fields["sticky"]) == ("hit", "moved")
+        assert second.at - sent_at >= 0.3

@@ -4,40 +4,39 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from balancer import Client
-from balancer.control.runtime_directory import control_path
+from tests.cluster.shared import (
+    LONG_TIMEOUTS,
+    ask_every_worker,
+    full_status,
+    wait_for_queue,
+    wait_until_all,
+)
 from tests.support.clients import asker, plain_client
 from tests.support.cluster import Cluster
 from tests.support.ports import free_address
-from tests.support.processes import PROJECT
-from tests.support.waiting import wait_until
+from tests.support.processes import running
+from tests.support.waiting import PATIENCE_S, wait_until
 
 Start = Callable[..., subprocess.Popen[bytes]]
-STRANGER = Path(__file__).with_name("stranger.py")
+PYZMQ_WORKER = Path(__file__).with_name("pyzmq_worker.py")
 
 
 @pytest.fixture
 def start() -> Iterator[Start]:
     """Starts Python programs and kills them in the end."""
-    processes = []
-
-    def start(*arguments: str) -> subprocess.Popen[bytes]:
-        processes.append(process := subprocess.Popen([sys.executable, *arguments], cwd=PROJECT))
-        return process
-
-    yield start
-    for process in processes:
-        process.kill()
-        process.wait()
+    with ExitStack() as stack:
+        yield lambda *arguments: stack.enter_context(running([sys.executable, *arguments]))
 
 
 @pytest.fixture
-def stranger(start: Start) -> Callable[..., subprocess.Popen[bytes]]:
-    return lambda address, deed="answer": start(str(STRANGER), address, deed)
+def pyzmq_worker(start: Start) -> Callable[..., subprocess.Popen[bytes]]:
+    return lambda address, deed="answer": start(str(PYZMQ_WORKER), address, deed)
 
 
 def static_pool(*endpoints: str, probe: bool = False) -> str:
@@ -53,12 +52,9 @@ def cluster_of(tmp_path: Path) -> Iterator[Callable[..., Cluster]]:
         file = tmp_path / "cluster.toml"
         file.write_text("\n".join(pools))
         options = ("--config", str(file), "--max-body", "200000", "--revive-grace", grace)
-        clusters.append(cluster := Cluster(*options))
+        clusters.append(cluster := Cluster(*options, *LONG_TIMEOUTS))
         cluster.start()
-        try:
-            wait_until(control_path(cluster.name).exists)
-        except AssertionError as error:
-            raise AssertionError(f"{error}\n{cluster.log()}") from None
+        full_status(cluster)
         cluster.wait_for_workers(workers)
         return cluster
 
@@ -72,26 +68,37 @@ def state_of(cluster: Cluster, name: str) -> str:
 
 
 @pytest.mark.parametrize("probe", [False, True])
-def test_a_worker_written_by_hand_answers(
-    stranger: Start, cluster_of: Callable[..., Cluster], probe: bool
+def test_a_worker_written_by_hand_answers_and_is_dialed_again_after_each_death(
+    pyzmq_worker: Start, cluster_of: Callable[..., Cluster], probe: bool
 ) -> None:
     address = free_address()
-    stranger(address)
+    process = pyzmq_worker(address)
     cluster = cluster_of(static_pool(address, probe=probe), workers=1)
     with plain_client(cluster.address) as client:
         reply = client.ask({"a": 1}, id="x")
-        assert reply.pop("body") == ["stranger", {"a": 1}]
+        assert reply.pop("body") == ["pyzmq", {"a": 1}]
         assert reply == {"status": 200, "worker": "static-1", "attempts": 1, "id": "x"}
     worker = cluster.worker("static-1")
     assert (worker["pid"], worker["endpoint"], worker["served"]) == (None, address, 1)
+    with plain_client(cluster.address) as client:
+        for number in range(2):
+            process.kill()
+            cluster.wait_for_log("worker static-1 is lost")
+            wait_until(lambda: state_of(cluster, "static-1") == "down")
+            process.wait()
+            process = pyzmq_worker(address)
+            cluster.wait_for_workers(1)
+            assert client.ask(number)["body"] == ["pyzmq", number]
 
 
 def test_a_worker_written_by_hand_gets_batches_if_it_says_so(
-    stranger: Start, cluster_of: Callable[..., Cluster]
+    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
 ) -> None:
     address = free_address()
-    stranger(address, "together")
-    cluster = cluster_of("batch_max = 8\n", static_pool(address, probe=True), workers=1)
+    pyzmq_worker(address, "together")
+    cluster = cluster_of(
+        "batch_max = 8\nbatch_wait = '100ms'\n", static_pool(address, probe=True), workers=1
+    )
     with Client(cluster.address) as client:
         sizes, requests = zip(*client.map(range(300)), strict=True)
     assert requests == tuple(range(300))
@@ -109,64 +116,38 @@ NO_ANSWERS = {
 }
 
 
-def test_what_is_no_answer_goes_to_the_next_endpoint(
-    stranger: Start, cluster_of: Callable[..., Cluster]
+def test_what_is_no_answer_goes_to_the_next_endpoint_and_an_error_does_not(
+    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
 ) -> None:
     """A reply above the hard limit ends the connection unread, which looks like a death."""
     first, second = free_address(), free_address()
-    stranger(first, "as told")
-    stranger(second)
+    pyzmq_worker(first, "as told")
+    pyzmq_worker(second)
     cluster = cluster_of(static_pool(first), static_pool(second), workers=2)
     with plain_client(cluster.address) as client:
         for deed, why in NO_ANSWERS.items():
             cluster.wait_for_workers(2)
             reply = client.ask(deed)
-            assert (reply["status"], reply["body"]) == (200, ["stranger", deed])
+            assert (reply["status"], reply["body"]) == (200, ["pyzmq", deed])
             assert [(t["worker"], t["why"]) for t in reply["tried"]] == [("static-1", why)]
             cluster.wait_for_workers(2)
             reply = client.ask("y")
-            assert (reply["worker"], reply["body"]) == ("static-1", ["stranger", "y"])
-
-
-def test_an_error_of_a_stranger_is_its_answer(
-    stranger: Start, cluster_of: Callable[..., Cluster]
-) -> None:
-    address = free_address()
-    stranger(address, "an error")
-    cluster = cluster_of(static_pool(address), workers=1)
-    with plain_client(cluster.address) as client:
-        reply = client.ask("x")
+            assert (reply["worker"], reply["body"]) == ("static-1", ["pyzmq", "y"])
+        reply = client.ask("an error")
     assert (reply["status"], reply["reason"]) == (500, "handler_error")
     assert reply["error"] == "ValueError: no good"
 
 
-@pytest.mark.parametrize("probe", [False, True])
-def test_an_endpoint_that_was_killed_is_dialed_again_when_it_is_back(
-    stranger: Start, cluster_of: Callable[..., Cluster], probe: bool
-) -> None:
-    address = free_address()
-    process = stranger(address)
-    cluster = cluster_of(static_pool(address, probe=probe), workers=1)
-    with plain_client(cluster.address) as client:
-        for number in range(2):
-            process.kill()
-            cluster.wait_for_log("worker static-1 is lost")
-            wait_until(lambda: state_of(cluster, "static-1") == "down")
-            process = stranger(address)
-            cluster.wait_for_workers(1)
-            assert client.ask(number)["body"] == ["stranger", number]
-
-
 def test_a_request_waits_for_an_endpoint_that_is_not_there_yet(
-    stranger: Start, cluster_of: Callable[..., Cluster]
+    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
 ) -> None:
     address = free_address()
-    cluster = cluster_of(static_pool(address), workers=0, grace="10s")
+    cluster = cluster_of(static_pool(address), workers=0, grace=f"{2 * PATIENCE_S}s")
     with plain_client(cluster.address) as client:
         client.send("early")
         wait_until(lambda: cluster.look()["queue"].get("length"))
-        stranger(address)
-        assert client.receive()["body"] == ["stranger", "early"]
+        pyzmq_worker(address)
+        assert client.receive()["body"] == ["pyzmq", "early"]
 
 
 def test_nobody_at_the_endpoint_is_503_no_workers(cluster_of: Callable[..., Cluster]) -> None:
@@ -177,11 +158,11 @@ def test_nobody_at_the_endpoint_is_503_no_workers(cluster_of: Callable[..., Clus
 
 
 def test_probe_keeps_out_who_does_not_answer_the_ping(
-    stranger: Start, cluster_of: Callable[..., Cluster]
+    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
 ) -> None:
     silent, other = free_address(), free_address()
-    stranger(silent, "nothing")
-    stranger(other)
+    pyzmq_worker(silent, "nothing")
+    pyzmq_worker(other)
     cluster = cluster_of(static_pool(silent, other, probe=True), workers=1)
     with asker(cluster.address) as client:
         replies = client.ask_at_once(4, "x")
@@ -199,15 +180,15 @@ def test_our_own_runtime_started_by_hand_is_an_endpoint(
         assert client.ask("by hand")["body"] == "by hand"
         assert client.ask(None)["reason"] == "exhausted"
         worker.terminate()
-        assert worker.wait(5) == 0
+        assert worker.wait(PATIENCE_S) == 0
         cluster.wait_for_log("worker static-1 is lost")
 
 
 def test_workers_of_both_kinds_serve_side_by_side(
-    stranger: Start, cluster_of: Callable[..., Cluster]
+    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
 ) -> None:
     address = free_address()
-    process = stranger(address)
+    process = pyzmq_worker(address)
     ours = '[[pool]]\nhandler = "workers.demo:server1"\nworkers = 1\n'
     cluster = cluster_of(ours, static_pool(address), workers=2)
     with plain_client(cluster.address) as client:
@@ -222,20 +203,20 @@ def test_workers_of_both_kinds_serve_side_by_side(
     assert names == ["server1-1", "static-1"]
 
 
-def test_a_reload_that_moves_endpoints_loses_nothing(
-    start: Start, cluster_of: Callable[..., Cluster], tmp_path: Path
-) -> None:
+def test_a_reload_that_moves_endpoints_loses_nothing(start, cluster_of, tmp_path, gate):
     first, second = free_address(), free_address()
     for address in (first, second):
         start("-m", "workers", "tests.cluster.jobs:work", "--bind", address)
     cluster = cluster_of(static_pool(first), workers=1)
     with asker(cluster.address) as client:
-        asked = [client.send({"sleep_s": 0.2}) for _ in range(8)]
-        cluster.wait_for_holder()
+        asked = [client.send({"until": gate.path}) for _ in range(8)]
+        wait_for_queue(cluster, 7)
         (tmp_path / "cluster.toml").write_text(f"max_body = 200000\n{static_pool(second, first)}")
         cluster.launcher.send_signal(signal.SIGHUP)
+        wait_until(lambda: len(cluster.look()["workers"]) == 2)
+        gate.open()
         replies = [client.reply(number) for number in asked]
         assert [(reply.status, reply.tried) for reply in replies] == [(200, [])] * 8
-        cluster.wait_for_workers(2)
-        replies = client.ask_at_once(4, {"sleep_s": 0.1})
+        wait_until_all(cluster, "idle")
+        replies = ask_every_worker(cluster, client, gate)
         assert {reply.worker for reply in replies} == {"static-1", "static-2"}

@@ -7,7 +7,6 @@ import select
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -17,19 +16,19 @@ from balancer.control.queries import ask
 from tests.support.cluster import run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 IN_THE_BACKGROUND = ("sh", "-c", 'stty tostop; set -m; "$@" & wait', "sh")
 AS_NOHUP_DOES = ("env", "--ignore-signal=HUP")
 
 
 @contextmanager
-def at_terminal(
-    name: str, *prefix: str, handlers: tuple[str, ...] = ()
-) -> Iterator[tuple[subprocess.Popen[bytes], int]]:
+def at_terminal(name: str, *prefix: str) -> Iterator[tuple[subprocess.Popen[bytes], int]]:
     """A cluster, the leader of a terminal's session, and the other end of that terminal."""
     ours, theirs = pty.openpty()
-    command = run_cluster_command(*handlers, "--name", name, "--bind", free_address())
+    command = run_cluster_command(
+        "workers.demo:echo", "-w", "2", "--name", name, "--bind", free_address()
+    )
     launcher = subprocess.Popen(
         ["setsid", "--ctty", *prefix, *command],
         cwd=PROJECT,
@@ -44,15 +43,17 @@ def at_terminal(
         for pid in process_tree(launcher.pid):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        launcher.wait(5)
+        launcher.wait()
 
 
 def read_until(terminal: int, text: bytes) -> None:
-    output, deadline = b"", time.monotonic() + 20
-    while text not in output and time.monotonic() < deadline:
+    output = bytearray()
+
+    def read() -> None:
         if select.select([terminal], [], [], 0.1)[0]:
-            output += os.read(terminal, 4096)
-    assert text in output, output
+            output.extend(os.read(terminal, 4096))
+
+    wait_until(lambda: text in output, what=repr(text), step=read)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it needs the tools of Linux")
@@ -64,24 +65,26 @@ def test_the_cluster_ends_with_its_terminal_unless_started_with_nohup(
     with at_terminal(name, *prefix) as (launcher, terminal):
         read_until(terminal, b"ready on")
         os.kill(launcher.pid, signal.SIGHUP)
-        read_until(terminal, b"reloaded: 3 workers")
+        read_until(terminal, b"reloaded: 2 workers")
         tree = process_tree(launcher.pid)
         os.close(terminal)
         if prefix:
             for _ in range(2):  # the second answer is given after the signal was seen to
-                assert not ask(name, "status")["cluster"]["draining"]
+                assert not ask(name, "status", PATIENCE_S)["cluster"]["draining"]
             launcher.terminate()
-        assert launcher.wait(10) == 0
-        wait_until(lambda: not any(map(is_alive, tree)), 5, "all have ended with it")
+        assert launcher.wait(PATIENCE_S) == 0
+        wait_until(lambda: not any(map(is_alive, tree)), what="all have ended with it")
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it needs the tools of Linux")
 def test_in_the_background_of_a_terminal_that_minds_it_writes_and_keeps_its_workers() -> None:
     """To write there brings the signal that takes a worker away, unless the writer blocks it."""
     name = f"terminal-{os.getpid()}-background"
-    handlers = ("workers.demo:echo", "-w", "2")
-    with at_terminal(name, *IN_THE_BACKGROUND, handlers=handlers) as (shell, terminal):
+    with at_terminal(name, *IN_THE_BACKGROUND) as (shell, terminal):
         read_until(terminal, b"echo-2      ready")
-        assert [worker["name"] for worker in ask(name, "status")["workers"]] == ["echo-1", "echo-2"]
-        ask(name, "stop")
-        assert shell.wait(10) == 0
+        assert [worker["name"] for worker in ask(name, "status", PATIENCE_S)["workers"]] == [
+            "echo-1",
+            "echo-2",
+        ]
+        ask(name, "stop", PATIENCE_S)
+        assert shell.wait(PATIENCE_S) == 0

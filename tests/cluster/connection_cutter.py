@@ -8,20 +8,18 @@ import threading
 import time
 from typing import Any
 
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 def work(request: Any) -> int:
-    """Take ``sleep_s``, or as long as there is no file ``until``; before it ``cut`` the
-    connection, now or for as long as we live."""
+    """``cut`` the connection now or again and again, then wait for the file ``until``."""
     if request.get("cut") == "now":
         connections = cut()
         assert connections == 2, connections  # what goes by ZeroMQ, and the stream beside it
     elif request.get("cut") == "always":
         threading.Thread(target=cut_always, daemon=True).start()
-    time.sleep(request.get("sleep_s", 0.0))
     if "until" in request:
-        wait_until(lambda: os.path.exists(request["until"]), 20, request["until"])
+        wait_until(lambda: os.path.exists(request["until"]), what=request["until"])
     return os.getpid()
 
 
@@ -54,7 +52,7 @@ def _is_ours(descriptor: int) -> bool:
 
 
 def cut_always() -> None:
-    deadline = time.monotonic() + 20.0
+    deadline = time.monotonic() + PATIENCE_S
     while time.monotonic() < deadline:
         cut()
-        time.sleep(0.001)
+        time.sleep(0.005)

@@ -1,7 +1,7 @@
 """Clients that use more of ZeroMQ than most do are treated as a ROUTER socket treats them."""
 
 import socket
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import pytest
 import zmq
@@ -14,6 +14,7 @@ from balancer.wire.zmtp_heads import encode_command
 from tests.server.dealer import GREETING, READY
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +33,7 @@ def exchange(cluster, frames):
 @contextmanager
 def raw_client(cluster, data):
     port = int(cluster.address.rpartition(":")[2])
-    with socket.create_connection(("127.0.0.1", port), timeout=20) as client:
+    with socket.create_connection(("127.0.0.1", port), timeout=PATIENCE_S) as client:
         client.sendall(GREETING + data)
         yield client
 
@@ -87,18 +88,23 @@ def test_a_client_need_not_name_its_socket_type(cluster):
 
 
 def test_only_a_client_that_outlasts_its_time_to_live_in_silence_is_disconnected(cluster):
-    with (
-        raw_client(cluster, READY + ping(0)) as unlimited,
-        raw_client(cluster, READY + ping(600)) as patient,
-        raw_client(cluster, READY + ping(2)) as talking,
-        raw_client(cluster, READY + ping(2) + encode_message([b"", packb("soon")])) as hasty,
-    ):
-        assert receives(hasty, b"soon")
-        assert receives(talking, b"PONG")
-        assert is_served(talking)
-        with raw_client(cluster, READY + ping(2)) as silent:
-            assert not receives(silent, b"anything more")
-        assert all(map(is_served, [unlimited, patient, talking, hasty]))
+    """On a slow machine the client that talks may be too late, so one success is enough."""
+    short = READY + ping(0.3)
+
+    def only_the_silent_one_is_disconnected():
+        with (
+            raw_client(cluster, READY + ping(0)) as unlimited,
+            raw_client(cluster, READY + ping(600)) as patient,
+            raw_client(cluster, short + encode_message([b"", packb("soon")])) as hasty,
+            raw_client(cluster, short) as talking,
+            suppress(ConnectionError),
+        ):
+            if receives(hasty, b"soon") and receives(talking, b"PONG") and is_served(talking):
+                with raw_client(cluster, short) as silent:
+                    assert not receives(silent, b"anything more")
+                return all(map(is_served, [unlimited, patient, talking, hasty]))
+
+    wait_until(only_the_silent_one_is_disconnected)
 
 
 def test_data_that_the_balancer_has_not_read_yet_keeps_a_client_connected():

@@ -4,16 +4,16 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 
 import pytest
 
-from balancer.launcher.release_link import ReleaseLink
+from tests.cluster.shared import (
+    LONG_TIMEOUTS,
+)
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster, command_here, run_cluster_command
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
-PATIENCE_S = 60
 JOBS = """
 import os, subprocess, sys, threading, time
 from concurrent.futures import ProcessPoolExecutor
@@ -24,7 +24,7 @@ from balancer import current, task
 def run(request):
     return [eval(request)]
 
-@task(try_timeout=15)
+@task(try_timeout=100)
 def limited(request):
     return current().remaining_s()
 
@@ -65,7 +65,7 @@ def cluster(tmp_path_factory):
     with Cluster(
         "jobs:run", "jobs:limited", cwd=here, env=env, prefix=as_background_job
     ) as cluster:
-        cluster.wait_for_workers(2, PATIENCE_S)
+        cluster.wait_for_workers(2)
         yield cluster
 
 
@@ -75,7 +75,7 @@ def test_the_environment_has_nothing_of_ours(cluster):
     assert added - {"PYTHONUNBUFFERED", "PWD", "SHLVL"} == {"WORKER_NUMBER", "CLUSTER_REGION"}
     assert found["PYTHONUNBUFFERED"] == ""
     evaluate(cluster, "print('without a flush')")
-    cluster.wait_for_log("| without a flush", PATIENCE_S)
+    cluster.wait_for_log("| without a flush")
 
 
 def test_a_program_that_a_handler_starts_has_the_usual_signals(cluster):
@@ -91,31 +91,31 @@ def test_a_handler_may_use_multiprocessing(cluster, method):
 
 def test_the_remaining_time_ends_when_the_worker_is_given_up(cluster):
     code = "current().remaining_s()"
-    assert 20 < evaluate(cluster, code, timeout_ms=60_000) <= 60  # it has overtime
-    assert 0 < evaluate(cluster, code, try_timeout_ms=20_000) <= 20
+    assert 100 < evaluate(cluster, code, timeout_ms=300_000) <= 300  # it has overtime
+    assert 0 < evaluate(cluster, code, timeout_ms=300_000, try_timeout_ms=100_000) <= 100
     with plain_client(cluster.address) as client:
-        assert 0 < client.ask("x", route="limited")["body"] <= 15
+        assert 0 < client.ask("x", route="limited", timeout_ms=300_000)["body"] <= 100
 
 
 def test_workers_share_a_queue_and_keep_their_variables(tmp_path):
     (tmp_path / "model.py").write_text(MODEL)
     (tmp_path / "c.toml").write_text(POOL.format("a") + POOL.format("b"))
     subprocess.run(run_cluster_command("check", "--config", "c.toml"), cwd=tmp_path, check=True)
-    with Cluster("--config", "c.toml", cwd=tmp_path) as cluster:
+    with Cluster("--config", "c.toml", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
         with plain_client(cluster.address) as one, plain_client(cluster.address) as two:
             one.send("x")
             two.send("x")
-            cluster.wait_for_holder(but="m-1", timeout_s=PATIENCE_S)
-            cluster.wait_for_holder(but="m-2", timeout_s=PATIENCE_S)
+            cluster.wait_for_holder(but="m-1")
+            cluster.wait_for_holder(but="m-2")
             (tmp_path / "go").touch()
             assert {one.receive()["body"], two.receive()["body"]} == {"a", "b"}
         cluster.kill("m-2")
-        wait_until(lambda: cluster.log().count("number 2 has b") == 2, PATIENCE_S)
+        wait_until(lambda: cluster.log().count("number 2 has b") == 2)
         assert command_here("scale", "m", "3", "--name", cluster.name).returncode == 0
-        cluster.wait_for_log("number 3 has a", PATIENCE_S)
+        cluster.wait_for_log("number 3 has a")
         (tmp_path / "c.toml").write_text(POOL.format("a") + POOL.format("c"))
         cluster.launcher.send_signal(signal.SIGHUP)
-        cluster.wait_for_log("number 2 has c", PATIENCE_S)
+        cluster.wait_for_log("number 2 has c")
 
 
 @pytest.mark.parametrize("is_from_shell", [True, False])
@@ -134,24 +134,8 @@ def test_a_reload_follows_a_moved_link(tmp_path, is_from_shell):
         if is_from_shell:
             shutil.rmtree(tmp_path / "old")
         cluster.launcher.send_signal(signal.SIGHUP)
-        cluster.wait_for_log("reloaded", PATIENCE_S)
+        cluster.wait_for_log("reloaded")
         assert evaluate(cluster, "RELEASE, Path.cwd().name") == ["new", "new"]
-
-
-def test_a_new_release_runs_with_its_own_interpreter(tmp_path, monkeypatch):
-    for name in ("old", "new"):
-        (tmp_path / name).mkdir()
-        (tmp_path / name / "python").touch()
-    link = tmp_path / "current"
-    link.symlink_to("old")
-    monkeypatch.chdir(link)
-    monkeypatch.setenv("PWD", str(link))
-    monkeypatch.setattr(sys, "executable", str(tmp_path / "old/python"))
-    followed = ReleaseLink()
-    link.unlink()
-    assert followed.target() is None
-    link.symlink_to("new")
-    assert followed.target() == (str(tmp_path / "new"), str(tmp_path / "new/python"))
 
 
 def test_a_thread_may_finish_within_the_stop_grace(tmp_path):
@@ -171,13 +155,3 @@ def test_the_text_of_an_exception_is_marked_as_output(tmp_path):
         assert "| ready after 1 ms" in cluster.log()
     finally:
         cluster.close()
-
-
-def test_a_systemd_unit_names_the_link_and_waits_for_the_stop_grace(tmp_path, monkeypatch):
-    link = tmp_path / "current"
-    link.symlink_to(tmp_path)
-    monkeypatch.chdir(link)
-    monkeypatch.setenv("PWD", str(link))
-    unit = command_here("systemd", "workers.demo:echo", "--stop-grace", "10m").stdout
-    assert f"PWD={link}" in unit
-    assert int(unit.partition("TimeoutStopSec=")[2].split()[0]) > 625

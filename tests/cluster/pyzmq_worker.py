@@ -1,4 +1,4 @@
-"""A REP worker as anybody may write it: ``python stranger.py ADDRESS [DEED]``, no line of ours."""
+"""A REP worker written with pyzmq alone: ``python pyzmq_worker.py ADDRESS [DEED]``."""
 
 import sys
 
@@ -31,6 +31,6 @@ while True:
     elif deed == "as told" and msgpack.unpackb(payload) in replies:
         socket.send_multipart(replies[msgpack.unpackb(payload)])
     elif deed in ("answer", "as told"):
-        socket.send(msgpack.packb(["stranger", payload and msgpack.unpackb(payload)]))
+        socket.send(msgpack.packb(["pyzmq", payload and msgpack.unpackb(payload)]))
     else:
         socket.send_multipart(replies[deed])

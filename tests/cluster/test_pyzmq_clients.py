@@ -8,18 +8,22 @@ import msgpack
 import pytest
 import zmq
 
+from tests.cluster.shared import (
+    LONG_TIMEOUTS,
+    totals,
+)
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster
 from tests.support.ports import free_address
+from tests.support.waiting import PATIENCE_S
 
 IN_FLIGHT = 500
-TIMEOUT_MS = 20_000
 Connect = Callable[[str], zmq.Socket[bytes]]
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with Cluster("workers.demo:echo", "-w", "2") as cluster:
+    with Cluster("workers.demo:echo", "-w", "2", *LONG_TIMEOUTS) as cluster:
         cluster.wait_for_workers(2)
         yield cluster
 
@@ -32,7 +36,7 @@ def dealer() -> Iterator[Connect]:
 
     def connect(address: str) -> zmq.Socket[bytes]:
         sockets.append(socket := context.socket(zmq.DEALER))
-        socket.rcvtimeo = TIMEOUT_MS
+        socket.rcvtimeo = int(PATIENCE_S * 1000)
         socket.connect(address)
         return socket
 
@@ -75,9 +79,11 @@ def proxy(backend_address: str) -> Iterator[str]:
 
     thread = threading.Thread(target=run)
     thread.start()
-    yield address
-    context.term()
-    thread.join()
+    try:
+        yield address
+    finally:
+        context.term()
+        thread.join()
 
 
 def test_a_plain_req_gets_its_answers(cluster: Cluster) -> None:
@@ -100,7 +106,7 @@ def test_a_client_that_introduces_itself_gets_each_answer_to_its_own_question(
     cluster: Cluster, kind: int, is_behind_proxy: bool
 ) -> None:
     """With ZMQ_PROBE_ROUTER it sends an empty frame as it connects; a proxy forwards that."""
-    refused = cluster.look()["totals"]["by_status"].get("400", 0)
+    refused = totals(cluster)["by_status"].get("400", 0)
     with ExitStack() as stack:
         address = stack.enter_context(proxy(cluster.address)) if is_behind_proxy else None
         client = stack.enter_context(context_socket(kind))
@@ -110,7 +116,7 @@ def test_a_client_that_introduces_itself_gets_each_answer_to_its_own_question(
         for question in range(5):
             client.send_multipart([*delimiter, msgpack.packb(question)])
             assert msgpack.unpackb(client.recv_multipart()[-1])["body"] == question
-    assert cluster.look()["totals"]["by_status"].get("400", 0) == refused
+    assert totals(cluster)["by_status"].get("400", 0) == refused
 
 
 @contextmanager
@@ -118,7 +124,7 @@ def context_socket(kind: int) -> Iterator[zmq.Socket[bytes]]:
     """A socket that is not connected yet, in a context of its own."""
     with zmq.Context() as context, context.socket(kind) as socket:
         socket.linger = 0
-        socket.rcvtimeo = TIMEOUT_MS
+        socket.rcvtimeo = int(PATIENCE_S * 1000)
         yield socket
 
 

@@ -5,10 +5,13 @@ from contextlib import ExitStack, closing, contextmanager
 
 import zmq
 
+from tests.cluster.shared import (
+    LONG_TIMEOUTS,
+)
 from tests.interop.runs import LONG_JOB_S
 from tests.server.old_workers import old_worker, sending, serving
 from tests.server.peers import peer
-from tests.support.clients import plain_client
+from tests.support.clients import asker
 from tests.support.cluster import Cluster, command_here
 from tests.support.ports import free_address
 from tests.support.waiting import wait_until
@@ -18,9 +21,9 @@ from tests.support.waiting import wait_until
 def cluster_of(directory, addresses, more=""):
     config = directory / "cluster.toml"
     config.write_text(f'[[pool]]\nname = "other"\nendpoints = {addresses}\n{more}')
-    with closing(Cluster("--config", str(config), "--try-timeout", "20s")) as cluster:
+    with closing(Cluster("--config", str(config), *LONG_TIMEOUTS)) as cluster:
         cluster.start()  # it is not ready before it has a worker
-        cluster.wait_for_log("worker other-1", 20)
+        cluster.wait_for_log("worker other-1")
         yield cluster
 
 
@@ -30,12 +33,9 @@ def test_old_workers_finish_jobs_that_outlast_the_heartbeat_timeout(tmp_path):
         addresses = [enter(serving(old_worker(version, LONG_JOB_S))) for version in (1, 2, 3)]
         cluster = enter(cluster_of(tmp_path, addresses))
         cluster.wait_for_workers(3)
-        clients = [enter(plain_client(cluster.address)) for _ in addresses]
-        for client in clients:
-            client.send("job")
-        replies = [client.receive() for client in clients]
-    assert [(reply.get("body"), reply["attempts"]) for reply in replies] == [("job", 1)] * 3
-    assert len({reply["worker"] for reply in replies}) == 3
+        replies = enter(asker(cluster.address)).ask_at_once(3, "job")
+    assert [(reply.body, reply.fields["attempts"]) for reply in replies] == [("job", 1)] * 3
+    assert len({reply.worker for reply in replies}) == 3
 
 
 def test_the_reason_follows_what_listens_at_the_address(tmp_path):
@@ -43,7 +43,7 @@ def test_the_reason_follows_what_listens_at_the_address(tmp_path):
     with cluster_of(tmp_path, [address], "probe = true") as cluster:
 
         def wait_for_status(text):
-            wait_until(lambda: text in command_here("status", "--name", cluster.name).stdout, 20)
+            wait_until(lambda: text in command_here("status", "--name", cluster.name).stdout)
 
         wait_for_status("no process listens at its address")
         with zmq.Context() as context, context.socket(zmq.PUB) as socket:
