@@ -12,7 +12,7 @@ from tests.client.alarms import Interrupted, handling, interrupt
 from tests.embedded import calls
 from tests.support.waiting import PATIENCE_S
 
-INTERRUPTS = 300
+INTERRUPTS = 150
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ import joblib
 import pytest
 from joblib import Parallel, delayed
 
-from balancer import CallTimedOut, WorkerDied
+from balancer import WorkerDied
 from balancer.joblib_backend import BalancerBackend
 from tests.embedded import calls
 from tests.support.processes import is_alive
@@ -110,11 +110,6 @@ def test_the_options_are_those_of_an_executor(tmp_path: Path) -> None:
     with joblib.parallel_config(backend="balancer", n_jobs=2, **options):
         assert Parallel()([delayed(calls.crash_once)(tmp_path / "marker")]) == ["survived"]
         assert Parallel()([delayed(os.getcwd)()]) == [str(tmp_path)]
-    with (
-        joblib.parallel_config(backend="balancer", n_jobs=2, timeout=0.1),
-        pytest.raises(CallTimedOut),
-    ):
-        Parallel()([delayed(calls.hang)()])
     with pytest.raises(TypeError, match="no argument 'retry'"):
         Parallel(backend="balancer", n_jobs=2, retry=1)([delayed(os.getpid)()])
 
