@@ -202,7 +202,11 @@ class WorkerSupervisor:
     def on_boot_error(self, slot: WorkerSlot, process: WorkerProcess, report: Report) -> None:
         """Handle a handler that could not be set up. Log the worker's own error, each one once."""
         is_successor = process is slot.processes.successor
-        if report["event"] == "unknown_handler" and not slot.was_ever_ready and not is_successor:
+        # A slot that was added during the start may report the error before the first ones do.
+        is_first = not is_successor or (
+            slot.processes.current is None and self._is_starting(slot.pool)
+        )
+        if report["event"] == "unknown_handler" and not slot.was_ever_ready and is_first:
             self._fail(report["error"], BAD_CONFIGURATION)
             return
         trace = report.get("traceback", report["error"])
@@ -222,13 +226,16 @@ class WorkerSupervisor:
         """Have every traceback logged again."""
         self._tracebacks.clear()
 
+    def _is_starting(self, pool: str) -> bool:
+        """Return True for a pool of the first configuration that has had no ready worker yet."""
+        was_ever_ready = any(slot.was_ever_ready for slot in self if slot.pool == pool)
+        return pool in self._first_pools and not was_ever_ready
+
     def _judge_boot_failure(self, pool: str, error: str) -> None:
         """End the cluster if every worker of the pool has failed to start and none ever did. A pool
         that a reload has added only stops that reload."""
-        of_pool = [slot for slot in self if slot.pool == pool]
-        was_ever_ready = any(slot.was_ever_ready for slot in of_pool)
-        has_failed = not was_ever_ready and self._boot_failed >= {slot.name for slot in of_pool}
-        if has_failed and pool in self._first_pools:
+        names = {slot.name for slot in self if slot.pool == pool}
+        if self._is_starting(pool) and self._boot_failed >= names:
             self._context.console.release()
             self._fail(f"no worker of pool '{pool}' could start: {error}", POOL_FAILED)
 

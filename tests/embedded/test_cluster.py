@@ -11,6 +11,7 @@ from balancer.control.runtime_directory import path_of
 from balancer.errors import ClusterFailed
 from tests.embedded import jobs
 from tests.embedded.programs import program
+from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
 
 
@@ -109,6 +110,27 @@ def test_a_script_without_a_guard_is_told_so(path: str, error: str, name: str) -
     assert last.endswith("if __name__ == '__main__':")
     assert "cannot start" not in errors
     wait_until(lambda: not path_of(f"{name}-{script.pid}-1").exists(), what="its end")
+
+
+SLOW_FIRST_WORKER = """
+import contextlib, os, time
+if __name__ != "__main__":
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(f"{__file__}.imported")
+        time.sleep(600)
+"""
+
+
+def test_a_worker_that_was_added_may_be_the_first_to_miss_the_guard(tmp_path) -> None:
+    path = tmp_path / "script.py"
+    path.write_text(
+        SLOW_FIRST_WORKER + (PROJECT / "tests/embedded/unguarded_executor.py").read_text()
+    )
+    with program(str(path)) as script:
+        first_line = script.stderr.readline()
+        assert "cannot start" not in first_line
+        assert "each worker process imports this script" in first_line
+        assert script.wait(PATIENCE_S) == 1
 
 
 @pytest.mark.parametrize("kind", ["Cluster", "Executor"])

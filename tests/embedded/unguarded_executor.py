@@ -6,5 +6,5 @@ sys.modules["cloudpickle"] = None  # type: ignore[assignment]
 
 from balancer import Executor  # noqa: E402
 
-with Executor(4) as executor:
+with Executor(2) as executor:
     print(list(executor.map(abs, range(100))))
