@@ -1,8 +1,8 @@
 """Full load on a cluster whose workers are replaced all the time: what its clients see of it.
 
 ``python -m tests.cluster.renewal [--seconds 12]`` prints a row for each way to replace them, beside
-one without any. No request may fail, move or run twice; the exit status is 1 if one does, or if
-p99 is above three times that of the undisturbed cluster.
+one without any. No request may fail, move or run twice; the exit status is 1 if one does, if no
+worker is replaced, or if p99 is above three times that of the undisturbed cluster.
 """
 
 import argparse
@@ -64,11 +64,13 @@ def main() -> int:
         undisturbed_s = undisturbed_s or p99_s
         ok = load.endings["200"]
         is_lossy = ok != load.sent or moved(load) > 0 or twice != 0
-        is_broken = is_broken or is_lossy or p99_s > P99_FACTOR_MAX * undisturbed_s
+        is_idle = bool(options or reload) and processes <= WORKERS
+        is_broken = is_broken or is_lossy or is_idle or p99_s > P99_FACTOR_MAX * undisturbed_s
         print(
             f"{name:26} {ok:>4}/{load.sent:<4} {moved(load):>6} {twice:>6} "
             f"{processes:>9} {p50_s * 1000:>7.1f} {p99_s * 1000:>7.1f} {longest_s * 1000:>8.1f}"
-            f"  {p99_s / undisturbed_s:.1f} x{'  BROKEN' if is_lossy else ''}",
+            f"  {p99_s / undisturbed_s:.1f} x{'  BROKEN' if is_lossy else ''}"
+            f"{'  NOBODY WAS REPLACED' if is_idle else ''}",
             flush=True,
         )
     return int(is_broken)

@@ -94,7 +94,7 @@ _ASK_TO_SPIN = """
 import sys
 from balancer.client import Client
 with Client(sys.argv[1], key=sys.argv[2]) as client:
-    print(client.send("spin", timeout=60, try_timeout=1).reason)
+    print(client.send("spin", timeout=8, try_timeout=1).reason)
 """
 
 
