@@ -61,11 +61,13 @@ class Api:
         time.sleep(request)
         return request
 
-    def write_late(self, request: str) -> None:
-        """Write to the file, then work for a second."""
+    def hold(self, request: str) -> str:
+        """Write to the file, and return its path once there is a file ``release`` beside it."""
         with Path(request).open("a") as file:
             file.write("x")
-        time.sleep(1)
+        while not Path(request).with_name("release").exists():
+            time.sleep(0.01)
+        return request
 
     def write_down(self, request: list[str]) -> None:
         path, text = request

@@ -4,58 +4,29 @@ import contextlib
 import http.client
 import json
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from tests.support.cluster import Cluster
+from tests.support.http import HttpClient
 from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 API = "tests.http_gateway.handlers:Api"
-SMALL_BUFFER_BYTES = 4096
+LONG_TIMEOUTS = ("--deadline=5m", "--try-timeout=4m", "--drain-timeout=5m")
+"""Options of a cluster whose timeouts no test outlasts."""
+SMALL_BUFFER_BYTES = 128 * 1024
+"""With less than a segment on loopback, 64 KiB, TCP would pause again and again."""
 
 
-@dataclass(frozen=True)
-class Answer:
-    status: int
-    headers: Mapping[str, str]
-    body: bytes
-
-    @property
-    def json(self) -> Any:
-        return json.loads(self.body)
-
-
-class Gateway:
+class Gateway(HttpClient):
     """The HTTP side of a running cluster."""
 
     def __init__(self, cluster: Cluster, port: int) -> None:
+        super().__init__(port)
         self.cluster = cluster
-        self.port = port
-        self.host = f"127.0.0.1:{port}"
-
-    def request(
-        self, method: str, path: str, headers: Mapping[str, str] | None = None, body: bytes = b""
-    ) -> Answer:
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
-        try:
-            connection.request(method, path, body or None, dict(headers or {}))
-            response = connection.getresponse()
-            head = {name.lower(): value for name, value in response.getheaders()}
-            return Answer(response.status, head, response.read())
-        finally:
-            connection.close()
-
-    def get(self, path: str, **headers: str) -> Answer:
-        """Headers are named with underscores."""
-        return self.request("GET", path, _named(headers))
-
-    def post(self, path: str, value: Any, **headers: str) -> Answer:
-        """Send the value as JSON, or bytes as they are."""
-        body = value if isinstance(value, bytes) else json.dumps(value).encode()
-        return self.request("POST", path, _named(headers), body)
 
     @contextmanager
     def stream(
@@ -72,21 +43,23 @@ class Gateway:
                 response.begin()
                 yield response
 
-    def connect(self) -> socket.socket:
-        return socket.create_connection(("127.0.0.1", self.port), timeout=10)
-
     def pid(self) -> int:
         """The process of the gateway, or 0."""
-        launcher = self.cluster.launcher.pid
-        for pid in Path(f"/proc/{launcher}/task/{launcher}/children").read_text().split():
-            with contextlib.suppress(FileNotFoundError):  # it has ended since
-                if b"balancer.http_gateway" in Path(f"/proc/{pid}/cmdline").read_bytes():
-                    return int(pid)
-        return 0
+        return pid_of(self.cluster, "balancer.http_gateway")
+
+    def totals(self) -> dict[str, Any]:
+        """The figures of the balancer. A status lacks them if the balancer answers late."""
+        return wait_until(lambda: self.cluster.look()["totals"], what="the balancer's figures")
 
 
-def _named(headers: Mapping[str, str]) -> dict[str, str]:
-    return {name.replace("_", "-"): value for name, value in headers.items()}
+def pid_of(cluster: Cluster, module: str) -> int:
+    """The child of the launcher that runs this module, or 0."""
+    launcher = cluster.launcher.pid
+    for pid in Path(f"/proc/{launcher}/task/{launcher}/children").read_text().split():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has ended since
+            if module.encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
+                return int(pid)
+    return 0
 
 
 @contextmanager

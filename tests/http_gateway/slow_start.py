@@ -1,11 +1,13 @@
-"""A handler whose module takes seconds to import, as a large model does."""
+"""A handler whose module is imported only when the file that ``RELEASE`` names exists."""
 
+import os
 import time
 from typing import Any
 
 from balancer import task
 
-time.sleep(4)
+while not os.path.exists(os.environ["RELEASE"]):
+    time.sleep(0.01)
 
 
 @task

@@ -8,13 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.http_gateway.running import Gateway, gateway
+from tests.http_gateway.running import LONG_TIMEOUTS, Gateway, gateway
 from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
 def api() -> Iterator[Gateway]:
-    with gateway("tests.http_gateway.handlers:Streams", "-w", "2") as running:
+    with gateway(
+        "tests.http_gateway.handlers:Streams", "-w", "1", *LONG_TIMEOUTS, workers=1
+    ) as running:
         yield running
 
 
@@ -49,7 +51,7 @@ def test_a_client_that_leaves_ends_its_stream_and_the_request_behind_it(
         connection.sendall(b"".join(request(api, "/large", str(file), accept) for file in files))
         connection.recv(1)
     wait_until(lambda: files[0].read_text().endswith("closed\n"), what="the end of the stream")
-    api.cluster.wait_for_workers(2)
+    assert api.post("/whole", 1).status == 200
     assert not files[1].exists()
 
 

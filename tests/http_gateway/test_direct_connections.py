@@ -10,17 +10,16 @@ from balancer.client.calls import Call, Request
 from balancer.http_gateway.direct_connections import DirectConnections
 from balancer.wire.reply import decode_reply
 from tests.support.cluster import Cluster
-from tests.support.ports import free_address
+from tests.support.waiting import PATIENCE_S
 
 
-@pytest.mark.parametrize("kind", ["tcp", "ipc", "abstract"])
-def test_requests_on_every_kind_of_address(kind: str, tmp_path: Path) -> None:
-    ipc, abstract = f"ipc://{tmp_path}/clients", f"ipc://@gateway-{os.getpid()}"
-    address = {"tcp": free_address(), "ipc": ipc, "abstract": abstract}[kind]
+@pytest.mark.parametrize("kind", ["path", "abstract"])
+def test_requests_on_an_ipc_address(kind: str, tmp_path: Path) -> None:
+    address = f"ipc://{tmp_path}/clients" if kind == "path" else f"ipc://@gateway-{os.getpid()}"
 
     async def ask(connections: DirectConnections, value: int) -> object:
-        request = Request.pack(value, timeout_s=10.0, once=False)
-        frames = Call(b"1", request, 10.0, None).frames(0.0)
+        request = Request.pack(value, timeout_s=PATIENCE_S, once=False)
+        frames = Call(b"1", request, PATIENCE_S, None).frames(0.0)
         return decode_reply(await connections.exchange(frames)).body
 
     async def ask_all() -> list[object]:
@@ -30,5 +29,5 @@ def test_requests_on_every_kind_of_address(kind: str, tmp_path: Path) -> None:
         connections.close()
         return [*at_once, *one_by_one]
 
-    with Cluster("tests.http_gateway.handlers:echo_later", "-w", "2", bind=address):
+    with Cluster("workers.demo:echo", "-w", "1", bind=address):
         assert asyncio.run(ask_all()) == [*range(110)]

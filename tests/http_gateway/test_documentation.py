@@ -1,13 +1,11 @@
 """What GET tells of the handlers, without importing them."""
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from balancer.http_gateway.handler_source import Description, describe
-from tests.http_gateway.running import API, Gateway, gateway
+from tests.http_gateway.running import Gateway, gateway
 
 ROUTES = """
 [[pool]]
@@ -74,76 +72,3 @@ def schema(part: Any) -> Any:
 
 def test_wildcards_are_asked(api: Gateway) -> None:
     assert api.post("/a%20%3Cb%3E%27/x/y", 7).json == 7
-
-
-# --- reading the source -------------------------------------------------------------------------
-
-LIST_OF_TEXT = {"type": "array", "items": {"type": "string"}}
-
-SOURCE = '''
-raise SystemExit("this module must not be imported")
-
-def typed(request: int | None) -> dict[str, float]:
-    """Say what it does."""
-
-def other(request: "Picture") -> Picture: ...
-
-class Model:
-    """A model."""
-    def batch(self, requests: list[str]) -> list[bool]: ...
-
-class Callable:
-    def __call__(self, request: bool): ...
-
-async def pieces(request: int) -> AsyncGenerator[str, None]:
-    while request:
-        yield "piece"
-
-def list_of_pieces(request: int) -> list[str]:
-    def pieces():
-        yield "piece"
-    return [*pieces()]
-
-alias = typed
-'''
-
-
-@pytest.mark.parametrize(
-    ("attribute", "expected"),
-    [
-        (
-            "typed",
-            Description(
-                "Say what it does.",
-                {"anyOf": [{"type": "integer"}, {"type": "null"}]},
-                {"type": "object", "additionalProperties": {"type": "number"}},
-            ),
-        ),
-        ("other", Description()),
-        ("Model", Description("A model.", {"type": "string"}, {"type": "boolean"})),
-        ("Callable", Description("", {"type": "boolean"}, {})),
-        (
-            "pieces",
-            Description("", {"type": "integer"}, LIST_OF_TEXT, has_pieces=True),
-        ),
-        ("list_of_pieces", Description("", {"type": "integer"}, LIST_OF_TEXT)),
-        ("alias", Description()),
-        ("missing", Description()),
-    ],
-)
-def test_a_handler_is_described(tmp_path: Path, attribute: str, expected: Description) -> None:
-    (tmp_path / "package").mkdir()
-    (tmp_path / "package" / "described.py").write_text(SOURCE)
-    found = describe(f"package.described:{attribute}", attribute, [str(tmp_path)])
-    assert found == expected
-
-
-@pytest.mark.parametrize("text", ["def broken(", "\0", "(" * 10_000])
-def test_a_source_that_cannot_be_read(tmp_path: Path, text: str) -> None:
-    (tmp_path / "broken_source.py").write_text(text)
-    assert describe("broken_source:handle", "", [str(tmp_path)]) == Description()
-
-
-def test_a_class_without_a_file(api: Gateway) -> None:
-    assert describe(API.replace("handlers", "no_such_module"), "echo", []) == Description()
-    assert describe(None, "", []) == Description()

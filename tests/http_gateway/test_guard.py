@@ -1,12 +1,14 @@
 """Which requests are refused: those of other web pages, and those above a limit."""
 
 import http.client
+import json
 import socket
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 
-from tests.http_gateway.running import API, Gateway, gateway
+from tests.http_gateway.running import API, LONG_TIMEOUTS, Gateway, gateway
 from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
@@ -16,7 +18,7 @@ CONNECTIONS_MAX = 500
 @pytest.fixture(scope="module")
 def api() -> Iterator[Gateway]:
     limits = ("--max-body", "1MiB", "--queue-limit-bytes", "1MiB")
-    with gateway(API, "-w", "2", *limits) as running:
+    with gateway(API, "-w", "1", *limits, *LONG_TIMEOUTS, workers=1) as running:
         yield running
 
 
@@ -104,44 +106,38 @@ def test_chunks_that_are_none_end_the_request(api: Gateway) -> None:
 def test_the_bodies_of_all_requests_have_a_limit(api: Gateway) -> None:
     """Another one is refused while they fill it, and accepted after that."""
     with api.connect() as connection:
-        connection.sendall(head(api, f"Content-Length: {MIB}") + b"[")
-        wait_until(lambda: api.post("/echo", 1).status == 503, what="the limit is reached")
+        connection.sendall(head(api, f"Content-Length: {MIB}", "Expect: 100-continue"))
+        assert connection.recv(100).startswith(b"HTTP/1.1 100")
         answer = api.post("/echo", 1)
-        assert answer.json["reason"] == "queue_full"
+        assert (answer.status, answer.json["reason"]) == (503, "queue_full")
         assert "raise --queue-limit-bytes" in answer.json["error"]
         assert answer.headers["retry-after"] == "1"
     wait_until(lambda: api.post("/echo", 1).status == 200, what="the room is free again")
 
 
-def test_a_client_that_hangs_up_ends_its_request(api: Gateway) -> None:
-    before = api.cluster.look()["totals"]["clients_gone"]
-    connection = api.connect()
-    connection.sendall(head(api, "Content-Length: 2").replace(b"/echo", b"/sleep") + b"20")
-    api.cluster.wait_for_holder()
-    connection.close()
-    wait_until(
-        lambda: api.cluster.look()["totals"]["clients_gone"] == before + 1,
-        what="the request is dropped",
-    )
+def held_request(api, folder):
+    body = json.dumps(str(folder / "held")).encode()
+    return head(api, f"Content-Length: {len(body)}").replace(b"/echo", b"/hold") + body
+
+
+def test_a_client_that_hangs_up_ends_its_request(api, tmp_path):
+    before = api.totals()["clients_gone"]
+    with api.connect() as connection:
+        connection.sendall(held_request(api, tmp_path))
+        wait_until((tmp_path / "held").exists)
+    wait_until(lambda: api.totals()["clients_gone"] == before + 1, what="the request is dropped")
+    (tmp_path / "release").touch()
     assert api.post("/echo", 1).status == 200
 
 
-def test_more_connections_than_there_may_be(api: Gateway) -> None:
+def test_more_connections_than_there_may_be(api, tmp_path):
     """The one above the limit is told so. When the others hang up, none of them is left."""
-    request = head(api, "Content-Length: 2").replace(b"/echo", b"/sleep") + b"20"
-    connections = [api.connect() for _ in range(CONNECTIONS_MAX)]
-    try:
-        for connection in connections:
-            connection.sendall(request)
-        wait_until(lambda: open_requests(api) == CONNECTIONS_MAX, what="all are open")
+    with ExitStack() as connections:
+        for _ in range(CONNECTIONS_MAX):
+            connections.enter_context(api.connect()).sendall(held_request(api, tmp_path))
+        wait_until(lambda: api.totals()["open"] == CONNECTIONS_MAX, what="all are open")
         answer = api.post("/echo", 1)
         assert answer.status == 503
         assert answer.json["error"] == "500 connections are in use: try again later"
-    finally:
-        for connection in connections:
-            connection.close()
-    wait_until(lambda: open_requests(api) == 0, what="all are withdrawn")
-
-
-def open_requests(api: Gateway) -> int:
-    return int(api.cluster.look()["totals"]["open"])
+    wait_until(lambda: api.totals()["open"] == 0, what="all are withdrawn")
+    (tmp_path / "release").touch()

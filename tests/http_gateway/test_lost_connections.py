@@ -6,6 +6,7 @@ import socket
 import pytest
 
 from balancer.http_gateway.direct_connections import DirectConnections
+from tests.support.waiting import PATIENCE_S
 
 
 @pytest.mark.parametrize("iterations", range(8))
@@ -16,7 +17,7 @@ def test_the_balancer_may_die_at_any_step_of_connecting(iterations):
             request = asyncio.create_task(connections.exchange([b"1", b"", b"\x01"]))
             for _ in range(iterations):
                 await asyncio.sleep(0)
-        await asyncio.wait_for(request, 10)
+        await asyncio.wait_for(request, PATIENCE_S)
 
     with pytest.raises(ConnectionError):
         asyncio.run(exchange())

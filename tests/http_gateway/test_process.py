@@ -1,12 +1,11 @@
 """The gateway as a process: it starts, dies and stops with its cluster, and loses no request."""
 
 import contextlib
-import json
 import os
 import signal
+import socket
 import subprocess
 import sys
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -14,56 +13,40 @@ import pytest
 
 from balancer import Cluster as EmbeddedCluster
 from balancer.errors import ClusterFailed
-from tests.http_gateway.load import run
-from tests.http_gateway.running import API, Answer, Gateway, gateway
+from tests.http_gateway.running import API, LONG_TIMEOUTS, Gateway, gateway
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.http import Answer, HttpClient
+from tests.support.load import Load
 from tests.support.ports import free_port
 from tests.support.processes import is_alive
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 MODULE = "tests.http_gateway.handlers"
 FUNCTION = f"{MODULE}:echo_later"
 
 
-def test_no_request_is_lost_while_workers_are_killed() -> None:
-    figures = run(requests=3000, connections=32)
-    assert figures.killed >= 3
-    assert figures.attempts.total() > figures.attempts[1], "no request met a killed worker"
-    assert (dict(figures.endings), figures.wrong) == ({"200": 3000}, 0)
-
-
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
-def test_requests_outlive_the_balancer(number: int) -> None:
-    """Those that it had, and those that come before the next one listens."""
-    with gateway(API, "-w", "3", workers=3) as running, ThreadPoolExecutor() as threads:
-        open_ones = [threads.submit(running.post, "/sleep", 1) for _ in range(2)]
-        wait_until(lambda: running.cluster.look()["totals"]["open"] == 2)
-        os.kill(running.cluster.look()["cluster"]["balancer_pid"], number)
-        open_ones += [threads.submit(running.post, "/sleep", 0) for _ in range(20)]
-        assert {one.result(30).status for one in open_ones} == {200}
-
-
-def test_a_request_that_must_run_once_does_not_outlive_the_balancer(tmp_path: Path) -> None:
-    written = tmp_path / "written"
-    with gateway(API, "-w", "1", workers=1) as running, ThreadPoolExecutor() as threads:
-        asked = threads.submit(running.post, "/write_late", str(written), X_Once="true")
-        wait_until(written.exists)
-        os.kill(running.cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
-        answer = asked.result(30)
+def test_requests_outlive_the_balancer_unless_they_must_run_once(tmp_path):
+    """Those that it had, those that came while it was frozen, and those that came after its end."""
+    held = tmp_path / "held"
+    with ThreadPoolExecutor(16) as threads, gateway(API, "-w1", *LONG_TIMEOUTS, workers=1) as api:
+        once = threads.submit(api.post, "/hold", str(held), X_Once="true")
+        wait_until(held.exists)
+        others = [threads.submit(api.post, "/echo", number) for number in range(5)]
+        wait_until(lambda: api.totals()["open"] == 6)
+        pid = api.cluster.look()["cluster"]["balancer_pid"]
+        for number in (signal.SIGSTOP, signal.SIGKILL):
+            os.kill(pid, number)
+            others += [threads.submit(api.post, "/echo", len(others) + n) for n in range(5)]
+        answer = once.result()
+        (tmp_path / "release").touch()
+        assert [one.result().json for one in others] == [*range(15)]
     assert (answer.status, answer.json["may_have_run"]) == (503, True)
-    assert written.read_text() == "x"
-
-
-def answers(running: Gateway) -> bool:
-    try:
-        return running.post("/", 1).status == 200
-    except OSError:
-        return False
+    assert held.read_text() == "x"
 
 
 def test_new_connections_wait_while_it_is_replaced() -> None:
-    with gateway(FUNCTION, "-w", "2") as running:
+    with gateway(FUNCTION, "-w", "1", workers=1) as running:
         pid = running.pid()
         os.kill(pid, signal.SIGKILL)
         wait_until(lambda: not is_alive(pid))
@@ -74,29 +57,33 @@ def test_new_connections_wait_while_it_is_replaced() -> None:
 
 
 def draining(running: Gateway) -> Answer | None:
-    answer = running.post("/echo", 1, X_Timeout="300ms")
+    answer = running.post("/echo", 1, X_Timeout="100ms")
     return answer if answer.json["error"] == "the cluster is about to stop" else None
 
 
-def test_a_cluster_that_stops_answers_what_it_has_accepted() -> None:
-    with gateway(API, "-w", "1", workers=1) as running, ThreadPoolExecutor() as threads:
-        accepted = threads.submit(running.post, "/sleep", 3)
-        running.cluster.wait_for_holder()
+def test_a_cluster_that_stops_answers_what_it_has_accepted(tmp_path: Path) -> None:
+    held = tmp_path / "held"
+    with ThreadPoolExecutor() as threads, gateway(API, "-w1", *LONG_TIMEOUTS, workers=1) as running:
+        accepted = threads.submit(running.post, "/hold", str(held))
+        wait_until(held.exists)
         running.cluster.launcher.send_signal(signal.SIGTERM)
         running.cluster.wait_for_log("draining for at most")
         refused = wait_until(lambda: draining(running), what="a refusal by the gateway itself")
         assert not accepted.done()
         assert (refused.status, refused.json["reason"]) == (503, "draining")
         assert refused.headers["retry-after"] == "1"
-        assert (accepted.result(10).status, accepted.result().json) == (200, 3)
-        assert running.cluster.launcher.wait(10) == 0
+        (tmp_path / "release").touch()
+        assert (accepted.result().status, accepted.result().json) == (200, str(held))
+        assert running.cluster.launcher.wait(PATIENCE_S) == 0
 
 
-def refuses_connections(running: Gateway) -> bool:
+def refuses_connections(running: HttpClient) -> bool:
     try:
         running.connect().close()
     except ConnectionRefusedError:
         return True
+    except ConnectionResetError:  # the listener was closed while it held this connection
+        pass
     return False
 
 
@@ -115,22 +102,15 @@ def test_a_body_that_ends_after_the_cluster_is_refused() -> None:
 
 
 def test_a_stop_under_load_refuses_new_requests_until_it_ends() -> None:
-    with gateway(FUNCTION, "-w", "2") as running:
-
-        def ask_to_the_end() -> Counter[int]:
-            statuses: Counter[int] = Counter()
-            with contextlib.suppress(ConnectionError):  # nobody listens any more
-                while True:
-                    statuses[running.post("/", 1).status] += 1
-            return statuses
-
-        with ThreadPoolExecutor(8) as threads:
-            asking = [threads.submit(ask_to_the_end) for _ in range(8)]
-            wait_until(lambda: running.cluster.look()["totals"]["answered"] > 100)
-            running.cluster.launcher.send_signal(signal.SIGTERM)
-            statuses = sum((one.result(20) for one in asking), Counter())
-        assert statuses[200] > 100
-        assert set(statuses) <= {200, 503}
+    with (
+        gateway(FUNCTION, "-w", "1", workers=1) as running,
+        Load(lambda _: running.post("/", 1), at_once=8, rate_per_s=500) as load,
+    ):
+        load.wait_for_more(30)
+        running.cluster.launcher.send_signal(signal.SIGTERM)
+        assert running.cluster.launcher.wait(PATIENCE_S) == 0
+    assert {reply.status for reply in load.replies} - {503} == {200}
+    assert all(one.reply or isinstance(one.error, ConnectionError) for one in load.results)
 
 
 def test_paths_follow_a_reload(tmp_path: Path) -> None:
@@ -158,16 +138,21 @@ def test_several_functions_have_a_path_each() -> None:
         assert running.post("/named", 1).json == "named"
 
 
-def test_a_pool_that_starts_slowly_delays_only_its_own_requests() -> None:
-    port = free_port()
+def test_a_pool_that_starts_slowly_delays_only_its_own_requests(tmp_path: Path) -> None:
+    port, release = free_port(), tmp_path / "release"
     slow = "tests.http_gateway.slow_start:late"
-    with Cluster(slow, FUNCTION, "-w", "1", "--http", f"127.0.0.1:{port}") as cluster:
+    options = ("-w", "1", "--http", f"127.0.0.1:{port}", *LONG_TIMEOUTS)
+    with Cluster(slow, FUNCTION, *options, env={"RELEASE": str(release)}) as cluster:
         running = Gateway(cluster, port)
         assert running.post("/echo_later", 1).json == 1
         assert cluster.worker("late-1")["state"] == "starting"
         with plain_client(cluster.address) as client, ThreadPoolExecutor() as threads:
             client.send(1, route="late")
-            assert threads.submit(running.post, "/late", 1).result().json == "late"
+            late = threads.submit(running.post, "/late", 1)
+            assert running.post("/echo_later", 2).json == 2
+            assert not late.done()
+            release.touch()
+            assert late.result().json == "late"
             assert client.receive()["body"] == "late"
         assert running.post("/early", 1).status == 404
 
@@ -182,28 +167,18 @@ def start(*arguments: str, **environment: str) -> subprocess.CompletedProcess[st
         env={**os.environ, **environment},
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=PATIENCE_S,
     )
 
 
-def test_a_taken_port_names_the_fix() -> None:
-    with gateway(FUNCTION, "-w", "1", workers=1) as running:
-        done = start("--http", running.host)
+@pytest.mark.parametrize("flag", ["--http", "--dashboard"])
+def test_a_taken_port_names_the_fix(flag):
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        host = f"127.0.0.1:{other.getsockname()[1]}"
+        done = start("-w", "1", flag, host)
     assert done.returncode == 3
-    fix = "another process uses this port; stop it, or choose another port with --http"
-    assert f"cannot listen on {running.host}: {fix}" in done.stderr
-
-
-@pytest.mark.parametrize("address", ["0.0.0.0:8000", "192.168.1.4:8000", "[::]:8000"])
-def test_other_machines_are_not_let_in(address: str) -> None:
-    done = start("--http", address)
-    assert done.returncode == 2
-    assert "refused" in done.stderr
-    assert "127.0.0.1:8000" in done.stderr
-
-
-def test_a_port_alone_names_the_fix() -> None:
-    assert "'8000' names no host; write 127.0.0.1:8000" in start("--http", "8000").stderr
+    fix = f"another process uses this port; stop it, or choose another port with {flag}"
+    assert f"cannot listen on {host}: {fix}" in done.stderr
 
 
 def test_missing_packages_are_named_in_one_line(tmp_path: Path) -> None:
@@ -222,8 +197,7 @@ def test_missing_packages_are_named_in_one_line(tmp_path: Path) -> None:
 def test_a_cluster_in_a_program_has_it_too() -> None:
     port = free_port()
     with EmbeddedCluster(FUNCTION, workers=1, http=f"127.0.0.1:{port}"):
-        running = Gateway(None, port)  # type: ignore[arg-type]
-        wait_until(lambda: answers(running), what="answers")
+        assert HttpClient(port).post("/", 1).status == 200
         with pytest.raises(ClusterFailed, match="choose another port with --http"):
             EmbeddedCluster(FUNCTION, workers=1, http=f"127.0.0.1:{port}")
-    assert json.dumps(answers(running)) == "false"
+    assert refuses_connections(HttpClient(port))

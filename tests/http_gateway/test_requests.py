@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from tests.http_gateway.running import API, Gateway, gateway
+from tests.http_gateway.running import API, LONG_TIMEOUTS, Gateway, gateway
 
 
 @pytest.fixture(scope="module")
 def api() -> Iterator[Gateway]:
-    with gateway(API, "-w", "2", "--max-body", "1MiB", "--strikes", "2") as running:
+    with gateway(API, "-w", "2", "--max-body", "1MiB", "--strikes", "2", *LONG_TIMEOUTS) as running:
         yield running
 
 
@@ -122,8 +122,9 @@ def test_an_unknown_path_names_those_that_exist(api: Gateway) -> None:
 # --- options ------------------------------------------------------------------------------------
 
 
-def test_a_timeout(api: Gateway) -> None:
-    answer = api.post("/sleep", 5, X_Timeout="300ms")
+def test_a_timeout(api: Gateway, tmp_path: Path) -> None:
+    answer = api.post("/hold", str(tmp_path / "held"), X_Timeout="100ms")
+    (tmp_path / "release").touch()
     assert (answer.status, answer.json["reason"]) == (504, "deadline")
 
 

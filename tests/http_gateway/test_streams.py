@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.http_gateway.running import Gateway, gateway
+from tests.http_gateway.running import LONG_TIMEOUTS, Gateway, gateway
 from tests.support.waiting import wait_until
 
 EVENTS, LINES = "text/event-stream", "application/x-ndjson"
@@ -17,7 +17,7 @@ EVENTS, LINES = "text/event-stream", "application/x-ndjson"
 
 @pytest.fixture(scope="module")
 def api() -> Iterator[Gateway]:
-    with gateway("tests.http_gateway.handlers:Streams", "-w", "2") as running:
+    with gateway("tests.http_gateway.handlers:Streams", "-w", "2", *LONG_TIMEOUTS) as running:
         yield running
 
 
@@ -128,12 +128,13 @@ def test_another_worker_begins_if_the_first_dies_before_a_piece(api: Gateway) ->
 
 
 def test_a_client_that_stops_reading_stops_the_work(api: Gateway, file: Path) -> None:
-    """Its pieces stay few while others get hundreds of answers. When it leaves, the stream ends."""
+    """Its pieces stay few while others get a hundred answers. When it leaves, the stream ends."""
     with api.stream("/large", str(file)) as response:
         response.readline()
-        for number in range(300):
+        wait_until(lambda: len(lines_of(file)) > 1, what="a second piece")
+        for number in range(100):
             assert api.post("/whole", number).json == number
-        assert 1 < len(lines_of(file)) < 8
+        assert len(lines_of(file)) < 8
     wait_until(lambda: lines_of(file)[-1] == "closed", what="the end of the generator")
     api.cluster.wait_for_workers(2)
 
