@@ -14,8 +14,8 @@ from typing import Any
 
 from balancer.control.channel import Message, listen
 from balancer.control.runtime_directory import RuntimeDirectory
+from tests.support.waiting import PATIENCE_S
 
-PATIENCE_S = 5.0
 _numbers = count(1)
 _ORDERS = {
     "drain": ("takes nothing new", "drained", "drained by hand"),
@@ -206,7 +206,7 @@ class FakeCluster:
                 question = json.loads(line)
                 with self._lock:
                     self.asked.append(question)
-                    if not self.is_silent:
+                    if not self.is_silent or question["op"] == "events":
                         connection.sendall(_lines(self._answer(connection, question)))
 
     def _answer(self, connection: socket.socket, question: Message) -> list[Message]:

@@ -1,22 +1,23 @@
 """A real Chromium without a screen, driven as a person would drive it."""
 
-from __future__ import annotations  # webdriver.Chrome is slow to import, and few tests need it
+from __future__ import annotations
 
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pytest
-from selenium import webdriver
-from selenium.webdriver.chrome.options import Options
-from selenium.webdriver.chrome.service import Service
-from selenium.webdriver.common.by import By
-from selenium.webdriver.remote.webelement import WebElement
 
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
+if TYPE_CHECKING:
+    from selenium.webdriver import Chrome
+    from selenium.webdriver.remote.webelement import WebElement
+
+ENTER, ESCAPE = "\ue007", "\ue00c"
+"""The codes of these keys in WebDriver."""
 SWITCHES = (
     "--headless=new",
     "--no-sandbox",
@@ -36,31 +37,44 @@ def chromium(profile: Path, width: int = 1280, height: int = 900) -> Iterator[Br
     browser, driver = shutil.which("chromium"), shutil.which("chromedriver")
     if browser is None or driver is None:
         pytest.skip("chromium or chromedriver is not installed: apt-get install chromium-driver")
-    options = Options()
+    from selenium import webdriver  # slow to import, and not installed for the quick tests
+
+    options = webdriver.ChromeOptions()
     options.binary_location = browser
     for switch in (*SWITCHES, f"--user-data-dir={profile}", f"--window-size={width},{height}"):
         options.add_argument(switch)
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-    service = Service(driver)
+    service = webdriver.ChromeService(driver)
     started = webdriver.Chrome(options=options, service=service)
     try:
+        started.set_script_timeout(PATIENCE_S)
         yield Browser(started)
     finally:
         started.quit()
 
 
 class Browser:
-    def __init__(self, driver: webdriver.Chrome) -> None:
+    def __init__(self, driver: Chrome) -> None:
         self.driver = driver
 
     def open(self, url: str) -> None:
         self.driver.get(url)
 
     def find(self, selector: str) -> WebElement:
-        return self.driver.find_element(By.CSS_SELECTOR, selector)
+        return self.driver.find_element("css selector", selector)
+
+    def click(self, selector: str) -> None:
+        """Click the element once it is visible and enabled. A click at its place could miss it,
+        because news of the cluster move the parts of the page."""
+        script = """const element = document.querySelector(arguments[0]);
+            if (!element?.checkVisibility() || element.disabled) return false;
+            element.focus();
+            element.click();
+            return true;"""
+        wait_until(lambda: self.run(script, selector), what=f"a click on {selector}")
 
     def count(self, selector: str) -> int:
-        return len(self.driver.find_elements(By.CSS_SELECTOR, selector))
+        return len(self.driver.find_elements("css selector", selector))
 
     def run(self, script: str, *arguments: Any) -> Any:
         return self.driver.execute_script(script, *arguments)
@@ -74,9 +88,8 @@ class Browser:
         found = self.run("return document.querySelector(arguments[0])?.innerText ?? ''", selector)
         return str(found)
 
-    def wait_for_text(self, selector: str, text: str, timeout_s: float = 5.0) -> None:
-        what = f"{text!r} in {selector}"
-        wait_until(lambda: text in self.text(selector), timeout_s, what)
+    def wait_for_text(self, selector: str, text: str) -> None:
+        wait_until(lambda: text in self.text(selector), what=f"{text!r} in {selector}")
 
     def complaints(self) -> list[str]:
         """Errors and broken rules that the browser wrote to its console since the last look."""

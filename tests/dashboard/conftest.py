@@ -6,7 +6,6 @@ import pytest
 
 from tests.control.fake_cluster import FakeCluster, worker
 from tests.dashboard.running import Dashboard
-from tests.support.waiting import wait_until
 
 TOKEN = "a+token of some length/="
 
@@ -22,9 +21,5 @@ def cluster() -> Iterator[FakeCluster]:
 def dashboard(cluster: FakeCluster) -> Iterator[Dashboard]:
     """With a token, and known by one more name."""
     with Dashboard(cluster.name, TOKEN, hosts=["dash.example.org"]) as dashboard:
-        wait_until_it_knows(dashboard)
+        dashboard.wait_for_status()
         yield dashboard
-
-
-def wait_until_it_knows(dashboard: Dashboard) -> None:
-    wait_until(lambda: dashboard.get("/status.json").status == 200, 5, "a status")

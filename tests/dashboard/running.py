@@ -1,72 +1,64 @@
-"""A real dashboard process for a test, started as the launcher does, and plain HTTP to ask it."""
+"""A real dashboard process for a test, started as the launcher does."""
 
 import contextlib
-import http.client
 import json
 import os
 import socket
 import subprocess
 import sys
-import time
-from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any
 
 from balancer.web.address import Address, listen, parse_address, send_listener
+from tests.support.http import HttpClient
 from tests.support.processes import PROJECT
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-START_TIMEOUT_S = 15.0
-
-
-@dataclass(frozen=True)
-class Answer:
-    status: int
-    headers: Mapping[str, str]
-    body: bytes
-
-    @property
-    def text(self) -> str:
-        return self.body.decode()
-
-    @property
-    def json(self) -> Any:
-        return json.loads(self.body)
+POLL_INTERVAL = "balancer.dashboard.cluster_watcher.POLL_INTERVAL_S"
+REPLY_TIMEOUT = "balancer.dashboard.cluster_watcher.REPLY_TIMEOUT_S"
+REQUEST_TIMEOUT = "balancer.web.connection_limits.LimitedProtocol.request_timeout_s"
+READER_TIMEOUT = "balancer.web.connection_limits.LimitedProtocol.stalled_reader_timeout_s"
+CONSTANTS = {
+    POLL_INTERVAL: 0.25,
+    REPLY_TIMEOUT: NEVER_S,
+    REQUEST_TIMEOUT: NEVER_S,
+    READER_TIMEOUT: NEVER_S,
+    "balancer.dashboard.cluster_watcher.ACTION_TIMEOUT_S": NEVER_S,
+    "balancer.dashboard.recent_history.FRESH_S": NEVER_S,
+}
+"""The dashboard of a test polls often, and no timeout ends unless the test shortens it."""
 
 
-class Dashboard:
-    """Use it as a context manager; we are its launcher."""
+class Dashboard(HttpClient):
+    """A context manager. The test is the launcher; ``more`` goes into its configuration.
 
-    def __init__(
-        self, cluster: str, token: str | None = None, address: str = "127.0.0.1:0", **more: Any
-    ) -> None:
-        self._address = address
-        self._configuration = {
-            "op": "configure",
-            "name": cluster,
-            "token": token,
-            "hosts": [],
-            **more,
-        }
+    ``constants`` replace some of ``CONSTANTS``. With None, all keep the values of the product.
+    """
 
-    def __enter__(self) -> "Dashboard":
+    def __init__(self, cluster, token=None, address="127.0.0.1:0", constants=CONSTANTS, **more):
+        self._listener = listen(parse_address(address), "--dashboard")
+        host, port = self._listener.getsockname()[:2]
+        super().__init__(port, Address(host, port).origin)
+        self.url = f"http://{self.host}/"
+        self._configuration = {"op": "configure", "name": cluster, "token": token, "hosts": []}
+        self._configuration |= more
+        self._module = ["balancer.dashboard"]
+        if constants is not None:
+            self._module = ["tests.dashboard.with_constants", json.dumps(CONSTANTS | constants)]
+
+    def __enter__(self):
         self.start()
-        assert self.told["op"] == "serving", self.told
+        assert self.next_message() == {"op": "serving"}
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *_):
         self.close()
 
-    def start(self, *path: str) -> None:
+    def start(self, *path):
         """``path`` holds modules that are found before those that are installed."""
-        listener = listen(parse_address(self._address), "--dashboard")
-        self.host = Address(*listener.getsockname()[:2]).origin
-        self.url = f"http://{self.host}/"
-        self.port = int(self.host.rpartition(":")[2])
         self.connection, theirs = socket.socketpair()
         fd = theirs.fileno()
         self.process = subprocess.Popen(
             [
-                *(sys.executable, "-P", "-m", "balancer.dashboard"),
+                *(sys.executable, "-P", "-m", *self._module),
                 *("--launcher-fd", str(fd), "--launcher-pid", str(os.getpid())),
             ],
             env={**os.environ, "PYTHONPATH": os.pathsep.join([str(PROJECT), *path])},
@@ -74,39 +66,25 @@ class Dashboard:
             start_new_session=True,
         )
         theirs.close()
-        self.connection.settimeout(START_TIMEOUT_S)
-        send_listener(self.connection, listener)
-        listener.close()
+        self.connection.settimeout(PATIENCE_S)
+        send_listener(self.connection, self._listener)
+        self._listener.close()
         self.connection.sendall(json.dumps(self._configuration).encode() + b"\n")
-        with self.connection.makefile("rb") as lines:
-            self.told = json.loads(lines.readline())
 
-    def close(self) -> None:
+    def next_message(self):
+        """What it tells its launcher next."""
+        with self.connection.makefile("rb", buffering=0) as lines:
+            return json.loads(lines.readline())
+
+    def close(self):
         self.connection.close()
         self.process.kill()
-        self.process.wait(5)
+        self.process.wait()
 
-    def connect(self) -> socket.socket:
-        return socket.create_connection(("127.0.0.1", self.port), timeout=10)
+    def wait_for_status(self):
+        wait_until(lambda: self.get("/status.json").status == 200, what="a status")
 
-    def request(
-        self, method: str, path: str, headers: Mapping[str, str] | None = None, body: str = ""
-    ) -> Answer:
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
-        try:
-            connection.request(method, path, body or None, {"Host": self.host, **(headers or {})})
-            response = connection.getresponse()
-            head = {name.lower(): value for name, value in response.getheaders()}
-            return Answer(response.status, head, response.read())
-        finally:
-            connection.close()
-
-    def get(self, path: str, **headers: str) -> Answer:
-        """Headers are named with underscores."""
-        given = {name.replace("_", "-"): value for name, value in headers.items()}
-        return self.request("GET", path, given)
-
-    def act(self, action: str, body: Any, token: str, **headers: str) -> Answer:
+    def act(self, action, body, token, **headers):
         """As the page does; a header that is given replaces its own."""
         page = {
             "Origin": self.url.rstrip("/"),
@@ -117,20 +95,29 @@ class Dashboard:
         given = {name.replace("_", "-").title(): value for name, value in headers.items()}
         text = body if isinstance(body, str) else json.dumps(body)
         merged = {name: value for name, value in {**page, **given}.items() if value}
-        return self.request("POST", f"/admin/{action}", merged, text)
+        return self.request("POST", f"/admin/{action}", merged, text.encode())
 
 
 class Reader:
-    """Somebody who follows ``/stream``."""
+    """Somebody who follows ``/stream``, as a context manager."""
 
-    def __init__(self, dashboard: Dashboard) -> None:
+    def __init__(self, dashboard):
         self._connection = dashboard.connect()
         self._connection.sendall(f"GET /stream HTTP/1.1\r\nHost: {dashboard.host}\r\n\r\n".encode())
         self._lines = self._connection.makefile("rb")
         self.status = int(self._lines.readline().split()[1])
         self._name = ""
 
-    def next(self) -> tuple[str, Any]:
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        with contextlib.suppress(OSError):
+            self._connection.shutdown(socket.SHUT_RDWR)
+        self._lines.close()
+        self._connection.close()
+
+    def next(self):
         """The next message: its name and its data."""
         for line in self._lines:
             if line.startswith(b"event: "):
@@ -139,16 +126,11 @@ class Reader:
                 return self._name, json.loads(line[6:])
         raise EOFError
 
-    def wait_for(self, name: str, timeout_s: float = 5.0, **fields: Any) -> Any:
-        give_up_at = time.monotonic() + timeout_s
-        while time.monotonic() < give_up_at:
-            found, data = self.next()
-            if found == name and fields.items() <= data.items():
-                return data
-        raise AssertionError(f"no {name} with {fields}")
+    def wait_for(self, name, **fields):
+        """The data of the next message with this name and these fields."""
 
-    def close(self) -> None:
-        with contextlib.suppress(OSError):
-            self._connection.shutdown(socket.SHUT_RDWR)
-        self._lines.close()
-        self._connection.close()
+        def read_one():
+            found, data = self.next()
+            return found == name and fields.items() <= data.items() and data
+
+        return wait_until(read_one, what=f"{name} with {fields}", step=lambda: None)

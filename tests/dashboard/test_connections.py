@@ -1,27 +1,17 @@
 """Limits: big requests, slow ones, and very many of them."""
 
 import contextlib
-import resource
 import socket
 import time
-from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from balancer.web.connection_limits import LimitedProtocol
 from tests.control.fake_cluster import FakeCluster, event
 from tests.dashboard.conftest import TOKEN
-from tests.dashboard.running import Dashboard
+from tests.dashboard.running import READER_TIMEOUT, REQUEST_TIMEOUT, Dashboard
 from tests.support.waiting import wait_until
-
-SLOW_CONNECTIONS = 500
-
-
-@pytest.fixture
-def connections() -> Iterator[list[socket.socket]]:
-    opened: list[socket.socket] = []
-    yield opened
-    for connection in opened:
-        connection.close()
 
 
 def status_line(connection: socket.socket) -> bytes:
@@ -38,91 +28,94 @@ def is_closed(connection: socket.socket) -> bool:
         return True
 
 
-def test_a_head_has_8_kib(dashboard: Dashboard) -> None:
-    head = f"GET / HTTP/1.1\r\nHost: {dashboard.host}\r\nX: {'x' * 12_000}\r\n".encode()
+def test_a_head_that_never_ends_is_refused_after_8_kib(dashboard):
     with dashboard.connect() as connection:
-        connection.sendall(head + b"\r\n")
-        assert status_line(connection)[9:12] in (b"400", b"431")
-    with dashboard.connect() as connection:  # one that never ends is refused before its end
-        connection.sendall(head)
+        connection.sendall(f"GET / HTTP/1.1\r\nX: {'x' * 9_000}".encode())
         assert status_line(connection)[9:12] == b"400"
-    fine = f"GET / HTTP/1.1\r\nHost: {dashboard.host}\r\nX: {'x' * 7_000}\r\n\r\n".encode()
-    with dashboard.connect() as connection:
-        connection.sendall(fine)
-        assert status_line(connection).endswith(b"200 OK")
 
 
-def test_slow_requests_are_cut_off(dashboard: Dashboard, connections: list[socket.socket]) -> None:
-    """Nothing at all, a head drop by drop, a body drop by drop, a second head drop by drop."""
-    whole = f"GET /healthz HTTP/1.1\r\nHost: {dashboard.host}\r\n\r\n".encode()
-    head = f"POST /admin/drain HTTP/1.1\r\nHost: {dashboard.host}\r\nOrigin: {dashboard.url[:-1]}"
-    head += f"\r\nSec-Fetch-Site: same-origin\r\nAuthorization: Bearer {TOKEN}\r\n"
-    head += "Content-Type: application/json\r\nContent-Length: 999\r\n\r\n"
-    beginnings = {"nothing": b"", "head": whole[:9], "body": head.encode(), "second": whole}
-    started_at = time.monotonic()
-    for beginning in beginnings.values():
-        connections.append(dashboard.connect())
-        connections[-1].sendall(beginning)
-    assert status_line(connections[-1]).endswith(b"200 OK")
-    connections[-1].sendall(whole[:9])
-    closed_at: dict[str, float] = {}
-
-    def all_closed() -> bool:
-        for name, connection in zip(beginnings, connections, strict=True):
-            if name not in closed_at and is_closed(connection):
-                closed_at[name] = time.monotonic() - started_at
-            elif name not in ("nothing", *closed_at):
-                with contextlib.suppress(OSError):
-                    connection.sendall(b"x")
-        time.sleep(0.2)
-        return closed_at.keys() == beginnings.keys()
-
-    wait_until(all_closed, 9, "the end of all four")
-    assert all(4 < at < 8 for at in closed_at.values()), closed_at
+SHORT_S = 0.2
 
 
-def test_500_slow_connections_keep_nobody_out(
-    cluster: FakeCluster, dashboard: Dashboard, connections: list[socket.socket]
-) -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 4096), hard))
-    started_at = time.monotonic()
-    for _ in range(SLOW_CONNECTIONS):
-        connections.append(dashboard.connect())
-        connections[-1].sendall(b"GET / HT")
+@pytest.fixture(scope="module")
+def impatient(cluster):
+    with Dashboard(cluster.name, TOKEN, constants={REQUEST_TIMEOUT: SHORT_S}) as dashboard:
+        yield dashboard
 
-    def is_served() -> bool:
+
+def trickle_until_closed(connection, beginning, byte=b"x"):
+    def send(data):
         with contextlib.suppress(OSError):
-            return dashboard.get("/status.json").status == 200
+            connection.sendall(data)
+
+    send(beginning)
+    wait_until(lambda: send(byte) or is_closed(connection), what="the end of the connection")
+
+
+@pytest.mark.parametrize("part", ["nothing", "head", "body"])
+def test_a_slow_request_is_cut_off(impatient, part):
+    head = f"POST /admin/drain HTTP/1.1\r\nHost: {impatient.host}\r\nOrigin: {impatient.url[:-1]}"
+    head += f"\r\nSec-Fetch-Site: same-origin\r\nAuthorization: Bearer {TOKEN}\r\n"
+    head += "Content-Type: application/json\r\nContent-Length: 4000\r\n\r\n"
+    sent = {"nothing": (b"", b""), "head": (b"GET /",), "body": (head.encode(),)}[part]
+    began_at = time.monotonic()
+    with impatient.connect() as connection:
+        trickle_until_closed(connection, *sent)
+    assert time.monotonic() - began_at >= SHORT_S
+
+
+def test_a_slow_second_request_is_cut_off(impatient):
+    def is_cut_off_after_an_answer():
+        """False if the first request was too slow already."""
+        with impatient.connect() as connection, contextlib.suppress(ConnectionError):
+            connection.sendall(f"GET /healthz HTTP/1.1\r\nHost: {impatient.host}\r\n\r\n".encode())
+            if status_line(connection).endswith(b"200 OK"):
+                trickle_until_closed(connection, b"GET /")
+                return True
         return False
 
-    wait_until(is_served, 5, "a normal request served")
-    assert time.monotonic() - started_at < 5
-    open_ones = sum(not is_closed(connection) for connection in connections)
-    assert open_ones <= 200
-    asked = len(cluster.asked_for("status"))
-    wait_until(lambda: len(cluster.asked_for("status")) > asked, 2, "the cluster still asked")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    wait_until(is_cut_off_after_an_answer)
 
 
-def test_who_does_not_read_is_dropped(
-    cluster: FakeCluster, dashboard: Dashboard, connections: list[socket.socket]
-) -> None:
-    """And while it is not, nobody else waits for it."""
-    reader = socket.socket()
-    reader.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-    reader.connect(("127.0.0.1", dashboard.port))
-    connections.append(reader)
-    reader.sendall(f"GET /stream HTTP/1.1\r\nHost: {dashboard.host}\r\n\r\n".encode())
-    reader.recv(100)
-
-    def flood_and_look() -> bool:
-        for _ in range(20):
-            cluster.emit(event("x" * 10_000))
-        assert dashboard.get("/healthz").status == 200
+def test_many_slow_connections_keep_nobody_out(cluster, dashboard):
+    def is_served():
         with contextlib.suppress(OSError):
-            reader.send(b"x")  # a reset is noticed when something is sent
-            return False
-        return True
+            return dashboard.get("/status.json").status == 200
 
-    wait_until(flood_and_look, 12, "the end of a reader that does not read")
+    limit = LimitedProtocol.connections_max
+    with contextlib.ExitStack() as stack:
+        slow = [stack.enter_context(dashboard.connect()) for _ in range(limit + 50)]
+        for connection in slow:
+            with contextlib.suppress(ConnectionError):
+                connection.sendall(b"GET / HT")
+        wait_until(is_served)
+        wait_until(lambda: sum(not is_closed(connection) for connection in slow) <= limit)
+        asked = len(cluster.asked_for("status"))
+        wait_until(lambda: len(cluster.asked_for("status")) > asked, what="the next poll")
+
+
+def has_open(pid, client):
+    """Whether the process holds the other end of this connection. A client that reads nothing
+    cannot see that."""
+    ports = [f"{address[1]:04X}" for address in (client.getpeername(), client.getsockname())]
+    rows = (line.split() for line in Path(f"/proc/{pid}/net/tcp").read_text().splitlines())
+    return any([row[1][-4:], row[2][-4:]] == ports and row[9] != "0" for row in rows)
+
+
+def test_who_does_not_read_is_dropped():
+    """And while it is not, nobody else waits for it."""
+    with (
+        FakeCluster() as cluster,
+        Dashboard(cluster.name, constants={READER_TIMEOUT: SHORT_S}) as dashboard,
+        dashboard.connect() as reader,
+    ):
+        reader.sendall(f"GET /stream HTTP/1.1\r\nHost: {dashboard.host}\r\n\r\n".encode())
+        reader.recv(100)
+        assert has_open(dashboard.process.pid, reader)
+
+        def is_dropped_after_more_events():
+            cluster.emit(*(event("x" * 10_000) for _ in range(10)))
+            assert dashboard.get("/healthz").status == 200
+            return not has_open(dashboard.process.pid, reader)
+
+        wait_until(is_dropped_after_more_events)

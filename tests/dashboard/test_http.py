@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.control.fake_cluster import FakeCluster, event
-from tests.dashboard.conftest import TOKEN, wait_until_it_knows
+from tests.dashboard.conftest import TOKEN
 from tests.dashboard.running import Dashboard
 from tests.support.waiting import wait_until
 
@@ -17,7 +17,7 @@ ALL = (*PAGES, "/readyz", "/stream", "/worker/slow-1.json", "/nowhere")
 @pytest.fixture(scope="module")
 def without_token(cluster: FakeCluster) -> Iterator[Dashboard]:
     with Dashboard(cluster.name) as dashboard:
-        wait_until_it_knows(dashboard)
+        dashboard.wait_for_status()
         yield dashboard
 
 
@@ -76,7 +76,7 @@ def test_status_is_that_of_the_cluster_without_what_is_nobodys_business(
         found: dict[str, object] = dashboard.get("/status.json").json
         return found
 
-    wait_until(lambda: "drained" in json.dumps(status()), 3, "the change in the status")
+    wait_until(lambda: "drained" in json.dumps(status()), what="the change in the status")
     assert "secret" not in json.dumps(status())
     assert r"\u001b[2J\u202edrained" in dashboard.get("/worker/slow-3.json").json["worker"]["why"]
     assert dashboard.get("/worker/slow-3.json").json["stack"] == "a secret stack"
@@ -96,7 +96,7 @@ def test_a_worker_has_a_history(cluster: FakeCluster, dashboard: Dashboard) -> N
         found: list[dict[str, str]] = dashboard.get("/worker/quick-1.json").json["events"]
         return found
 
-    wait_until(lambda: history() and history()[-1]["text"] == stack, 3, "the last event")
+    wait_until(lambda: history() and history()[-1]["text"] == stack, what="the last event")
     assert [one["text"] for one in history()] == [f"line {n}" for n in range(11, 60)] + [stack]
     told = dashboard.get("/worker/quick-1.json")
     assert told.json["stack"] == stack
@@ -115,7 +115,7 @@ def test_a_stopping_cluster_is_not_ready(cluster, dashboard):
     for is_draining, expected in ((True, 503), (False, 200)):
         changed = cluster.status["cluster"] | {"draining": is_draining}
         cluster.change(lambda status, changed=changed: status.update(cluster=changed))
-        wait_until(lambda expected=expected: dashboard.get("/readyz").status == expected, 30)
+        wait_until(lambda expected=expected: dashboard.get("/readyz").status == expected)
 
 
 def test_ready_means_that_somebody_is_in_rotation(
@@ -128,19 +128,19 @@ def test_ready_means_that_somebody_is_in_rotation(
         status["workers"] = [{**one, "state": "drained"} for one in before]
 
     cluster.change(all_down)
-    wait_until(lambda: dashboard.get("/readyz").status == 503, 3, "nobody is ready")
+    wait_until(lambda: dashboard.get("/readyz").status == 503, what="nobody is ready")
     assert dashboard.get("/healthz").status == 200
     cluster.change(lambda status: status.update(workers=before))
-    wait_until(lambda: dashboard.get("/readyz").status == 200, 3, "somebody is ready")
+    wait_until(lambda: dashboard.get("/readyz").status == 200, what="somebody is ready")
 
 
 # --- who may ask -------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("path", ALL)
 @pytest.mark.parametrize("host", ["evil.example", "127.0.0.1", "localhost:1", "127.0.0.1.nip.io"])
-def test_a_host_that_we_are_not_known_by(dashboard: Dashboard, path: str, host: str) -> None:
-    assert dashboard.request("GET", path, {"Host": host}).status == 421
+def test_a_host_that_we_are_not_known_by(dashboard: Dashboard, host: str) -> None:
+    for path in ALL:
+        assert dashboard.request("GET", path, {"Host": host}).status == 421, path
 
 
 def test_hosts_that_we_are_known_by(dashboard: Dashboard) -> None:
@@ -239,6 +239,26 @@ def test_the_headers_that_every_answer_has(dashboard: Dashboard, path: str) -> N
         assert answer.headers["cross-origin-opener-policy"] == "same-origin"
         assert not any(name.startswith("access-control") for name in answer.headers)
         assert "server" not in answer.headers
+
+
+@pytest.mark.parametrize(
+    ("origin", "site", "status"),
+    [
+        ("https://proxy.example", "same-origin", 200),
+        ("https://proxy.example", "same-site", 403),
+        ("https://proxy.example", "", 403),
+        ("http://proxy.example", "same-origin", 403),
+    ],
+)
+def test_a_proxy_may_replace_the_host_name(dashboard, origin, site, status):
+    answer = dashboard.act("ready", {"worker": "slow-1"}, TOKEN, origin=origin, sec_fetch_site=site)
+    assert answer.status == status
+
+
+def test_a_read_from_another_origin_needs_the_confirmation_of_the_browser(dashboard):
+    origin = "https://proxy.example"
+    assert dashboard.get("/", origin=origin, sec_fetch_site="same-origin").status == 200
+    assert dashboard.get("/", origin=origin).status == 403
 
 
 # --- actions -----------------------------------------------------------------------------------

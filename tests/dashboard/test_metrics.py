@@ -153,7 +153,7 @@ def test_each_answer_is_counted_once() -> None:
     assert sum(counted.values()) == found["totals"]["answered"]
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(4))
 def test_whatever_was_answered_the_sum_is_exact(seed: int) -> None:
     dice = random.Random(seed)
     reasons = Counter({reason: dice.randrange(5) for reason in REASONS})

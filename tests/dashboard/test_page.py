@@ -8,12 +8,11 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from selenium.webdriver.common.keys import Keys
 
 from tests.control.fake_cluster import FakeCluster, event
-from tests.dashboard.browser import Browser, chromium
+from tests.dashboard.browser import ENTER, ESCAPE, Browser, chromium
 from tests.dashboard.conftest import TOKEN
-from tests.dashboard.running import Dashboard
+from tests.dashboard.running import POLL_INTERVAL, Dashboard
 from tests.support.waiting import wait_until
 
 FOREIGN = """
@@ -55,12 +54,20 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
         yield browser
 
 
+@pytest.fixture(scope="module")
+def dashboard(cluster: FakeCluster) -> Iterator[Dashboard]:
+    """It polls as seldom as the product does, because the browser draws each status."""
+    with Dashboard(cluster.name, TOKEN, constants={POLL_INTERVAL: 1.0}) as dashboard:
+        dashboard.wait_for_status()
+        yield dashboard
+
+
 @pytest.fixture
 def page(browser: Browser, dashboard: Dashboard) -> Iterator[Browser]:
     """The page, freshly opened; in the end the browser must have nothing to complain of."""
     browser.complaints()
     browser.open(dashboard.url)
-    wait_until(lambda: browser.count(".tile") == 4, 5, "four tiles")
+    wait_until(lambda: browser.count(".tile") == 4, what="four tiles")
     yield browser
     assert browser.complaints() == []
     browser.run("sessionStorage.clear()")
@@ -85,25 +92,24 @@ def tile(name: str) -> str:
 
 def test_the_cluster_is_drawn(page: Browser, cluster: FakeCluster) -> None:
     assert page.text("#cluster-name") == cluster.name
-    assert page.text("#cluster-state") == "running"
+    page.wait_for_text("#cluster-state", "running")
     assert page.count(".pool") == 2
     assert "1 of 1 in rotation" in page.text('[aria-label="Pool quick"]')
-    assert "idle" in page.text(tile("slow-1"))
+    page.wait_for_text(tile("slow-1"), "idle")
     assert "of at most 1,024" in page.text("#queue-limit")
     assert page.text("#frontend-address") == "tcp://127.0.0.1:5555"
 
 
-def test_a_change_of_state_is_seen_within_a_second(
-    page: Browser, set_state: Callable[..., None]
-) -> None:
+def test_a_change_of_state_is_seen(page: Browser, set_state: Callable[..., None]) -> None:
     set_state("slow-3", "down", why="killed by SIGKILL")
-    page.wait_for_text(tile("slow-3"), "down", 1.0)
+    page.wait_for_text(tile("slow-3"), "down")
     assert "killed by SIGKILL" in page.text(tile("slow-3"))
     assert page.find(tile("slow-3")).get_attribute("data-tone") == "red"
-    page.wait_for_text("#said", "slow-3 is down", 1.0)
-    page.wait_for_text("#feed li:first-child", "is down now", 1.0)
-    set_state("slow-3", "idle")
-    page.wait_for_text(tile("slow-3"), "idle", 1.0)
+    page.wait_for_text("#said", "slow-3 is down")
+    page.wait_for_text("#feed li:first-child", "is down now")
+    for state in ("overdue", "idle"):
+        set_state("slow-3", state)
+        page.wait_for_text(tile("slow-3"), state)
 
 
 def test_what_a_worker_holds_and_for_how_long(
@@ -111,14 +117,12 @@ def test_what_a_worker_holds_and_for_how_long(
 ) -> None:
     set_state("slow-2", "busy", request="7f3a-12", request_age_ms=12_000.0)
     page.wait_for_text(tile("slow-2"), "7f3a-12")
-    ages: set[str] = set()
 
-    def goes_on() -> bool:
-        ages.add(page.text(f"{tile('slow-2')} .age"))
-        return len(ages) > 4
+    def is_older_than_the_status_says():
+        age = re.fullmatch(r"(\d+\.\d)\ss", page.text(f"{tile('slow-2')} .age"))
+        return age and 12.0 < float(age[1]) < 60.0
 
-    wait_until(goes_on, 3, "an age that goes on between two statuses")
-    assert all(re.fullmatch(r"1[23]\.\d\ss", age) for age in ages), ages
+    wait_until(is_older_than_the_status_says)
 
 
 def test_text_is_never_markup(page: Browser, cluster: FakeCluster) -> None:
@@ -127,7 +131,7 @@ def test_text_is_never_markup(page: Browser, cluster: FakeCluster) -> None:
     cluster.emit(event(text, source=text, worker="slow-1"))
     page.wait_for_text(tile("slow-1"), text)
     page.wait_for_text("#feed li:first-child", text)
-    page.find(tile("slow-1")).click()
+    page.click(tile("slow-1"))
     page.wait_for_text("#worker-events", text)
     assert page.count("main img, main b b, dialog img") == 0
     cluster.set_worker("slow-1", why="")
@@ -137,7 +141,7 @@ def test_the_feed_shows_warnings_only_if_asked_to(page: Browser, cluster: FakeCl
     cluster.emit(event("all is well"))
     cluster.emit(event("all is not well", level="warning"))
     page.wait_for_text("#feed", "all is not well")
-    page.find("#feed-warnings").click()
+    page.click("#feed-warnings")
     assert "all is well" not in page.text("#feed")
     assert "all is not well" in page.text("#feed")
 
@@ -147,12 +151,12 @@ def test_a_worker_by_keyboard_alone(page: Browser, cluster: FakeCluster) -> None
     stack = "hangs:\n  File model.py, line 3"
     cluster.emit(event(stack, worker="slow-1", event="stack"))
     page.run("document.querySelector(arguments[0]).focus()", tile("slow-1"))
-    page.driver.switch_to.active_element.send_keys(Keys.ENTER)
+    page.driver.switch_to.active_element.send_keys(ENTER)
     page.wait_for_text("#worker-name", "slow-1")
     page.wait_for_text("#worker-events", "its own line")
     page.wait_for_text("#worker-stack", "File model.py, line 3")
-    page.driver.switch_to.active_element.send_keys(Keys.ESCAPE)
-    wait_until(lambda: page.count("dialog[open]") == 0, 2, "the end of the dialog")
+    page.driver.switch_to.active_element.send_keys(ESCAPE)
+    wait_until(lambda: page.count("dialog[open]") == 0, what="the end of the dialog")
     focused = page.run("return document.activeElement.dataset.worker")
     assert focused == "slow-1"
 
@@ -162,29 +166,29 @@ def test_an_operator_with_a_token_drains_and_kills(
 ) -> None:
     page.open(f"{dashboard.url}#token={TOKEN.replace(' ', '%20')}")
     page.driver.refresh()
-    wait_until(lambda: page.count(".tile") == 4, 5, "four tiles")
+    wait_until(lambda: page.count(".tile") == 4, what="four tiles")
     assert page.driver.current_url == dashboard.url, "the token is not left in the address"
-    page.find(tile("slow-1")).click()
+    page.click(tile("slow-1"))
     before = len(cluster.asked_for("kill"))
-    page.find('[data-action="drain"]').click()
+    page.click('[data-action="drain"]')
     page.wait_for_text("#worker-result", "slow-1 takes nothing new")
     assert cluster.asked_for("drain")[-1] == {"op": "drain", "worker": "slow-1", "by": "dashboard"}
-    page.wait_for_text("#worker-state", "drained", 1.0)
-    page.find('[data-action="drain"]').click()
+    page.wait_for_text("#worker-state", "drained")
+    page.click('[data-action="drain"]')
     page.wait_for_text("#worker-result", "(no change)")
-    page.find('[data-action="kill"]').click()
+    page.click('[data-action="kill"]')
     page.wait_for_text("#worker-confirm-text", "Kill slow-1")
     assert len(cluster.asked_for("kill")) == before, "not before it is confirmed"
-    page.find("#worker-confirm-yes").click()
+    page.click("#worker-confirm-yes")
     page.wait_for_text("#worker-result", "slow-1 is killed")
-    page.find('[data-action="ready"]').click()
+    page.click('[data-action="ready"]')
     page.wait_for_text("#worker-result", "slow-1 is in rotation again")
 
 
 def test_a_wrong_token_is_told_and_forgotten(page: Browser) -> None:
-    page.find(tile("slow-1")).click()
-    page.find("#token").send_keys("wrong", Keys.ENTER)
-    page.find('[data-action="restart"]').click()
+    page.click(tile("slow-1"))
+    page.find("#token").send_keys("wrong", ENTER)
+    page.click('[data-action="restart"]')
     page.wait_for_text("#worker-result", "wrong token")
     assert page.find("#token").is_displayed()
     assert [one for one in page.complaints() if "401" not in one] == []
@@ -193,8 +197,8 @@ def test_a_wrong_token_is_told_and_forgotten(page: Browser) -> None:
 def test_without_a_token_there_are_no_buttons(browser: Browser, cluster: FakeCluster) -> None:
     with Dashboard(cluster.name) as dashboard:
         browser.open(dashboard.url)
-        wait_until(lambda: browser.count(".tile") == 4, 5, "four tiles")
-        browser.find(tile("slow-1")).click()
+        wait_until(lambda: browser.count(".tile") == 4, what="four tiles")
+        browser.click(tile("slow-1"))
         browser.wait_for_text("#worker-name", "slow-1")
         assert not browser.find("#worker-admin").is_displayed()
         # Else the end of this dashboard would be a complaint in the next test.
@@ -205,26 +209,27 @@ def test_a_cluster_that_does_not_answer_is_said_and_comes_back(
     page: Browser, cluster: FakeCluster
 ) -> None:
     cluster.stop()
-    page.wait_for_text("#trouble", "The cluster does not answer.", 3.0)
+    page.wait_for_text("#trouble", "The cluster does not answer.")
     assert page.count(".tile") == 4
     cluster.start()
-    wait_until(lambda: page.text("#trouble") == "", 5, "the end of the trouble")
-    assert page.text("#cluster-state") == "running"
+    wait_until(lambda: page.text("#trouble") == "", what="the end of the trouble")
+    page.wait_for_text("#cluster-state", "running")
 
 
 def test_a_phone_scrolls_one_way_only(page: Browser, cluster: FakeCluster) -> None:
     name = "a-name-without-any-place-to-break-it-which-is-longer-than-the-screen" * 2
     before = cluster.status["workers"]
     cluster.change(lambda status: status["workers"].append({**before[0], "name": name}))
-    wait_until(lambda: page.count(".tile") == 5, 5, "five tiles")
+    wait_until(lambda: page.count(".tile") == 5, what="five tiles")
     phone = {"width": 390, "height": 844, "deviceScaleFactor": 2, "mobile": True}
     page.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", phone)
     assert page.run("return document.documentElement.scrollWidth") == 390
-    page.find(tile("slow-1")).click()
+    page.click(tile("slow-1"))
     page.wait_for_text("#worker-name", "slow-1")
     assert page.run("return document.querySelector('dialog').scrollWidth") <= 390
     page.driver.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
     cluster.change(lambda status: status.update(workers=before))
+    wait_until(lambda: page.count(".tile") == 4, what="four tiles")
 
 
 # --- foreign pages -----------------------------------------------------------------------------

@@ -8,8 +8,10 @@ from contextlib import closing
 
 import pytest
 
+from tests.http_gateway.running import LONG_TIMEOUTS
 from tests.support.cluster import Cluster
 from tests.support.ports import free_port
+from tests.support.waiting import PATIENCE_S
 
 TOKEN = "the-first-token-of-the-tests"
 CERTIFICATE = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test
@@ -26,17 +28,22 @@ def write_files(folder):
     return {name: str(folder / name) for name in ("tls_cert", "tls_key", "token")}
 
 
+def connect_with_tls(folder, port):
+    context = ssl.create_default_context(cafile=folder / "tls_cert")
+    return closing(
+        http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=PATIENCE_S)
+    )
+
+
 class SecuredCluster(Cluster):
-    def __init__(self, folder):
+    def __init__(self, folder, handler="workers.demo:echo"):
         self.folder, self.ports = folder, {"http": free_port(), "dashboard": free_port()}
         options = write_files(folder) | {name: f"127.0.0.1:{n}" for name, n in self.ports.items()}
         flags = [f"--{name.replace('_', '-')}={value}" for name, value in options.items()]
-        super().__init__("tests.curve_gateway.jobs:work", "-w", "1", "--dashboard-admin", *flags)
+        super().__init__(handler, "-w", "1", "--dashboard-admin", *flags, *LONG_TIMEOUTS)
 
     def connect(self, server):
-        context = ssl.create_default_context(cafile=self.folder / "tls_cert")
-        port = self.ports[server]
-        return closing(http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=30))
+        return connect_with_tls(self.folder, self.ports[server])
 
     def ask(self, server, path="/", token=TOKEN, body=None, **headers):
         headers |= {"authorization": f"Bearer {token}"} if token else {}
@@ -51,7 +58,7 @@ class SecuredCluster(Cluster):
 def cluster(tmp_path_factory):
     with SecuredCluster(tmp_path_factory.mktemp("web")) as cluster:
         for port in cluster.ports.values():
-            cluster.wait_for_log(f"on https://127.0.0.1:{port}/", 30)
+            cluster.wait_for_log(f"on https://127.0.0.1:{port}/")
         yield cluster
         assert "Traceback" not in cluster.log()
         assert TOKEN not in cluster.log() + str(cluster.look())

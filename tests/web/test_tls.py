@@ -9,12 +9,13 @@ import pytest
 
 from balancer.web import tls_acceptor
 from balancer.web.connection_limits import LimitedProtocol
-from tests.support.waiting import wait_until
-from tests.web.conftest import TOKEN, write_files
+from tests.dashboard.running import Dashboard
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.web.conftest import TOKEN, connect_with_tls, write_files
 
 
 def connect(cluster, server="http"):
-    return socket.create_connection(("127.0.0.1", cluster.ports[server]), 30)
+    return socket.create_connection(("127.0.0.1", cluster.ports[server]), PATIENCE_S)
 
 
 def test_a_request_without_tls_is_told_the_fix(cluster):
@@ -35,19 +36,33 @@ def test_a_large_body_passes_in_both_directions(cluster):
     assert len(cluster.ask("http", body=body, connection="close").text.strip()) == len(body)
 
 
-def test_slow_handshakes_are_ended_and_keep_no_client_out(cluster):
-    with ExitStack() as stack:
+def server_with(folder, **limits):
+    files = write_files(folder)
+    constants = {f"{tls_acceptor.__name__}.{name}": value for name, value in limits.items()}
+    return Dashboard("nobody", constants=constants, tls=[files["tls_cert"], files["tls_key"]])
+
+
+def test_a_slow_handshake_is_ended(tmp_path):
+    with server_with(tmp_path, HANDSHAKE_TIMEOUT_S=0.1) as server:
+        for beginning in (b"", b"\x16\x03"):
+            with server.connect() as connection, suppress(ConnectionError):
+                connection.send(beginning)
+                assert connection.recv(1) == b""
+        assert tls_acceptor.TOO_SLOW in server.next_message()["text"]
+
+
+def test_many_slow_handshakes_keep_no_client_out(tmp_path):
+    limits = {"HANDSHAKE_TIMEOUT_S": NEVER_S, "AGE_BEFORE_EVICTION_S": 0.2}
+    with server_with(tmp_path, **limits) as server, ExitStack() as stack:
         count = tls_acceptor.HANDSHAKES_MAX + 20
-        slow = [stack.enter_context(connect(cluster)) for _ in range(count)]
+        slow = [stack.enter_context(server.connect()) for _ in range(count)]
         for connection in slow[::2]:
             with suppress(ConnectionError):
                 connection.send(b"\x16\x03")
-        assert cluster.ask("http", body="7").status == 200
-        cluster.wait_for_log(tls_acceptor.TOO_MANY)
-        for connection in slow:
-            with suppress(ConnectionError):
-                assert connection.recv(1) == b""
-    cluster.wait_for_log(tls_acceptor.TOO_SLOW)
+        with connect_with_tls(tmp_path, server.port) as connection:
+            connection.request("GET", "/healthz")
+            assert connection.getresponse().read() == b"ok\n"
+        assert tls_acceptor.TOO_MANY in server.next_message()["text"]
 
 
 def test_connections_that_never_finish_closing_keep_no_client_out(cluster):

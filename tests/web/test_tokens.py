@@ -5,13 +5,12 @@ import os
 import shutil
 import subprocess
 from base64 import b64encode
-from pathlib import Path
 
 import pytest
 
-from tests.dashboard.browser import chromium
-from tests.support.waiting import wait_until
-from tests.web.conftest import TOKEN
+from tests.dashboard.running import Dashboard
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.web.conftest import TOKEN, write_files
 
 SECOND = "the-second-token-of-the-tests"
 
@@ -47,7 +46,14 @@ def test_a_refused_token_is_named_and_logged_once(cluster, server):
 
 @pytest.mark.parametrize("header", ["Bearer", "Bearer é", "Basic é", "Basic a", TOKEN])
 def test_a_malformed_header_is_refused(cluster, header):
-    assert cluster.ask("http", token=None, body=bytes(300_000), authorization=header).status == 401
+    assert cluster.ask("http", token=None, body="7", authorization=header).status == 401
+
+
+def test_a_client_that_still_sends_its_body_sees_the_refusal(tmp_path):
+    token_file = write_files(tmp_path)["token"]
+    constants = {"balancer.web.token_guard.SKIP_BODY_S": NEVER_S}
+    with Dashboard("nobody", constants=constants, token_file=token_file) as dashboard:
+        assert dashboard.post("/", bytes(10_000_000)).status == 401
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
@@ -58,7 +64,7 @@ def test_the_command_in_the_overview_sends_the_token(cluster):
         ["sh", "-c", f"{command} --silent --include --cacert tls_cert"],
         cwd=cluster.folder,
         env={"PATH": os.environ["PATH"], "TOKEN": TOKEN},
-        timeout=60,
+        timeout=PATIENCE_S,
     )
     assert b"x-attempts" in headers.lower()
 
@@ -93,16 +99,3 @@ def test_the_events_of_the_page_end_with_their_token(cluster):
         assert response.status == 200
         (cluster.folder / "token").write_text(TOKEN)
         wait_until(lambda: not response.read1())
-
-
-def test_a_browser_shows_the_page_and_its_buttons_work(cluster, tmp_path):
-    host = f"127.0.0.1:{cluster.ports['dashboard']}"
-    admin_token = Path(cluster.wait_for_log("its buttons").split()[-1]).read_text().strip()
-    with chromium(tmp_path) as page:
-        page.driver.execute_cdp_cmd("Security.setIgnoreCertificateErrors", {"ignore": True})
-        page.open(f"https://ann:{TOKEN}@{host}/status.json")
-        page.open(f"https://{host}/#token={admin_token}")
-        wait_until(lambda: page.count(".tile") == 1, 20, "a tile")
-        page.find(".tile").click()
-        page.find('[data-action="drain"]').click()
-        page.wait_for_text("#worker-result", "then stops", 20)

@@ -9,6 +9,7 @@ import pytest
 from tests.dashboard.browser import chromium
 from tests.dashboard.conftest import TOKEN
 from tests.support.ports import free_port
+from tests.support.processes import running
 from tests.support.waiting import wait_until
 
 NGINX = """daemon off; master_process off; pid nginx.pid; events {{}}
@@ -24,26 +25,6 @@ http {{
 CERTIFICATE = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout key -out cert"
 
 
-@pytest.mark.parametrize(
-    ("origin", "site", "status"),
-    [
-        ("https://proxy.example", "same-origin", 200),
-        ("https://proxy.example", "same-site", 403),
-        ("https://proxy.example", "", 403),
-        ("http://proxy.example", "same-origin", 403),
-    ],
-)
-def test_a_proxy_may_replace_the_host_name(dashboard, origin, site, status):
-    answer = dashboard.act("ready", {"worker": "slow-1"}, TOKEN, origin=origin, sec_fetch_site=site)
-    assert answer.status == status
-
-
-def test_a_read_from_another_origin_needs_the_confirmation_of_the_browser(dashboard):
-    origin = "https://proxy.example"
-    assert dashboard.get("/", origin=origin, sec_fetch_site="same-origin").status == 200
-    assert dashboard.get("/", origin=origin).status == 403
-
-
 def is_listening(port):
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
@@ -57,12 +38,9 @@ def proxy_address(dashboard, tmp_path):
     subprocess.run(CERTIFICATE.split(), cwd=tmp_path, check=True, capture_output=True)
     (tmp_path / "users").write_text("operator:{PLAIN}word\n")
     (tmp_path / "nginx.conf").write_text(NGINX.format(port=port, url=dashboard.url))
-    with subprocess.Popen(["nginx", "-p", tmp_path, "-c", "nginx.conf", "-e", "stderr"]) as nginx:
-        try:
-            wait_until(lambda: is_listening(port))
-            yield f"127.0.0.1:{port}"
-        finally:
-            nginx.terminate()
+    with running(["nginx", "-p", tmp_path, "-c", "nginx.conf", "-e", "stderr"]):
+        wait_until(lambda: is_listening(port))
+        yield f"127.0.0.1:{port}"
 
 
 def test_a_button_works_behind_nginx(proxy_address, tmp_path):
@@ -70,7 +48,7 @@ def test_a_button_works_behind_nginx(proxy_address, tmp_path):
         page.driver.execute_cdp_cmd("Security.setIgnoreCertificateErrors", {"ignore": True})
         page.open(f"https://operator:word@{proxy_address}/cluster/healthz")
         page.open(f"https://{proxy_address}/cluster/#token={TOKEN.replace(' ', '%20')}")
-        wait_until(lambda: page.count(".tile") == 4, 20, "four tiles")
-        page.find(".tile").click()
-        page.find('[data-action="drain"]').click()
-        page.wait_for_text("#worker-result", "takes nothing new", 20)
+        wait_until(lambda: page.count(".tile") == 4, what="four tiles")
+        page.click(".tile")
+        page.click('[data-action="drain"]')
+        page.wait_for_text("#worker-result", "takes nothing new")

@@ -1,0 +1,19 @@
+"""The queues of those who follow the stream of events."""
+
+import asyncio
+
+from balancer.dashboard.event_stream import BACKLOG_MAX, Viewers, encode
+
+
+def test_whoever_reads_too_slowly_is_dropped_alone():
+    async def publish():
+        viewers = Viewers()
+        slow, quick = viewers.add([]), viewers.add([])
+        await quick.get()
+        for number in range(BACKLOG_MAX + 5):
+            message = encode("state", {"n": number})
+            viewers.publish([message])
+            assert await quick.get() == message
+        assert (len(viewers), await slow.get()) == (1, None)
+
+    asyncio.run(publish())
