@@ -1,4 +1,4 @@
-"""The command line, mostly as a person meets it: a process with exit code, stdout and stderr."""
+"""The command line, as a person meets it: exit code, stdout and stderr."""
 
 import json
 import os
@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -23,21 +24,16 @@ from balancer.control import runtime_directory
 from balancer.control.channel import listen
 from balancer.control.runtime_directory import RuntimeDirectory
 from tests.control.test_status_text import status, worker
+from tests.support.cluster import command_here
+from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S
 
-ROOT = Path(__file__).parents[2]
 
-
-def run(*arguments: str, python: tuple[str, ...] = (), **environ: str) -> tuple[int, str, str]:
-    """Exit code, stdout and stderr of the real program."""
+def run(*arguments: str, **environ: str) -> tuple[int, str, str]:
+    """Exit code, stdout and stderr of a command with these variables."""
     clean = {name: value for name, value in os.environ.items() if not name.startswith("CLUSTER_")}
-    done = subprocess.run(
-        [sys.executable, *python, "run_cluster.py", *arguments],
-        cwd=ROOT,
-        env=clean | environ,
-        capture_output=True,
-        text=True,
-        timeout=30,
-    )
+    with patch.dict(os.environ, clean | environ, clear=True):
+        done = command_here(*arguments)
     return done.returncode, done.stdout, done.stderr
 
 
@@ -55,7 +51,7 @@ def refusal(capsys: pytest.CaptureFixture[str], *arguments: str) -> str:
 
 
 def test_version_is_that_of_the_package() -> None:
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
     assert project["version"] == VERSION
     code, shown, errors = run("--version")
     assert (code, shown.split(",")[0].rstrip(), errors) == (0, f"{project['name']} {VERSION}", "")
@@ -115,7 +111,7 @@ def test_a_reader_that_has_enough_is_no_error() -> None:
     os.close(reader)
     program = [sys.executable, "run_cluster.py", "--print-config"]
     done = subprocess.run(
-        program, cwd=ROOT, stdout=writer, stderr=subprocess.PIPE, text=True, timeout=30
+        program, cwd=PROJECT, stdout=writer, stderr=subprocess.PIPE, text=True, timeout=PATIENCE_S
     )
     os.close(writer)
     assert (done.returncode, done.stderr) == (1, "")
@@ -144,6 +140,11 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
             ["jobs"],
             "'jobs' is neither a command nor a handler (module:attribute), for example work",
         ),
+        (["jobs.py"], "for example"),
+        (["health"], "status --check"),
+        (["reload"], "SIGHUP"),
+        (["call"], "python -m balancer.client"),
+        (["shop.jobs.resize"], "did you mean 'shop.jobs:resize'?"),
         (["atop"], "(module:attribute), for example"),
         (["a:b", "status"], "'status' must be the first word: run_cluster.py status [options]"),
         (["a:"], "HANDLER: 'a:' is not a handler"),
@@ -173,9 +174,11 @@ def test_bad_arguments_are_refused_in_one_line(
     assert reason in refusal(capsys, *arguments)
 
 
-def test_a_python_without_our_packages_is_told_what_to_do() -> None:
-    code, shown, errors = run(python=("-S",))
-    assert (code, shown) == (2, "")
+def test_a_python_without_our_packages_is_told_what_to_do(tmp_path: Path) -> None:
+    program = [sys.executable, "-S", "run_cluster.py", "--bind", f"ipc://{tmp_path}/socket"]
+    done = subprocess.run(program, cwd=PROJECT, capture_output=True, text=True, timeout=PATIENCE_S)
+    errors = done.stderr
+    assert (done.returncode, done.stdout) == (2, "")
     assert errors.count("\n") == 1
     assert "has no pyzmq and no msgpack: python3 -m venv .venv && .venv/bin/pip install" in errors
 
@@ -187,7 +190,7 @@ def test_nothing_slow_is_imported_before_the_launcher_spawns() -> None:
     slow = "{'zmq', 'msgpack', 'asyncio', 'json', 'tomllib', 'difflib', 'logging', 'socket'}"
     load = "import sys, balancer.cli.main as main; main.load({}, (), {})"
     code = f"{load}; print({slow} & set(sys.modules))"
-    done = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True)
+    done = subprocess.run([sys.executable, "-c", code], cwd=PROJECT, capture_output=True, text=True)
     assert (done.stdout, done.stderr) == ("set()\n", "")
 
 
@@ -200,7 +203,7 @@ def cluster(name: str, **replies: Mapping[str, Any]) -> Iterator[None]:
     stop: then it is gone."""
     directory = RuntimeDirectory(name)
     listener = listen(name)
-    listener.settimeout(20)
+    listener.settimeout(PATIENCE_S)
     answering = threading.Thread(target=answer_until_stopped, args=(listener, replies))
     answering.start()
     try:

@@ -9,31 +9,23 @@ from pathlib import Path
 
 import pytest
 
+from balancer.cli import compiled_check
 from balancer.cli.arguments import VERSION
+from tests.support.cluster import command_here
 from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S
 
 SOURCE = "balancer/core/queue.py"
 
 
 @pytest.fixture
-def copy(tmp_path: Path) -> Path:
-    """The project, with one module that was compiled just now; the launcher does not load it."""
-    plain = shutil.ignore_patterns("__pycache__", "*.so")
-    for part in ("balancer",):
-        shutil.copytree(PROJECT / part, tmp_path / part, ignore=plain)
-    for part in ("pyproject.toml", "run_cluster.py"):
-        shutil.copy(PROJECT / part, tmp_path)
-    (tmp_path / SOURCE).with_suffix(".so").touch()
+def copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The project that the check looks at, with one module that was compiled just now."""
+    for name in ("pyproject.toml", SOURCE, SOURCE.replace(".py", ".so")):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    monkeypatch.setattr(compiled_check, "_ROOT", str(tmp_path))
     return tmp_path
-
-
-def complaint(copy: Path) -> str:
-    command = "from balancer.cli.compiled_check import complaint; print(complaint() or '')"
-    done = subprocess.run(
-        [sys.executable, "-c", command], cwd=copy, capture_output=True, text=True, timeout=30
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stdout.rstrip("\n")
 
 
 def change(source: Path, compiled: Path | None = None) -> None:
@@ -41,25 +33,27 @@ def change(source: Path, compiled: Path | None = None) -> None:
     os.utime(source, ns=(at_ns, at_ns))
 
 
-def test_the_version_tells_whether_it_was_compiled(copy: Path) -> None:
+def test_the_version_tells_whether_it_was_compiled(tmp_path: Path) -> None:
     def version() -> str:
         command = [sys.executable, "run_cluster.py", "--version"]
-        return subprocess.check_output(command, cwd=copy, text=True, timeout=30).rstrip()
+        return subprocess.check_output(command, cwd=tmp_path, text=True, timeout=PATIENCE_S)
 
-    assert version() == f"failover-cluster {VERSION}, compiled"
-    (copy / SOURCE).with_suffix(".so").unlink()
-    assert version() == f"failover-cluster {VERSION}"
+    plain = shutil.ignore_patterns("__pycache__", "*.so", "docs")
+    shutil.copytree(PROJECT / "balancer", tmp_path / "balancer", ignore=plain)
+    shutil.copy(PROJECT / "run_cluster.py", tmp_path)
+    assert version() == f"failover-cluster {VERSION}\n"
+    (tmp_path / SOURCE).with_suffix(".so").touch()
+    assert version() == f"failover-cluster {VERSION}, compiled\n"
 
 
 def test_what_was_compiled_after_the_last_change_is_as_good_as_its_source(copy: Path) -> None:
-    assert complaint(copy) == ""
+    assert compiled_check.complaint() is None
 
 
 @pytest.mark.parametrize("words", [("--name", "outdated"), ("check",)])
 def test_what_has_changed_since_is_not_started(copy: Path, words: tuple[str, ...]) -> None:
     change(copy / SOURCE)
-    start = [sys.executable, "run_cluster.py", *words]
-    done = subprocess.run(start, cwd=copy, capture_output=True, text=True, timeout=30)
+    done = command_here(*words, "no_such_module:f", "--bind", f"ipc://{copy}/socket")
     assert done.returncode == 2
     assert done.stderr == (
         f"run_cluster.py: error: {SOURCE} has changed since it was compiled: "
@@ -70,7 +64,9 @@ def test_what_has_changed_since_is_not_started(copy: Path, words: tuple[str, ...
 
 def test_what_has_no_source_any_more_is_not_started(copy: Path) -> None:
     (copy / SOURCE).unlink()
-    assert complaint(copy).startswith(f"{SOURCE} is gone, but not what was compiled from it: ")
+    assert compiled_check.complaint().startswith(
+        f"{SOURCE} is gone, but not what was compiled from it: "
+    )
 
 
 def test_what_another_python_compiled_or_all_have_in_common_is_nobodys_concern(copy: Path) -> None:
@@ -78,21 +74,23 @@ def test_what_another_python_compiled_or_all_have_in_common_is_nobodys_concern(c
     compiled.rename(compiled.with_suffix(".cpython-27-any.so"))
     change(copy / SOURCE, compiled.with_suffix(".cpython-27-any.so"))
     (copy / "balancer" / "compiled__mypyc.so").touch()
-    assert complaint(copy) == ""
+    assert compiled_check.complaint() is None
 
 
 def test_a_changed_worker_is_found_out_too(copy: Path) -> None:
     source = copy / "balancer" / "worker" / "inbox.py"
+    source.parent.mkdir()
+    source.touch()
     source.with_suffix(".so").touch()
     change(source)
-    assert complaint(copy).startswith("balancer/worker/inbox.py has changed")
+    assert compiled_check.complaint().startswith("balancer/worker/inbox.py has changed")
 
 
 def test_where_it_was_installed_nobody_changes_anything(copy: Path) -> None:
     """And the files lie there with the dates at which they were unpacked, in any order."""
     change(copy / SOURCE)
     (copy / "pyproject.toml").unlink()
-    assert complaint(copy) == ""
+    assert compiled_check.complaint() is None
 
 
 def test_all_that_is_to_be_compiled_is_there() -> None:

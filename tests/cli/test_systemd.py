@@ -11,9 +11,11 @@ import pytest
 
 from balancer import Client
 from balancer.control.queries import ask
+from tests.http_gateway.running import LONG_TIMEOUTS
 from tests.support.cluster import command_here, run_cluster_command
 from tests.support.ports import free_address
-from tests.support.waiting import wait_until
+from tests.support.processes import running
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 JOBS = """import os, time
 def resize(request):
@@ -38,39 +40,43 @@ def started(settings):
     """Run ExecStart in an empty environment, and wait for the report that it is ready."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind("")
-        manager.settimeout(30)
+        manager.settimeout(PATIENCE_S)
         env = {"NOTIFY_SOCKET": "@" + manager.getsockname()[1:].decode()}
         command = shlex.split(settings["ExecStart"])
-        with subprocess.Popen(command, cwd=settings["WorkingDirectory"], env=env) as service:
-            try:
-                assert manager.recv(100) == b"READY=1"
-                yield service
-            finally:
-                service.terminate()
+        with running(command, cwd=settings["WorkingDirectory"], env=env) as service:
+            assert manager.recv(100) == b"READY=1"
+            yield service
+            service.terminate()
+            assert service.wait(PATIENCE_S) == 0
 
 
 def test_the_service_reloads_and_restarts_without_a_failed_call(tmp_path):
     name, address = f"unit-{os.getpid()}", free_address()
     (tmp_path / "jobs.py").write_text(JOBS.format("old"))
-    unit = settings_of(unit_in(tmp_path, "jobs:resize", "-w1", "--name", name, "--bind", address))
-    with Client(address, timeout=60) as client:
+    options = ("-w1", "--name", name, "--bind", address, *LONG_TIMEOUTS)
+    unit = settings_of(unit_in(tmp_path, "jobs:resize", *options))
+
+    def status():
+        return ask(name, "status", PATIENCE_S)
+
+    with Client(address, timeout=NEVER_S) as client:
         with started(unit) as service:
             assert client.send("").body == ["old", False]
             (tmp_path / "jobs.py").write_text(JOBS.format("newer"))
             env = {"MAINPID": str(service.pid)}
             subprocess.run(unit["ExecReload"], shell=True, env=env, check=True)
-            wait_until(lambda: client.send("").body[0] == "newer", 30)
+            wait_until(lambda: client.send("").body[0] == "newer")
             held = client.submit("hold")
-            wait_until(lambda: ask(name, "status")["totals"]["open"])
+            wait_until(lambda: status()["totals"].get("open"))
             service.terminate()
-            wait_until(lambda: ask(name, "status")["cluster"]["draining"])
+            wait_until(lambda: status()["cluster"]["draining"])
             refused = client.submit("")
-            wait_until(lambda: ask(name, "status")["totals"]["by_reason"].get("draining"))
+            wait_until(lambda: status()["totals"].get("by_reason", {}).get("draining"))
             (tmp_path / "release").touch()
-            assert held.result(30)[1] is False
-            assert service.wait(30) == 0
+            assert held.result(PATIENCE_S)[1] is False
+            assert service.wait(PATIENCE_S) == 0
         with started(unit):
-            assert refused.result(30) == ["newer", False]
+            assert refused.result(PATIENCE_S) == ["newer", False]
 
 
 def test_the_unit_follows_the_options_and_the_shell(tmp_path):

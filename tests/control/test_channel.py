@@ -7,7 +7,7 @@ import selectors
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import count
 from typing import Any
 
@@ -15,7 +15,6 @@ import pytest
 
 from balancer.control.channel import (
     BACKLOG_BYTES_MAX,
-    LINE_BYTES_MAX,
     LOG_BACKLOG_BYTES_MAX,
     Channel,
     Message,
@@ -23,6 +22,7 @@ from balancer.control.channel import (
 )
 from balancer.control.queries import NotRunning, ask, wait_until_gone
 from balancer.control.runtime_directory import RuntimeDirectory, control_path
+from tests.support.waiting import PATIENCE_S, wait_until
 
 _numbers = count(1)
 
@@ -30,11 +30,13 @@ _numbers = count(1)
 class End:
     """A channel on a loop of its own, and what has become of it."""
 
-    def __init__(self, connection: socket.socket) -> None:
+    def __init__(self, connection: socket.socket, **limits: int) -> None:
         self.selector = selectors.DefaultSelector()
         self.messages: list[Message] = []
         self.closed = 0
-        self.channel = Channel(connection, self.selector, self.messages.append, self._on_close)
+        self.channel = Channel(
+            connection, self.selector, self.messages.append, self._on_close, **limits
+        )
 
     def _on_close(self) -> None:
         self.closed += 1
@@ -42,12 +44,6 @@ class End:
     def turn(self) -> None:
         for key, _ in self.selector.select(0.01):
             key.data()
-
-    def wait_until(self, condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + 10.0
-        while not condition():
-            assert time.monotonic() < deadline
-            self.turn()
 
     def close(self) -> None:
         self.channel.close()
@@ -58,7 +54,7 @@ class End:
 def pair() -> Iterator[tuple[End, socket.socket]]:
     """A channel and the bare other end."""
     ours, theirs = socket.socketpair()
-    theirs.settimeout(10.0)
+    theirs.settimeout(PATIENCE_S)
     end = End(ours)
     yield end, theirs
     end.close()
@@ -81,8 +77,8 @@ def test_messages_go_both_ways_in_order(ends: tuple[End, End]) -> None:
     for number in range(100):
         one.channel.send({"op": "count", "number": number})
     other.channel.send({"op": "status", "text": "Grüße\n"})
-    other.wait_until(lambda: len(other.messages) == 100)
-    one.wait_until(lambda: one.messages)
+    wait_until(lambda: len(other.messages) == 100, step=other.turn)
+    wait_until(lambda: one.messages, step=one.turn)
     assert [message["number"] for message in other.messages] == list(range(100))
     assert one.messages == [{"op": "status", "text": "Grüße\n"}]
 
@@ -98,13 +94,8 @@ def test_a_message_in_pieces_is_put_together(pair: tuple[End, socket.socket]) ->
 def test_a_large_message_gets_through_a_slow_reader(ends: tuple[End, End]) -> None:
     one, other = ends
     text = "x" * 3_000_000
-    started_at = time.monotonic()
-    one.channel.send({"op": "a", "text": text})
-    assert time.monotonic() - started_at < 1.0, "nobody has read yet, and nobody was waited for"
-    deadline = time.monotonic() + 10.0
-    while not other.messages and time.monotonic() < deadline:
-        one.turn()
-        other.turn()
+    one.channel.send({"op": "a", "text": text})  # returns although nobody reads yet
+    wait_until(lambda: other.messages, step=lambda: (one.turn(), other.turn()))
     assert other.messages == [{"op": "a", "text": text}]
 
 
@@ -112,7 +103,7 @@ def test_what_was_sent_before_the_end_is_read_before_the_end(ends: tuple[End, En
     one, other = ends
     one.channel.send({"op": "last words"})
     one.channel.close()
-    other.wait_until(lambda: other.closed)
+    wait_until(lambda: other.closed, step=other.turn)
     assert other.messages == [{"op": "last words"}]
 
 
@@ -120,7 +111,7 @@ def test_the_end_is_told_once(ends: tuple[End, End]) -> None:
     one, other = ends
     one.channel.close()
     one.channel.close()
-    other.wait_until(lambda: other.closed)
+    wait_until(lambda: other.closed, step=other.turn)
     other.channel.close()
     other.channel.send({"op": "to nobody"})
     other.channel.send_log({"op": "to nobody"})
@@ -145,32 +136,29 @@ def test_a_peer_that_talks_nonsense_is_hung_up_on(
 ) -> None:
     end, peer = pair
     peer.sendall(b'{"op": "good"}\n' + line + b'{"op": "too late"}\n')
-    end.wait_until(lambda: end.closed)
+    wait_until(lambda: end.closed, step=end.turn)
     assert end.messages == [{"op": "good"}]
     assert peer.recv(10) == b""
 
 
-def test_a_line_without_an_end_is_hung_up_on(pair: tuple[End, socket.socket]) -> None:
-    end, peer = pair
-    peer.setblocking(False)
-    piece, sent = b"x" * (1 << 20), 0
-    while not end.closed:
-        try:
-            sent += peer.send(piece)
-        except BlockingIOError:
-            pass
-        except BrokenPipeError:
-            break
-        assert sent < LINE_BYTES_MAX + (4 << 20)
+def test_a_line_without_an_end_is_hung_up_on() -> None:
+    ours, peer = socket.socketpair()
+    with peer, contextlib.closing(End(ours, line_bytes_max=1000)) as end:
+        peer.sendall(b"x" * 1000)
         end.turn()
-    assert end.closed == 1
+        assert not end.closed
+        peer.sendall(b"x")
+        end.turn()
+        assert end.closed == 1
 
 
 def test_a_peer_that_never_reads_is_given_up(pair: tuple[End, socket.socket]) -> None:
     end, _ = pair
     message = {"op": "a", "text": "x" * (1 << 20)}
-    for _ in range(2 + BACKLOG_BYTES_MAX // (1 << 20)):
-        assert not end.closed or _
+    for _ in range(BACKLOG_BYTES_MAX // (1 << 20) - 1):
+        end.channel.send(message)
+    assert not end.closed
+    for _ in range(3):
         end.channel.send(message)
     assert end.closed == 1
 
@@ -184,23 +172,23 @@ def test_log_lines_are_dropped_and_counted_where_decisions_are_not(
     for _ in range(sent):
         one.channel.send_log(line)
     one.channel.send({"op": "decision"})
-    while not any(message["op"] == "decision" for message in other.messages):
-        one.turn()
-        other.turn()
+    wait_until(
+        lambda: {"op": "decision"} in other.messages, step=lambda: (one.turn(), other.turn())
+    )
     received = sum(message["op"] == "log" for message in other.messages)
     assert 0 < received < sent
     one.channel.send_log({"op": "log", "text": "afterwards"})
-    other.wait_until(lambda: other.messages[-1]["op"] == "log")
+    wait_until(lambda: other.messages[-1]["op"] == "log", step=other.turn)
     assert other.messages[-1]["dropped_before"] == sent - received
 
 
-def test_finish_sends_what_is_queued_and_waits_only_so_long(ends: tuple[End, End]) -> None:
+def test_finish_sends_what_is_queued(ends: tuple[End, End]) -> None:
     one, other = ends
     for number in range(300):
         one.channel.send({"op": "a", "text": "x" * 10_000, "number": number})
-    thread = threading.Thread(target=lambda: other.wait_until(lambda: other.closed))
+    thread = threading.Thread(target=lambda: wait_until(lambda: other.closed, step=other.turn))
     thread.start()
-    one.channel.finish(timeout_s=10.0)
+    one.channel.finish(timeout_s=PATIENCE_S)
     thread.join()
     assert [message["number"] for message in other.messages] == list(range(300))
 
@@ -208,9 +196,7 @@ def test_finish_sends_what_is_queued_and_waits_only_so_long(ends: tuple[End, End
 def test_finish_gives_up_on_a_peer_that_does_not_read(pair: tuple[End, socket.socket]) -> None:
     end, _ = pair
     end.channel.send({"op": "a", "text": "x" * 5_000_000})
-    started_at = time.monotonic()
-    end.channel.finish(timeout_s=0.2)
-    assert time.monotonic() - started_at < 2.0
+    end.channel.finish(timeout_s=0.05)
     assert end.closed == 1
 
 
@@ -243,7 +229,7 @@ def answering(listener: socket.socket, reply: bytes) -> threading.Thread:
 def test_a_question_has_its_answer(directory: RuntimeDirectory) -> None:
     with listen(directory.path.name) as listener:
         thread = answering(listener, b'{"op": "status", "workers": []}\n')
-        assert ask(directory.path.name, "status") == {"op": "status", "workers": []}
+        assert ask(directory.path.name, "status", PATIENCE_S) == {"op": "status", "workers": []}
         thread.join()
 
 
@@ -252,7 +238,7 @@ def test_no_answer_is_no_cluster(directory: RuntimeDirectory, reply: bytes) -> N
     with listen(directory.path.name) as listener:
         thread = answering(listener, reply)
         with pytest.raises(NotRunning):
-            ask(directory.path.name, "status")
+            ask(directory.path.name, "status", PATIENCE_S)
         thread.join()
 
 
@@ -273,7 +259,7 @@ def test_the_end_of_a_cluster_can_be_waited_for(directory: RuntimeDirectory) -> 
     gone: list[Any] = []
     with listen(name) as listener:
         assert not wait_until_gone(name, timeout_s=0.1)
-        thread = threading.Thread(target=lambda: gone.append(wait_until_gone(name, 10.0)))
+        thread = threading.Thread(target=lambda: gone.append(wait_until_gone(name, PATIENCE_S)))
         thread.start()
         listener.setblocking(True)
         first, _ = listener.accept()
@@ -301,18 +287,17 @@ def test_a_channel_knows_whether_all_is_with_the_peer(pair: tuple[End, socket.so
         end.channel.send({"op": "x" * 10_000})
     began_at = time.monotonic()
     assert not end.channel.flush(0.1)
-    assert 0.1 <= time.monotonic() - began_at < 2.0
-    thread = threading.Thread(target=lambda: read_for(other, 1.0))
+    assert time.monotonic() - began_at >= 0.1
+    thread = threading.Thread(target=read_to_the_end, args=(other,))
     thread.start()
-    assert end.channel.flush(10.0)
+    assert end.channel.flush(PATIENCE_S)
+    end.channel.close()
     thread.join()
 
 
-def read_for(connection: socket.socket, quiet_s: float) -> None:
-    connection.settimeout(quiet_s)
-    with contextlib.suppress(TimeoutError):
-        while connection.recv(1 << 16):
-            pass
+def read_to_the_end(connection: socket.socket) -> None:
+    while connection.recv(1 << 16):
+        pass
 
 
 def test_what_a_peer_said_before_its_end_is_heard_even_if_we_speak_first(

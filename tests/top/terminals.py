@@ -42,7 +42,7 @@ class Terminal:
 
     def close(self) -> None:
         self.process.kill()
-        self.process.wait(5)
+        self.process.wait()
         os.close(self.ours)
         os.close(self.theirs)
 
@@ -73,19 +73,18 @@ class Terminal:
             return seen if all(text in seen for text in texts) else ""
 
         try:
-            return wait_until(find, 10.0)
+            return wait_until(find)
         except AssertionError:
             raise AssertionError(f"{texts} not on the screen:\n{self.screen()}") from None
 
     def wait_until(self, condition: Callable[[str], object]) -> str:
         """Wait until the screen is as the condition wants it."""
-        wait_until(lambda: condition(self.screen()), 10.0, "the screen is so")
+        wait_until(lambda: condition(self.screen()), what="the screen is so")
         return self.screen()
 
     def wait_for_end(self) -> int:
-        wait_until(lambda: self.screen() and self.process.poll() is not None, 10.0, "its end")
-        self.screen()
-        return self.process.wait(5)
+        self.wait_until(lambda _: self.process.poll() is not None)
+        return self.process.wait()
 
     def is_as_found(self) -> bool:
         """Whether keys are echoed and lines waited for as before, and the screen is given back."""

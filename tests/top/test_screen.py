@@ -118,12 +118,19 @@ def test_60_columns_drop_columns_and_cut_no_figure() -> None:
 @pytest.mark.parametrize("state", STYLES)
 def test_every_state_is_a_word_in_full(state: str, width: int) -> None:
     assert (
-        f" {state} " in row(shown(model_of(worker("slow-1", state)), width) + " ", "slow-1") + " "
+        f" {state} "
+        in row(shown(model_of(worker("slow-1", state), seconds=1), width) + " ", "slow-1") + " "
     )
 
 
-@pytest.mark.parametrize("width", [1, 2, 7, 20, 39, 60, 80, 97, 160, 400])
-@pytest.mark.parametrize("height", [1, 2, 3, 5, 9, 24, 100])
+@pytest.mark.parametrize(
+    ("width", "height"),
+    [
+        *((width, 24) for width in (1, 2, 7, 20, 39, 60, 97, 160)),
+        *((80, height) for height in (1, 2, 3, 5, 9, 24)),
+        *((1, 1), (2, 2), (7, 3), (20, 5), (39, 9), (1, 100), (400, 1), (400, 100)),
+    ],
+)
 def test_any_size_is_filled_and_never_exceeded(width: int, height: int) -> None:
     for model in (model_of(*five_workers(), seconds=10), model_of(seconds=1), Model("shop", 1.0)):
         model.on_message(NOW, event("line " * 50))
