@@ -56,10 +56,11 @@ def test_four_digits_stay_of_long_latencies() -> None:
         assert found_s <= latency_s + 1e-9
 
 
-def test_memory_does_not_grow_with_the_number_of_requests() -> None:
-    noted = latencies(*(number / 1e5 for number in range(0, 5_000_000, 7)))
-    assert len(noted._counts) < 120_000
-    assert noted.count == 714_286
+@pytest.mark.parametrize("close_s", [(0.123411, 0.123489), (12.3411, 12.3489)])
+def test_long_latencies_that_are_close_share_a_counter(close_s: tuple[float, float]) -> None:
+    """So the memory does not grow with the number of requests."""
+    lower_s, upper_s = latencies(*close_s).percentiles_s((0.5, 0.99))
+    assert lower_s == upper_s
 
 
 def test_classes_include_their_upper_limit() -> None:

@@ -1,15 +1,16 @@
 """Whom a bench has killed: one in rotation after the other, at fixed times."""
 
-import os
+import threading
 from time import monotonic
 from typing import Any
 
 import pytest
 
+from balancer.bench import worker_killer
 from balancer.bench.recorder import RunStats
 from balancer.bench.worker_killer import NO_CLUSTER, NO_PROCESS, WorkerKiller, kill, next_victim
-from tests.cli.test_command_line import cluster
-from tests.client.fake_balancer import wait_until
+from tests.control.fake_cluster import FakeCluster
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 
 def worker(name: str, state: str = "idle", pid: int | None = 1) -> dict[str, Any]:
@@ -51,26 +52,29 @@ def test_a_cluster_without_workers_has_no_victim() -> None:
         ({"error": "there is no worker a-1"}, "there is no worker a-1"),
     ],
 )
-def test_what_the_cluster_says_to_an_order_to_kill(reply: dict[str, Any], error: str) -> None:
-    name = f"killing-{os.getpid()}"
-    with cluster(name, kill=reply):
-        assert kill(name, "a-1") == error
+def test_what_the_cluster_says_to_an_order_to_kill(reply, error, monkeypatch):
+    monkeypatch.setattr(worker_killer, "ANSWER_TIMEOUT_S", PATIENCE_S)
+    with FakeCluster() as cluster:
+        cluster.replies["kill"] = reply
+        assert kill(cluster.name, "a-1") == error
 
 
 def test_a_time_at_which_nobody_could_be_killed_is_noted_and_the_end_is_none() -> None:
-    stats, started_at = RunStats(duration_s=0.3), monotonic()
+    stats, started_at = RunStats(duration_s=0.3), monotonic() - 1.0
     killer = WorkerKiller("no-such-cluster", every_s=0.1, duration_s=0.3, started_at=started_at)
+    others = set(threading.enumerate())
     killer.start()
-    wait_until(lambda: monotonic() > started_at + 0.4)
+    wait_until(lambda: set(threading.enumerate()) <= others, what="the end of its thread")
     killer.stop()
     killer.record_kills(stats)
     assert stats.missed_kills == {NO_CLUSTER: 2}
     assert stats.kills == 0
 
 
-def test_a_stopped_killer_is_stopped_at_once() -> None:
-    killer = WorkerKiller("no-such-cluster", every_s=60.0, duration_s=600.0, started_at=monotonic())
+def test_a_stopped_killer_does_not_wait_for_its_next_time() -> None:
+    stats = RunStats(duration_s=2 * NEVER_S)
+    killer = WorkerKiller("no-such-cluster", NEVER_S, 2 * NEVER_S, started_at=monotonic())
     killer.start()
-    before = monotonic()
     killer.stop()
-    assert monotonic() - before < 1.0
+    killer.record_kills(stats)
+    assert stats.missed_kills == {}

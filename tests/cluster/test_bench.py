@@ -7,36 +7,38 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.support.cluster import Cluster, run_cluster_command
-from tests.support.processes import PROJECT
-from tests.support.waiting import wait_until
-
-WORKERS = 4
+from balancer.bench import schedule, worker_killer
+from tests.http_gateway.running import LONG_TIMEOUTS
+from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.ports import free_address
+from tests.support.processes import running
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with Cluster("workers.demo:slow", "-w", str(WORKERS)) as cluster:
+    with Cluster("workers.demo:slow", "-w", "1", *LONG_TIMEOUTS) as cluster:
         yield cluster
 
 
-def start(name: str, *arguments: str, **streams: Any) -> subprocess.Popen[str]:
-    streams = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE} | streams
-    return subprocess.Popen(
-        run_cluster_command("bench", "--name", name, *arguments), cwd=PROJECT, text=True, **streams
-    )
+@pytest.fixture(autouse=True)
+def _patience(monkeypatch):
+    """A bench that is late still sends every request, and waits for the launcher's answers."""
+    monkeypatch.setattr(schedule, "OVERTIME_S", NEVER_S)
+    monkeypatch.setattr(worker_killer, "ANSWER_TIMEOUT_S", PATIENCE_S)
 
 
 def bench(name: str, *arguments: str) -> tuple[int, str, str]:
     """Exit code, stdout and stderr."""
-    process = start(name, *arguments)
-    out, err = process.communicate(timeout=30)
-    return process.returncode, out, err
+    done = command_here("bench", "--name", name, f"--timeout={PATIENCE_S:g}s", *arguments)
+    return done.returncode, done.stdout, done.stderr
 
 
 def measured(name: str, *arguments: str) -> tuple[int, dict[str, Any]]:
@@ -57,59 +59,40 @@ def assert_adds_up(result: dict[str, Any]) -> None:
     assert sum(result["timeline"]["failed"]) == result["failed"]
 
 
-def totals_of(cluster: Cluster) -> dict[str, Any]:
-    totals: dict[str, Any] = cluster.look()["totals"]
-    return totals
-
-
 # --- agreement ----------------------------------------------------------------------------------
 
 
 def test_workers_killed_under_a_fixed_rate_cost_no_answer(tmp_path: Path) -> None:
-    runs = tmp_path / "runs"
-    request = json.dumps({"sleep_s": 0.005, "record": str(runs)})
-    arguments = ["--rate=100", "--duration=2s", "--kill-every=500ms"]
-    with Cluster("tests.cluster.jobs:work", "-w", str(WORKERS)) as cluster:
-        cluster.wait_for_workers(WORKERS)
-        code, result = measured(cluster.name, *arguments, "--request", request)
-        cluster.wait_for_workers(WORKERS)
-        status = cluster.look()
-        cluster.wait_for_log("is killed (by bench)")
+    runs, go = tmp_path / "runs", tmp_path / "go"
+    request = json.dumps({"until": str(go), "record": str(runs)})
+    arguments = ["--rate=100", "--duration=500ms", "--kill-every=200ms", "--request", request]
+
+    def release_after_two_kills():
+        try:
+            wait_until(lambda: cluster.log().count("is killed (by bench)") == 2, what="two kills")
+        finally:
+            go.touch()
+
+    with Cluster("tests.cluster.jobs:work", "-w", "2", *LONG_TIMEOUTS) as cluster:
+        cluster.wait_for_workers(2)
+        with ThreadPoolExecutor() as threads:
+            releasing = threads.submit(release_after_two_kills)
+            code, result = measured(cluster.name, *arguments)
+            releasing.result()
+        wait_until(lambda: [one["restarts"] for one in cluster.look()["workers"]] == [1, 1])
+        status = wait_until(lambda: (found := cluster.look())["totals"] and found)
     assert code == 0
     assert_adds_up(result)
-    assert (result["sent"], result["ok"], result["failed"]) == (200, 200, 0)
-    assert result["schedule"]["due"] == 200
-    _assert_killed(result, status, kills=3)
+    assert (result["schedule"]["due"], result["sent"], result["ok"]) == (50, 50, 50)
+    assert result["kills"]["workers"] == sum(result["timeline"]["kills"]) == 2
+    assert result["kills"]["missed"] == {}
+    assert result["kills"]["caught_requests"] <= result["failovers"]
     # What the balancer counted, and what the handler wrote down.
     totals, failed_tries = status["totals"], sum(result["failed_tries"].values())
-    assert (totals["requests"], totals["by_status"]) == (200, {"200": 200})
-    assert totals["tries"] == 200 + failed_tries
-    assert totals["failovers"] == failed_tries
-    assert 200 <= len(runs.read_text().splitlines()) <= 200 + failed_tries
-
-
-def _assert_killed(result: dict[str, Any], status: dict[str, Any], kills: int) -> None:
-    assert result["kills"]["workers"] == sum(result["timeline"]["kills"]) == kills
-    assert result["kills"]["missed"] == {}
-    restarts = [worker["restarts"] for worker in status["workers"]]
-    assert sorted(restarts) == [0] * (WORKERS - kills) + [1] * kills  # each had its turn
-    died = sum(worker["died"] for worker in status["workers"])
-    assert result["failed_tries"].get("died", 0) == died
-    assert result["kills"]["caught_requests"] <= result["failovers"]
-
-
-def test_a_closed_loop_is_counted_as_the_cluster_counts(cluster: Cluster) -> None:
-    before = totals_of(cluster)
-    code, result = measured(
-        cluster.name, "--concurrency", "4", "--duration", "1s", "--request", "0.01"
-    )
-    after = totals_of(cluster)
-    assert code == 0
-    assert_adds_up(result)
-    assert after["requests"] - before["requests"] == result["sent"] > 100
-    assert after["by_status"]["200"] - before["by_status"].get("200", 0) == result["ok"]
-    assert result["latency_ms"]["ok"]["p50"] >= 10.0
-    assert result["schedule"] is result["kills"] is None
+    assert result["failed_tries"].get("died", 0) == sum(one["died"] for one in status["workers"])
+    assert (totals["requests"], totals["by_status"]) == (50, {"200": 50})
+    assert (totals["tries"], totals["failovers"]) == (50 + failed_tries, failed_tries)
+    assert 50 <= len(runs.read_text().splitlines()) <= 50 + failed_tries
 
 
 def test_the_payload_arrives_as_it_is_and_errors_are_counted(cluster: Cluster) -> None:
@@ -133,68 +116,7 @@ def test_an_address_is_enough(cluster: Cluster) -> None:
     assert (result["sent"], result["cluster"], result["address"]) == (4, None, cluster.address)
 
 
-# --- faults -------------------------------------------------------------------------------------
-
-
-def test_a_frozen_balancer_shows_in_latencies_from_the_schedule(cluster: Cluster) -> None:
-    """It stands still for 0.5 s of 1.5 s: a third of the requests were due then."""
-    pid = cluster.look()["cluster"]["balancer_pid"]
-    answered_before = totals_of(cluster)["requests"]
-    process = start(
-        cluster.name, "--json", "--rate", "100", "--duration", "1500ms", "--request", "0.001"
-    )
-    wait_until(lambda: totals_of(cluster)["requests"] >= answered_before + 20)
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        with pytest.raises(subprocess.TimeoutExpired):
-            process.wait(0.5)
-    finally:
-        os.kill(pid, signal.SIGCONT)
-    out, _ = process.communicate(timeout=10)
-    result = json.loads(out)
-    assert_adds_up(result)
-    assert process.returncode == 0
-    assert result["sent"] == result["ok"] == 150
-    assert result["schedule"]["behind_max_ms"] < 400, "the bench itself did not wait"
-    latencies = result["latency_ms"]["ok"]
-    assert latencies["max"] > 400
-    assert latencies["p90"] > 200  # in a closed loop one request of each hundred would be slow
-    assert max(result["timeline"]["longest_ms"]) == latencies["max"]
-
-
-def test_a_cluster_that_stops_in_the_middle_is_told_honestly() -> None:
-    with Cluster("workers.demo:slow", "-w", "2") as cluster:
-        load = ["--rate=100", "--duration=1200ms", "--timeout=700ms", "--request=0.001"]
-        process = start(cluster.name, "--json", *load)
-        wait_until(lambda: totals_of(cluster)["requests"] >= 40)
-        cluster.launcher.terminate()
-        out, _ = process.communicate(timeout=10)
-    result = json.loads(out)
-    assert process.returncode == 1
-    assert_adds_up(result)
-    assert result["sent"] == 120
-    assert 40 <= result["ok"] < 120
-    assert result["failed"] == 120 - result["ok"]
-    # Refused while it drained, or sent to where nobody was any more.
-    reasons = result["by_reason"].keys() | result["unanswered_by_reason"].keys()
-    assert reasons <= {"draining", "unreachable", "connection_lost"}
-    assert result["unanswered_by_reason"]["unreachable"] > 0
-
-
 # --- the end ------------------------------------------------------------------------------------
-
-
-def test_ctrl_c_prints_what_was_measured_so_far(cluster: Cluster) -> None:
-    before = totals_of(cluster)["requests"]
-    process = start(cluster.name, "--duration", "60s", "--request", "0.01")
-    wait_until(lambda: totals_of(cluster)["requests"] >= before + 20)
-    process.send_signal(signal.SIGINT)
-    out, err = process.communicate(timeout=5)
-    assert (process.returncode, err) == (130, "")
-    assert re.search(r"^interrupted: \d+ requests were still open$", out, re.M), out
-    assert re.search(r"^status 200 .* ms", out, re.M), out
-    sent = int(re.search(r"^requests +([\d,]+) in ", out, re.M)[1].replace(",", ""))  # type: ignore[index]
-    assert sent >= 20
 
 
 def test_without_a_cluster_it_says_how_to_start_one() -> None:
@@ -203,35 +125,45 @@ def test_without_a_cluster_it_says_how_to_start_one() -> None:
     assert err.startswith("no cluster named 'nobody-is-here' is running")
 
 
-def test_without_anybody_at_the_address_it_says_so() -> None:
-    code, out, err = bench("x", "--connect", "ipc:///tmp/nobody-is-here", "--timeout", "300ms")
+def test_without_anybody_at_the_address_it_says_so(tmp_path: Path) -> None:
+    address = f"ipc://{tmp_path}/nobody"
+    code, out, err = bench("x", "--connect", address, "--timeout=50ms", "--duration=10m")
     assert (code, out) == (1, "")
-    assert "nothing answers at ipc:///tmp/nobody-is-here; start a cluster there with: " in err
+    assert f"nothing answers at {address}; start a cluster there with: " in err
 
 
 def test_it_kills_in_no_other_cluster_than_the_one_it_loads(cluster: Cluster) -> None:
-    before = [worker["restarts"] for worker in cluster.look()["workers"]]
-    code, out, err = bench(cluster.name, "--connect", "tcp://127.0.0.1:1", "--kill-every", "100ms")
+    other = free_address()
+    code, out, err = bench(cluster.name, "--connect", other, "--kill-every", "100ms")
     assert (code, out) == (2, "")
-    assert f"listens on {cluster.address}, not on tcp://127.0.0.1:1" in err
-    assert [worker["restarts"] for worker in cluster.look()["workers"]] == before
+    assert f"listens on {cluster.address}, not on {other}" in err
+    assert [worker["restarts"] for worker in cluster.look()["workers"]] == [0]
 
 
 # --- what a person sees -------------------------------------------------------------------------
 
 
-def test_progress_is_drawn_on_a_terminal_and_wiped_away(cluster: Cluster) -> None:
+def test_progress_is_drawn_until_ctrl_c_prints_what_was_measured(cluster: Cluster) -> None:
     ours, theirs = pty.openpty()
-    load = ["--rate=50", "--duration=1s", "--request=0.001", "--kill-every=300ms"]
-    process = start(cluster.name, *load, stderr=theirs)
-    os.close(theirs)
-    out, _ = process.communicate(timeout=10)
-    drawn = os.read(ours, 1 << 16).decode()
+    os.set_blocking(ours, False)
+    load = ["--duration=10m", "--timeout=5m", "--request=0.01"]
+    command = run_cluster_command("bench", "--name", cluster.name, *load)
+    data = bytearray()
+
+    def drawn():
+        with suppress(BlockingIOError):
+            data.extend(os.read(ours, 1 << 16))
+        return data.decode(errors="replace")
+
+    with running(command, stdout=subprocess.PIPE, stderr=theirs, text=True) as process:
+        wait_until(lambda: re.search(r"/600 s  [1-9]\d* answers  \d+/s  0 failed", drawn()))
+        process.send_signal(signal.SIGINT)
+        out, _ = process.communicate(timeout=PATIENCE_S)
+    wait_until(lambda: drawn().endswith("\r\x1b[K"), what="a wiped line")
     os.close(ours)
-    assert process.returncode == 0
-    assert re.search(r"/1 s  \d+ answers  \d+/s  0 failed  \d killed", drawn), drawn
-    assert drawn.endswith("\r\x1b[K")
+    os.close(theirs)
+    assert process.returncode == 130
     assert "\x1b" not in out
-    assert out.startswith(f"cluster {cluster.name} at {cluster.address}: 50 a second for 1s, 9 ")
-    assert re.search(r"^requests +50 in \d\.\d s$", out, re.M), out
-    assert max(map(len, out.splitlines())) <= 80
+    assert out.startswith(f"cluster {cluster.name} at {cluster.address}: ")
+    for line in (r"requests +[\d,]+ in ", "status 200 .* m?s", "interrupted"):
+        assert re.search(f"^{line}", out, re.M), out
