@@ -10,13 +10,14 @@ from tests.engines.test_endpoints import EMPTY_POOL, set_endpoints, slots
 from tests.hosts.network import Network, why_unavailable
 from tests.support.clients import asker
 from tests.support.cluster import Cluster
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 RESOLVER_FILES = {
     "hosts": "",
     "host.conf": "multi on\n",
     "nsswitch.conf": "hosts: files dns\n",
-    "resolv.conf": "nameserver 127.0.0.1\noptions timeout:30\n",
+    # A silent server is waited for 150 s, which is longer than a test waits.
+    "resolv.conf": "nameserver 127.0.0.1\noptions timeout:30 attempts:5\n",
 }
 
 
@@ -50,11 +51,12 @@ def test_a_pool_follows_its_name_and_outlasts_a_failed_look_up(host, tmp_path):
         worker = ["tests.cluster.jobs:work", "--bind", b, "--key", tmp_path / "key"]
         host.start([sys.executable, "-m", "workers", *worker])
         (tmp_path / "hosts").write_text("127.0.0.2 jobs.test\n127.0.0.3 jobs.test\n::1 jobs.test\n")
-        wait_until(lambda: slots(cluster) == {"jobs-1": a, "jobs-2": b}, 30)
+        wait_until(lambda: slots(cluster) == {"jobs-1": a, "jobs-2": b})
         (tmp_path / "hosts").write_text("127.0.0.4 jobs.test\n127.0.0.3 jobs.test\n")
         wait_until(lambda: slots(cluster) == {"jobs-2": b, "jobs-3": c})
         (tmp_path / "hosts").write_text("")
         cluster.wait_for_log("it keeps its 2 addresses")
+        cluster.wait_for_workers(1)
         with asker(cluster.address) as client:
             assert client.ask({}).worker == "jobs-2"
 
@@ -64,7 +66,7 @@ def test_a_silent_resolver_delays_neither_commands_nor_other_names(host, tmp_pat
         resolver = socket.socket(type=socket.SOCK_DGRAM)
     with resolver, cluster_on(host, tmp_path, [], "--key", "key") as cluster:
         resolver.bind(("127.0.0.1", 53))
-        resolver.settimeout(30)
+        resolver.settimeout(PATIENCE_S)
         (tmp_path / "hosts").write_text("127.0.0.2 jobs.test\n")
         set_endpoints(cluster, "dns://silent.test:6001")
         assert b"silent" in resolver.recv(512)
@@ -78,5 +80,5 @@ def test_without_a_key_no_list_leads_beyond_loopback(host, tmp_path):
             assert "key > cluster.key" in set_endpoints(cluster, address).stderr
         (tmp_path / "hosts").write_text(f"{host.address} localhost\n")
         set_endpoints(cluster, "dns://localhost:6001")
-        cluster.wait_for_log("key > cluster.key", 30)
+        cluster.wait_for_log("key > cluster.key")
         assert slots(cluster) == {}

@@ -2,16 +2,18 @@
 
 import os
 import signal
-import subprocess
+import socket
 import sys
+from contextlib import ExitStack
 
 import pytest
 
 from balancer.control.queries import ask
+from tests.http_gateway.running import LONG_TIMEOUTS
 from tests.support.clients import asker
 from tests.support.cluster import Cluster, command_here
 from tests.support.ports import free_address
-from tests.support.processes import PROJECT
+from tests.support.processes import running
 from tests.support.waiting import wait_until
 
 EMPTY_POOL = '[[pool]]\nname = "jobs"\nendpoints = []\nprobe = true\n'
@@ -21,17 +23,22 @@ EMPTY_POOL = '[[pool]]\nname = "jobs"\nendpoints = []\nprobe = true\n'
 def addresses():
     addresses = [free_address() for _ in range(3)]
     command = [sys.executable, "-m", "workers", "tests.cluster.jobs:work", "--bind"]
-    processes = [subprocess.Popen([*command, address], cwd=PROJECT) for address in addresses]
-    yield addresses
-    for process in processes:
-        process.kill()
-        process.wait()
+    with ExitStack() as stack:
+        for address in addresses:
+            stack.enter_context(running([*command, address]))
+        wait_until(lambda: all(map(is_listening, addresses)))
+        yield addresses
+
+
+def is_listening(address):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", int(address.rpartition(":")[2]))) == 0
 
 
 @pytest.fixture
 def cluster(tmp_path):
     (tmp_path / "cluster.toml").write_text(EMPTY_POOL)
-    with Cluster("--config", "cluster.toml", cwd=tmp_path) as cluster:
+    with Cluster("--config", "cluster.toml", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
         yield cluster
 
 
@@ -54,18 +61,22 @@ def test_requests_wait_for_the_first_worker_and_after_the_last(cluster, addresse
             assert slots(cluster) == {}
 
 
-def test_a_request_that_every_worker_has_failed_waits_for_no_other(cluster, addresses):
+def test_a_request_that_every_worker_has_failed_waits_for_no_other(cluster, addresses, tmp_path):
     set_endpoints(cluster, addresses[0])
+    cluster.wait_for_workers(1)
     with asker(cluster.address) as client:
-        assert client.ask({"sleep_s": 1}, try_timeout_ms=100).reason == "exhausted"
+        reply = client.ask({"until": str(tmp_path / "go")}, try_timeout_ms=100)
+    (tmp_path / "go").touch()
+    assert reply.reason == "exhausted"
 
 
 def test_a_removed_worker_finishes_and_the_others_keep_their_slots(cluster, addresses, tmp_path):
     first, second, third = addresses
     set_endpoints(cluster, first)
+    cluster.wait_for_workers(1)
     with asker(cluster.address) as client:
         held = client.send({"until": str(tmp_path / "go")})
-        cluster.wait_for_holder(timeout_s=30)
+        cluster.wait_for_holder()
         set_endpoints(cluster, second, first)
         done = set_endpoints(cluster, third, second)
         assert done.stdout == "pool jobs: 1 added, 1 removed, 1 kept\n"
@@ -73,6 +84,7 @@ def test_a_removed_worker_finishes_and_the_others_keep_their_slots(cluster, addr
         (tmp_path / "go").touch()
         reply = client.reply(held)
         assert (reply.status, reply.worker, reply.tried) == (200, "jobs-1", [])
+        cluster.wait_for_workers(2)
         assert {one.worker for one in client.ask_at_once(9, {})} <= {"jobs-2", "jobs-3"}
     assert "already" in set_endpoints(cluster, second, third).stdout
 
@@ -83,7 +95,8 @@ def test_the_list_lasts_until_the_file_has_another(cluster, addresses, tmp_path)
     cluster.launcher.send_signal(signal.SIGHUP)
     cluster.wait_for_log("reload requested")
     os.kill(cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
-    cluster.wait_for_log("back (pid", 30)
+    cluster.wait_for_log("back (pid")
+    cluster.wait_for_workers(1)
     with asker(cluster.address) as client:
         assert client.ask({}).worker == "jobs-2"
     (tmp_path / "cluster.toml").write_text(EMPTY_POOL.replace("[]", str(addresses[2:])))
@@ -110,19 +123,13 @@ def test_a_wrong_list_changes_nothing(cluster, addresses):
 
 def test_the_command_takes_a_name(cluster, addresses):
     set_endpoints(cluster, addresses[0].replace("tcp://127.0.0.1", "dns://localhost"))
+    cluster.wait_for_workers(1)
     with asker(cluster.address) as client:
         assert client.ask({}).status == 200
     assert slots(cluster) == {"jobs-1": addresses[0]}
 
 
-def test_status_and_an_emptied_pool_show_the_addresses(cluster, addresses):
-    set_endpoints(cluster, addresses[0])
-    titles, row = command_here("status", "--name", cluster.name).stdout.splitlines()[3:5]
-    assert row.index(addresses[0]) == titles.index("ADDRESS")
-    assert set_endpoints(cluster).stdout.endswith(f"is now empty, and had {addresses[0]}\n")
-
-
-def test_commands_for_local_workers_say_what_to_do_with_endpoints(cluster, addresses):
+def test_other_commands_show_the_addresses_or_say_what_to_do_with_endpoints(cluster, addresses):
     def run(*words):
         return command_here(*words, "--name", cluster.name)
 
@@ -130,3 +137,6 @@ def test_commands_for_local_workers_say_what_to_do_with_endpoints(cluster, addre
     assert "'endpoints jobs ADDRESS ...'" in run("scale", "jobs", "2").stderr
     assert "here, but jobs-1" in run("drain", "job-1").stderr
     assert "where it was started" in run("restart").stdout
+    titles, row = run("status").stdout.splitlines()[3:5]
+    assert row.index(addresses[0]) == titles.index("ADDRESS")
+    assert set_endpoints(cluster).stdout.endswith(f"is now empty, and had {addresses[0]}\n")

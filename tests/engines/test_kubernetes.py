@@ -8,6 +8,7 @@ import ssl
 import subprocess
 import sys
 from contextlib import closing
+from functools import partial
 from http.client import HTTPSConnection
 from pathlib import Path
 
@@ -21,7 +22,7 @@ from balancer.keys.key_file import create_key_file
 from tests.engines.test_dns import own_resolver
 from tests.hosts.network import Network, why_unavailable
 from tests.support.processes import PROJECT
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 FOLDER = PROJECT / "balancer/docs/kubernetes"
 OBJECTS = {
@@ -88,8 +89,7 @@ def get(host, folder, port, path, **headers):
     with host.entered(), closing(HTTPSConnection(host.address, port, context=context)) as https:
         https.request("GET", path, headers=headers)
         with https.getresponse() as response:
-            assert response.status == 200
-            return response.read().decode()
+            return response.read().decode() if response.status == 200 else ""
 
 
 def test_the_commands_probes_and_metrics_work(tmp_path):
@@ -104,15 +104,18 @@ def test_the_commands_probes_and_metrics_work(tmp_path):
         balancer = a.start([*resolver, *command_of(BALANCER, tmp_path)], **options)
         worker = b.start(command_of(WORKER, tmp_path), **options)
         status = [*a.prefix, *command_of(BALANCER["livenessProbe"]["exec"], tmp_path), "--check"]
-        wait_until(lambda: subprocess.run(status, **options).returncode == 0, 60)
+        wait_until(lambda: subprocess.run(status, **options).returncode == 0)
         with a.entered():
             port = WORKER["readinessProbe"]["tcpSocket"]["port"]
             socket.create_connection((b.address, port)).close()
         probe = BALANCER["readinessProbe"]["httpGet"]
-        get(a, tmp_path, probe["port"], probe["path"])
-        metrics = get(a, tmp_path, probe["port"], "/metrics", authorization=f"Bearer {TOKEN}")
+        wait_until(lambda: get(a, tmp_path, probe["port"], probe["path"]), what="readiness")
+        metrics = partial(
+            get, a, tmp_path, probe["port"], "/metrics", authorization=f"Bearer {TOKEN}"
+        )
         for one in OBJECTS["HorizontalPodAutoscaler/jobs-workers"]["spec"]["metrics"]:
-            assert f"# TYPE {one['object']['metric']['name']} gauge" in metrics
+            line = f"# TYPE {one['object']['metric']['name']} gauge"
+            wait_until(lambda line=line: line in metrics(), what=line)
         for process in (worker, balancer):
             process.terminate()
-            assert process.wait(30) == 0
+            assert process.wait(PATIENCE_S) == 0

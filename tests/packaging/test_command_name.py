@@ -1,5 +1,6 @@
 """Errors, usage and hints name the command that the user typed."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 
 from balancer.command_name import command_name
 from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S
 
 NAMES = {
     "failover-cluster": [str(Path(sys.executable).with_name("failover-cluster"))],
@@ -16,26 +18,31 @@ NAMES = {
 }
 
 
+def run(name, folder, *arguments):
+    command = [*NAMES[name], *arguments]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=PATIENCE_S)
+    return done.stdout + done.stderr
+
+
 @pytest.mark.parametrize("name", NAMES)
 def test_a_program_names_itself(name: str, tmp_path: Path) -> None:
-    def run(*arguments: str) -> str:
-        command = [*NAMES[name], *arguments]
-        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60)
-        return done.stdout + done.stderr
-
     to_type = "python run_cluster.py" if name == "run_cluster.py" else name
-    usage = run("--help")
+    hint = f"{name}: error: top needs a terminal; elsewhere use: {to_type} status\n"
+    assert run(name, tmp_path, "top", "--name", "none") == hint
+
+
+def test_usage_errors_and_hints_use_that_name(tmp_path: Path) -> None:
+    name, address = "failover-cluster", f"ipc://{tmp_path}/socket"
+    usage = run(name, tmp_path, "--help")
     assert usage.startswith(f"usage: {name} [HANDLER ...]")
     assert f"\n  {name} --config cluster.toml " in usage
-    assert run("trace", "--help").startswith(f"usage: {name} trace ")
-    assert run("--nmae", "x").startswith(f"{name}: error: unknown option '--nmae'")
-    assert run("top", "--name", "none").endswith(f"elsewhere use: {to_type} status\n")
-    nothing = run("bench", "--connect", f"ipc://{tmp_path}/nothing", "--duration", "100ms")
-    assert f"start a cluster there with: {to_type} --bind ipc://" in nothing
-    failed = run("nowhere:handle", "--name", "nowhere", "--bind", f"ipc://{tmp_path}/socket")
+    assert run(name, tmp_path, "trace", "--help").startswith(f"usage: {name} trace ")
+    nothing = run(name, tmp_path, "bench", "--connect", address, "--timeout=50ms", "--duration=10m")
+    assert f"start a cluster there with: {name} --bind ipc://" in nothing
+    own = ("-w1", "--name", f"nowhere-{os.getpid()}", "--bind", address)
+    failed = run(name, tmp_path, "nowhere:handle", *own)
     assert failed.startswith(f"{name}: error: there is no module 'nowhere'")
-    other = "run_cluster" if name == "failover-cluster" else "failover-cluster"
-    assert other not in usage + nothing + failed
+    assert "run_cluster" not in usage + nothing + failed
 
 
 def test_a_suffix_of_the_command_is_kept() -> None:

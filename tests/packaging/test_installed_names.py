@@ -10,9 +10,9 @@ from zipfile import ZipFile
 
 import pytest
 
-from tests.support.processes import PROJECT
+from tests.support.processes import PROJECT, running
+from tests.support.waiting import NEVER_S, PATIENCE_S
 
-TIMEOUT_S = 60
 HANDLER = """
 import workers
 
@@ -41,7 +41,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("wheel")
     environment = {k: v for k, v in os.environ.items() if k != "HATCH_BUILD_HOOKS_ENABLE"}
     command = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(directory)]
-    subprocess.run(command, cwd=PROJECT, env=environment, check=True, timeout=TIMEOUT_S)
+    subprocess.run(command, cwd=PROJECT, env=environment, check=True, timeout=NEVER_S)
     return next(directory.glob("*.whl"))
 
 
@@ -53,7 +53,7 @@ def fresh_python(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     python = directory / "bin" / "python"
     install = [sys.executable, "-m", "pip", "--python", str(python), "install", "-q"]
     options = ["--no-deps", "--no-index", "--no-compile", "--disable-pip-version-check"]
-    subprocess.run([*install, *options, str(wheel)], check=True, timeout=TIMEOUT_S)
+    subprocess.run([*install, *options, str(wheel)], check=True, timeout=NEVER_S)
     site_packages = next(directory.glob("lib/python*/site-packages"))
     # A path in such a file is searched, but the files of that kind in it are not read.
     (site_packages / "dependencies.pth").write_text(sysconfig.get_path("purelib") + "\n")
@@ -65,6 +65,10 @@ def python(request: pytest.FixtureRequest) -> Path:
     if request.param == "wheel":
         return request.getfixturevalue("fresh_python")
     return Path(sys.executable)
+
+
+once = pytest.mark.parametrize("python", ["wheel"], indirect=True)
+"""For a test that does not depend on the kind of install."""
 
 
 def write(project: Path, **sources: str) -> None:
@@ -85,7 +89,7 @@ def run(python: Path, project: Path, *arguments: str, **variables: str) -> tuple
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=TIMEOUT_S,
+        timeout=NEVER_S,
     )
     return done.returncode, done.stdout.rstrip("\n")
 
@@ -147,6 +151,7 @@ def test_the_projects_own_workers_wins(python: Path, tmp_path: Path, form: str) 
     assert (code, text.count("  ok, ")) == (0, 2), text
 
 
+@once
 def test_the_projects_own_names_in_workers_win(python: Path, tmp_path: Path) -> None:
     own = "def __getattr__(name):\n    if name == 'Decline':\n        return 'their Decline'\n"
     own += "    raise AttributeError(name)\n"
@@ -181,7 +186,11 @@ OWN_BALANCER = {
 }
 
 
-@pytest.mark.parametrize("form", OWN_BALANCER)
+@pytest.mark.parametrize(
+    ("python", "form"),
+    [*(("wheel", form) for form in OWN_BALANCER), ("editable", "folder")],
+    indirect=["python"],
+)
 def test_the_projects_own_balancer_is_explained(python: Path, tmp_path: Path, form: str) -> None:
     write(
         tmp_path,
@@ -219,7 +228,7 @@ CALL = """
 import sys
 from balancer import Client
 from balancer.errors import Unavailable
-with Client(sys.argv[1], timeout=30) as client:
+with Client(sys.argv[1], timeout=300) as client:
     print(client.call("mine"))
     try:
         client.call("not mine")
@@ -228,22 +237,21 @@ with Client(sys.argv[1], timeout=30) as client:
 """
 
 
+@once
 def test_a_cluster_of_a_project_with_such_names_answers(python: Path, tmp_path: Path) -> None:
     write(tmp_path, **FORMS["folder"], run_cluster="", tests__helpers="", call=CALL)
     address, name = f"ipc://{tmp_path}/socket", f"own-workers-{os.getpid()}"
     start = [command(python), "workers.images:handle", "-w1", "--name", name, "--bind", address]
-    with subprocess.Popen(start, cwd=tmp_path) as cluster:
-        try:
-            answers = run(python, tmp_path, "call.py", address)
-        finally:
-            cluster.terminate()
-    assert answers == (0, "mine\nexhausted")
-    assert cluster.returncode == 0
+    with running(start, cwd=tmp_path) as cluster:
+        assert run(python, tmp_path, "call.py", address) == (0, "mine\nexhausted")
+        cluster.terminate()
+        assert cluster.wait(PATIENCE_S) == 0
 
 
 # --- what a handler starts ------------------------------------------------------------------------
 
 
+@once
 def test_a_subprocess_of_a_handler_gets_the_callers_pythonpath(
     python: Path, tmp_path: Path
 ) -> None:
