@@ -1,31 +1,40 @@
-"""Plants one bug into a copy of the project and hunts it there, in a process of its own."""
+"""Plant one bug into a private copy of the core, and play seeds until a checker objects."""
 
-import json
-import shutil
-import subprocess
-import sys
-import tempfile
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+import ast
+import builtins
+import resource
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
+from types import CodeType, ModuleType
+from typing import Any
 
+from balancer.core.dispatcher import Dispatcher
 from tests.mutants.table import Mutant
+from tests.simulation.campaign import collect_garbage_rarely
+from tests.simulation.records import Violation
+from tests.simulation.report import kind_of
+from tests.simulation.simulator import play
+from tests.simulation.situations import names
+from tests.simulation.watchdog import Stuck
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-_COPIED = ("balancer", "tests/__init__.py", "tests/core", "tests/mutants", "tests/simulation")
-_LEFT_OUT = shutil.ignore_patterns("*.so", "*-pytest-*", "*.pyc.*")
-"""The compiled core, and bytecode of test files or not yet complete. With all other bytecode a hunt
-starts in half the time."""
-_HUNT_MAX_S = 600.0
+_CORE = Path(__file__).resolve().parents[2] / "balancer" / "core"
+_SHARED = {"events.py", "limits.py", "pool_settings.py", "record_decorator.py"}
+"""The simulation and the core must use the same classes of these files, so they are not copied."""
+_ROUNDS_MAX = 100_000
+"""A loop of the core needs a round for each request or timer at most."""
+_MEMORY_MAX_BYTES = 1 << 30
 _SEEDS = Path(__file__).with_name("seeds.txt")
-"""The seeds that have caught the mutants that few seeds catch. They are played first."""
-_RARE = 10
-"""So many seeds are played sooner than they are worth a line."""
+"""A seed that has caught each mutant. It is played first."""
 
 
 class DoesNotApply(ValueError):
     """The core has changed: the old text of the mutant must be looked up anew."""
+
+
+class NoVerdict(RuntimeError):
+    """A seed ran out of time or memory. That depends on the machine, so it catches nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,65 +46,99 @@ class Catch:
     """The one that gave it away, or how many did not."""
 
 
-def source_of(mutant: Mutant, root: Path = ROOT) -> Path:
-    return root / "balancer" / "core" / mutant.file
-
-
-def mutated(mutant: Mutant, text: str) -> str:
-    """DoesNotApply if the old text is not there just once, or the new one is no Python."""
+def changed_source(mutant: Mutant) -> str:
+    """Return the text of the file with the bug. Raise DoesNotApply if there is none."""
+    if mutant.file in _SHARED:
+        raise DoesNotApply(f"{mutant.name}: the simulation uses {mutant.file} itself")
+    text = (_CORE / mutant.file).read_text(encoding="utf-8")
     times = text.count(mutant.old)
     if times != 1:
         raise DoesNotApply(f"{mutant.name}: {mutant.file} has its old text {times} times")
-    changed = text.replace(mutant.old, mutant.new)
+    return text.replace(mutant.old, mutant.new)
+
+
+def _mutated(mutant: Mutant) -> CodeType:
     try:
-        compile(changed, mutant.file, "exec")
+        return _compile(changed_source(mutant), mutant.file)
     except SyntaxError as error:
         raise DoesNotApply(f"{mutant.name}: {error}") from error
-    return changed
+
+
+@cache
+def _original(file: str) -> CodeType:
+    return _compile((_CORE / file).read_text(encoding="utf-8"), file)
+
+
+def _compile(text: str, file: str) -> CodeType:
+    tree = ast.fix_missing_locations(_BoundLoops().visit(ast.parse(text)))
+    return compile(tree, _CORE / file, "exec")
+
+
+class _BoundLoops(ast.NodeTransformer):
+    """Count the rounds of each ``while``, so that no clock is needed to catch an endless loop."""
+
+    def visit_While(self, node: ast.While) -> ast.stmt:
+        self.generic_visit(node)
+        [loop] = ast.parse("for _ in bounded_rounds(): pass").body
+        loop.body = [ast.If(node.test, node.body, [*node.orelse, ast.Break()])]
+        return loop
+
+
+def _bounded_rounds() -> Iterator[int]:
+    yield from range(_ROUNDS_MAX)
+    raise Violation("endless loop", f"a loop of the core has run {_ROUNDS_MAX} times")
+
+
+def planted(mutant: Mutant) -> type[Dispatcher]:
+    """Load the core once more, with the bug. The modules of this copy import each other, and are
+    not in ``sys.modules``."""
+    modules: dict[str, ModuleType] = {}
+
+    def import_copy(name: str, *arguments: Any) -> ModuleType:
+        package, _, stem = name.rpartition(".")
+        file = f"{stem}.py"
+        if package != "balancer.core" or file in _SHARED:
+            return __import__(name, *arguments)
+        if file not in modules:
+            module = modules[file] = ModuleType(name)
+            vars(module)["__builtins__"] = own_builtins
+            code = _mutated(mutant) if file == mutant.file else _original(file)
+            exec(code, vars(module))  # our own files
+        return modules[file]
+
+    own_builtins = vars(builtins) | {"__import__": import_copy, "bounded_rounds": _bounded_rounds}
+    core: type[Dispatcher] = import_copy("balancer.core.dispatcher").Dispatcher
+    if mutant.file not in modules:
+        raise DoesNotApply(f"the dispatcher does not import {mutant.file}")
+    return core
+
+
+def prepare_process() -> None:
+    """Prepare a process for hunts. A bug may make the core allocate without end."""
+    resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_MAX_BYTES, _MEMORY_MAX_BYTES))
+    collect_garbage_rarely()
 
 
 def hunt(mutant: Mutant, seeds: int) -> Catch:
-    """Play seeds with the bug planted until a checker objects."""
-    first = [str(seed)] if (seed := _known_seeds().get(mutant.name)) is not None else []
-    with _copy() as root:
-        source = source_of(mutant, root)
-        source.write_text(mutated(mutant, source.read_text(encoding="utf-8")), encoding="utf-8")
-        for bytecode in source.parent.glob(f"__pycache__/{source.stem}.*"):
-            bytecode.unlink()
-        done = subprocess.run(
-            [sys.executable, "-B", "-m", "tests.mutants.hunt", str(seeds), *first],
-            cwd=root,
-            capture_output=True,
-            text=True,
-            timeout=_HUNT_MAX_S,
-        )
-    if done.returncode != 0:
-        raise RuntimeError(f"{mutant.name}: {done.stderr[-2000:]}")
-    report = json.loads(done.stdout)
-    return Catch(report["checker"], report["seed"])
+    """Play the known seed and then so many others, until a checker objects."""
+    core, known, situations = planted(mutant), known_seeds().get(mutant.name), set(names())
+    for seed in range(seeds) if known is None else (known, *range(seeds)):
+        try:
+            error = play(seed, core, ignored=situations).error
+        except (Stuck, MemoryError) as error:
+            raise NoVerdict(f"seed {seed}: {error!r}") from error
+        if error is not None:
+            return Catch(kind_of(error), seed)
+    return Catch(None, seeds)
 
 
-def remember(catches: Mapping[str, Catch]) -> None:
-    """Note which seeds have caught the mutants of these names."""
-    seeds = _known_seeds() | {name: catch.seed for name, catch in catches.items()}
-    lines = [f"{seed:4} {name}\n" for name, seed in sorted(seeds.items()) if seed >= _RARE]
-    _SEEDS.write_text("".join(lines), encoding="utf-8")
+def remember(catches: Mapping[str, Catch], mutants: Sequence[Mutant]) -> None:
+    """Note which seeds have caught the mutants of these names. Forget all but ``mutants``."""
+    seeds = known_seeds() | {name: catch.seed for name, catch in catches.items()}
+    kept = sorted(seeds.keys() & {mutant.name for mutant in mutants})
+    _SEEDS.write_text("".join(f"{seeds[name]:4} {name}\n" for name in kept), encoding="utf-8")
 
 
-def _known_seeds() -> dict[str, int]:
+def known_seeds() -> dict[str, int]:
     lines = _SEEDS.read_text(encoding="utf-8").splitlines()
     return {name: int(seed) for seed, name in (line.split(maxsplit=1) for line in lines)}
-
-
-@contextmanager
-def _copy() -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(prefix="mutant-") as name:
-        root = Path(name)
-        for part in _COPIED:
-            source, target = ROOT / part, root / part
-            target.parent.mkdir(parents=True, exist_ok=True)
-            if source.is_dir():
-                shutil.copytree(source, target, ignore=_LEFT_OUT)
-            else:
-                shutil.copyfile(source, target)
-        yield root

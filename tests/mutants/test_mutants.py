@@ -1,42 +1,46 @@
-"""All planted bugs still apply, and a sample of them is caught; the command hunts them all."""
+"""A planted bug is caught, and nothing else counts as one. The command plants them all."""
 
 import pytest
 
-from tests.mutants.planting import DoesNotApply, hunt, mutated, source_of
-from tests.mutants.table import MUTANTS, Mutant
+from tests.mutants.__main__ import main
+from tests.mutants.planting import Catch, NoVerdict, hunt, planted
+from tests.mutants.table import Mutant
+from tests.simulation import watchdog
+from tests.simulation.simulator import play
 
-SAMPLE = (
-    "once is sent again after a death",
-    "a free worker takes one request and no more",
-    "any incarnation is the one in the slot",
-)
-
-
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_it_applies(mutant: Mutant) -> None:
-    text = source_of(mutant).read_text(encoding="utf-8")
-    assert mutated(mutant, text) != text
+NOTHING = Mutant("nothing", "suspect_requests.py", "\nUNUSUAL = 10\n", "\nUNUSUAL = 5 + 5\n")
 
 
-def test_there_are_enough_of_them_each_with_a_name_of_its_own() -> None:
-    assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS) >= 40
+def in_each_expiry(statement):
+    old = "        while (event := self._deadlines.pop_due(now))"
+    return Mutant(statement, "dispatcher.py", old, f"        {statement}\n{old}")
 
 
-@pytest.mark.parametrize("name", SAMPLE)
-def test_it_is_caught(name: str) -> None:
-    (mutant,) = (mutant for mutant in MUTANTS if mutant.name == name)
-    catch = hunt(mutant, seeds=300)
-    assert catch.checker is not None
+def test_the_command_catches_a_mutant(capsys):
+    assert main(["--only", "once is sent again after a death"]) == 0
+    assert "1 of 1 caught" in capsys.readouterr().out
 
 
-def test_a_change_that_changes_nothing_survives() -> None:
-    mutant = Mutant("nothing", "suspect_requests.py", "\nUNUSUAL = 10\n", "\nUNUSUAL = 5 + 5\n")
-    catch = hunt(mutant, seeds=20)
-    assert (catch.checker, catch.seed) == (None, 20)
+def test_the_command_fails_if_it_plants_nothing():
+    assert main(["--only", "no such name"]) == 1
 
 
-@pytest.mark.parametrize("old", ["no such text", "return", "\nUNUSUAL = 10\n"])
-def test_a_mutant_that_does_not_apply_is_told(old: str) -> None:
-    mutant = Mutant("it", "suspect_requests.py", old, "\nUNUSUAL = = 10\n")
-    with pytest.raises(DoesNotApply):
-        mutated(mutant, source_of(mutant).read_text(encoding="utf-8"))
+def test_a_change_that_changes_nothing_survives():
+    assert hunt(NOTHING, seeds=3) == Catch(None, 3)
+
+
+def test_the_copy_of_the_core_plays_like_the_core():
+    core = planted(NOTHING)
+    for seed in range(5):
+        assert play(seed, core).digest() == play(seed).digest()
+
+
+def test_an_endless_loop_is_caught_by_its_rounds():
+    assert hunt(in_each_expiry("while True: pass"), seeds=1) == Catch("endless loop", 0)
+
+
+@pytest.mark.parametrize("statement", ["for _ in iter(int, 1): pass", "raise MemoryError"])
+def test_a_mutant_is_not_caught_by_running_out_of_time_or_memory(statement, monkeypatch):
+    monkeypatch.setattr(watchdog, "STEP_CPU_S_MAX", 0.05)
+    with pytest.raises(NoVerdict, match="seed 0"):
+        hunt(in_each_expiry(statement), seeds=1)

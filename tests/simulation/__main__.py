@@ -1,39 +1,53 @@
 """``python -m tests.simulation``: play many seeds, or show all of one, or replay a tape."""
 
 import argparse
+import math
 import resource
 import sys
 from collections import Counter
+from collections.abc import Sequence
 from time import monotonic
 
-from tests.simulation.campaign import Tally, play_bounded, run, usable_cores
-from tests.simulation.simulator import Result, replay
+from tests.simulation.campaign import OFTEN, Tally, run, usable_cores
+from tests.simulation.report import shortest, tell
+from tests.simulation.simulator import Result, play, replay
 from tests.simulation.situations import names
-from tests.simulation.stories import shortest, tell
 from tests.simulation.tape import Recording, from_text
+from tests.simulation.watchdog import Stuck
 
 _ALL_SITUATIONS_FROM = 20_000
 """So many seeds must have reached every rare situation."""
 _REPORT_EVERY_S = 5.0
-_SHRINK_MAX_S = 8.0
 
 
-def main() -> int:
-    arguments = _arguments()
+def main(words: Sequence[str] | None = None) -> int:
+    arguments = _arguments(words)
     if arguments.tape is not None:
         return show(replay(arguments.tape))
     if arguments.seed is not None:
-        return show(play_bounded(arguments.seed), is_shrunk=not arguments.whole)
+        return show_seed(arguments.seed, is_shrunk=not arguments.whole)
     began_at = monotonic()
-    ends_at = began_at + 60 * arguments.minutes
+    seeds = range(arguments.start, arguments.start + arguments.seeds)
     cores = min(usable_cores(), arguments.cores)
-    progress = Progress(began_at)
-    tally = run(arguments.seeds, arguments.start, ends_at, cores, progress)
+    tally = run(seeds, began_at + 60 * arguments.minutes, cores, Progress(began_at))
     print_tally(tally, monotonic() - began_at)
     spent = resource.getrusage(resource.RUSAGE_CHILDREN)
     print(f"{spent.ru_utime + spent.ru_stime:.0f} s of work on {cores} cores")
-    if tally.failed_seed is not None:
-        return show_seed(tally.failed_seed)
+    return judge(tally, len(seeds))
+
+
+def judge(tally: Tally, seeds: int) -> int:
+    """Print the verdict of a run that was to play so many seeds, and return the exit status."""
+    if tally.failures and not show_seed(min(tally.failures)):
+        print(f"FAILED: the failure of seed {min(tally.failures)} does not replay")
+    for seed, error in sorted((tally.failures | tally.stuck).items()):
+        print(f"FAILED: seed {seed}: {error[:500]}")
+        print(f"replay it with: python -m tests.simulation --seed {seed}")
+    if tally.has_failed:
+        return 1
+    if tally.seeds < seeds or not seeds:
+        print(f"FAILED: only {tally.seeds} of {seeds} seeds were played")
+        return 1
     print("no promise broken")
     never = sorted(set(names()) - tally.situations.keys())
     if never:
@@ -41,16 +55,16 @@ def main() -> int:
     return int(bool(never) and tally.seeds >= _ALL_SITUATIONS_FROM)
 
 
-def _arguments() -> argparse.Namespace:
+def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation", description=__doc__)
     parser.add_argument("--seeds", type=int, default=1000, help="how many to play (1000)")
     parser.add_argument("--start", type=int, default=0, help="the first of them (0)")
-    parser.add_argument("--minutes", type=float, default=60.0, help="stop after so long (60)")
+    parser.add_argument("--minutes", type=float, default=math.inf, help="fail after so long")
     parser.add_argument("--cores", type=int, default=64, help="processes at most (all cores)")
     parser.add_argument("--seed", type=int, help="play this one, shrunk if it fails, and show it")
     parser.add_argument("--whole", action="store_true", help="show the seed as it is, not shrunk")
     parser.add_argument("--tape", type=_tape, help="replay a tape: its text, or @ and a file")
-    return parser.parse_args()
+    return parser.parse_args(words)
 
 
 def _tape(text: str) -> Recording:
@@ -83,22 +97,30 @@ def print_tally(tally: Tally, took_s: float) -> None:
     )
     _print_counts("outcomes", tally.outcomes)
     _print_counts("faults", tally.faults)
-    _print_counts("seeds with rare situations", tally.situations)
+    rare = Counter({name: count for name, count in tally.situations.items() if count < OFTEN})
+    print(f"{len(tally.situations) - len(rare)} situations were reached by {OFTEN} seeds or more")
+    _print_counts("seeds with the other situations", rare)
 
 
 def _print_counts(title: str, counts: Counter[str]) -> None:
     print(f"{title}: " + ", ".join(f"{name} {count}" for name, count in counts.most_common()))
 
 
-def show_seed(seed: int) -> int:
-    print(f"seed {seed} (replay it with: python -m tests.simulation --seed {seed})")
-    return show(play_bounded(seed), is_shrunk=True)
+def show_seed(seed: int, *, is_shrunk: bool = True) -> int:
+    """Play the seed and print what happened. Return 1 if it fails."""
+    try:
+        result = play(seed)
+        if is_shrunk and result.error is not None:
+            short = shortest(result)
+            result = short if short.error is not None else result  # else its tape does not replay
+    except Stuck as error:
+        print(f"FAILED: seed {seed}: {error}")
+        return 1
+    return show(result)
 
 
-def show(result: Result, *, is_shrunk: bool = False) -> int:
-    """Print the story; the exit status tells whether a promise was broken."""
-    if is_shrunk and result.error is not None:
-        result = shortest(result, _SHRINK_MAX_S)
+def show(result: Result) -> int:
+    """Print what happened. Return 1 if a promise was broken."""
     print("\n".join(tell(result)))
     return 0 if result.error is None else 1
 

@@ -4,9 +4,9 @@ from itertools import combinations
 
 from balancer.core import events as ev
 from balancer.core.events import Batching, RequestId
-from tests.simulation.books import Case, State, Violation, Worker
-from tests.simulation.company import room_for
+from tests.simulation.batch_rules import room_for
 from tests.simulation.ledger import Ledger
+from tests.simulation.records import Case, State, Violation, Worker
 from tests.simulation.try_checks import check_forward
 from tests.simulation.turns import is_of_same
 

@@ -1,25 +1,20 @@
 """Many seeds on all cores: what came of them, added up, until one of them breaks a promise."""
 
+import gc
 import os
-import signal
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Set
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
-from contextlib import contextmanager
 from dataclasses import dataclass, field
 from multiprocessing import get_context
 from time import monotonic
-from types import FrameType
 
 from tests.simulation.simulator import Result, play
+from tests.simulation.watchdog import Stuck
 
 BATCH = 50
-_SEED_CPU_MAX_S = 20.0
-"""The longest seeds take a tenth of a second: whoever takes so long never comes to an end."""
-
-
-class Endless(RuntimeError):
-    """The core, or the world, did not come back."""
+OFTEN = 100
+"""A situation that so many seeds have reached is not looked for any more: that saves time."""
 
 
 @dataclass(slots=True)
@@ -33,17 +28,19 @@ class Tally:
     faults: Counter[str] = field(default_factory=Counter)
     outcomes: Counter[str] = field(default_factory=Counter)
     situations: Counter[str] = field(default_factory=Counter)
-    """How many seeds reached each."""
-    failed_seed: int | None = None
-    """The first of these that broke a promise; those after it were not played."""
+    """How many seeds reached each. The count is exact up to ``OFTEN``."""
+    failures: dict[int, str] = field(default_factory=dict)
+    """The error of each seed that broke a promise."""
+    stuck: dict[int, str] = field(default_factory=dict)
+    """The error of each seed that the watchdog ended."""
 
     def add(self, result: Result) -> None:
         self.seeds += 1
         self.requests += result.requests
         self.steps += len(result.trace)
         self.virtual_s += result.virtual_s
-        self.faults += result.faults
-        self.outcomes += result.outcomes
+        self.faults.update(result.faults)
+        self.outcomes.update(result.outcomes)
         self.situations.update(result.situations)
 
     def merge(self, other: "Tally") -> None:
@@ -54,42 +51,43 @@ class Tally:
         self.faults += other.faults
         self.outcomes += other.outcomes
         self.situations += other.situations
-        failed = [seed for seed in (self.failed_seed, other.failed_seed) if seed is not None]
-        self.failed_seed = min(failed, default=None)
+        self.failures |= other.failures
+        self.stuck |= other.stuck
+
+    @property
+    def has_failed(self) -> bool:
+        return bool(self.failures or self.stuck)
 
 
-def play_bounded(seed: int, cpu_max_s: float = _SEED_CPU_MAX_S) -> Result:
-    """Play the seed; a core that runs in circles is a finding like any other."""
-    with _limited(cpu_max_s):
-        return play(seed)
-
-
-def play_batch(start: int, count: int) -> Tally:
+def play_batch(seeds: range, ignored: Set[str] = frozenset()) -> Tally:
+    """Play the seeds up to the first that fails. The ignored situations are not looked for."""
     tally = Tally()
-    for seed in range(start, start + count):
-        result = play_bounded(seed)
+    for seed in seeds:
+        try:
+            result = play(seed, ignored=ignored)
+        except Stuck as error:
+            tally.stuck[seed] = str(error)
+            break
         tally.add(result)
         if result.error is not None:
-            tally.failed_seed = seed
+            tally.failures[seed] = f"{type(result.error).__name__}: {result.error}"
             break
     return tally
 
 
-def run(
-    seeds: int, start: int, ends_at: float, cores: int, report: Callable[[Tally], None]
-) -> Tally:
-    """Play the seeds, as many as there is time for, and stop soon after the first finding."""
+def run(seeds: range, ends_at: float, cores: int, report: Callable[[Tally], None]) -> Tally:
+    """Play the seeds, as many as there is time for, and stop soon after the first failure."""
     total = Tally()
-    batches = iter(range(start, start + seeds, BATCH))
-    with ProcessPoolExecutor(cores, mp_context=get_context("spawn")) as pool:
+    batches = (seeds[first : first + BATCH] for first in range(0, len(seeds), BATCH))
+    with ProcessPoolExecutor(cores, get_context("spawn"), collect_garbage_rarely) as pool:
         pending: set[Future[Tally]] = set()
         while True:
-            while len(pending) < 2 * cores and total.failed_seed is None and monotonic() < ends_at:
-                first = next(batches, None)
-                if first is None:
+            while len(pending) < 2 * cores and not total.has_failed and monotonic() < ends_at:
+                batch = next(batches, None)
+                if batch is None:
                     break
-                count = min(BATCH, start + seeds - first)
-                pending.add(pool.submit(play_batch, first, count))
+                ignored = {name for name, count in total.situations.items() if count >= OFTEN}
+                pending.add(pool.submit(play_batch, batch, ignored))
             if not pending:
                 return total
             done, pending = wait(pending, return_when=FIRST_COMPLETED)
@@ -98,19 +96,11 @@ def run(
             report(total)
 
 
+def collect_garbage_rarely() -> None:
+    """Nearly all that a seed allocates lives until its end, so most collections find nothing."""
+    gc.freeze()
+    gc.set_threshold(50_000, 2, 2)
+
+
 def usable_cores() -> int:
     return len(os.sched_getaffinity(0))
-
-
-@contextmanager
-def _limited(cpu_s: float) -> Iterator[None]:
-    def stop(number: int, frame: FrameType | None) -> None:
-        raise Endless(f"not done after {cpu_s} s of work")
-
-    before = signal.signal(signal.SIGVTALRM, stop)
-    signal.setitimer(signal.ITIMER_VIRTUAL, cpu_s)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-        signal.signal(signal.SIGVTALRM, before)

@@ -2,10 +2,10 @@
 them."""
 
 from balancer.core import events as ev
-from tests.simulation.books import Violation
 from tests.simulation.end_checks import check_forget
 from tests.simulation.ledger import Ledger
 from tests.simulation.overtime_checks import check_kill
+from tests.simulation.records import Violation
 
 
 def check_forget_or_cancel(ledger: Ledger, now: float, action: ev.Forget) -> None:

@@ -7,6 +7,7 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Event, RequestCancelled, RequestId
 from tests.simulation.cancel_checks import check_stopped
 from tests.simulation.simulator import Result, Simulation
+from tests.simulation.situations import names
 from tests.simulation.tape import Tape
 
 _CANCELS_MAX = 40
@@ -16,13 +17,7 @@ _RECENT = 12
 
 def play_cancelling(seed: int, core: type[Dispatcher] = Dispatcher) -> Result:
     """Run the world of this seed with clients that cancel requests."""
-    simulation = CancellingSimulation(Tape(dice=Random(seed)), core)
-    try:
-        simulation.run()
-    # As in ``play_tape``.
-    except Exception as error:
-        simulation.result.error = error
-    return simulation.finish()
+    return CancellingSimulation(Tape(dice=Random(seed)), core, ignored=set(names())).play()
 
 
 class CancellingSimulation(Simulation):

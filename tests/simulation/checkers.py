@@ -1,20 +1,20 @@
 """The promises, checked after every event by books that are kept without the core's help."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Any
 
 from balancer.core import events as ev
 from balancer.core.events import Action, Event, RequestId
-from tests.simulation import rest_checks
+from tests.simulation import state_checks
 from tests.simulation.batch_checks import check_forward_batch, check_lone_forward
-from tests.simulation.books import State, Violation
 from tests.simulation.cancel_checks import check_forget_or_cancel, check_kill_or_cancel
 from tests.simulation.end_checks import check_answer, check_refuse
 from tests.simulation.hedge_checks import HedgeWatch, check_hedge
 from tests.simulation.ledger import Ledger
 from tests.simulation.overtime_checks import check_replace
+from tests.simulation.records import State, Violation
 from tests.simulation.scenario import Scenario
 from tests.simulation.situations import Observer
 from tests.simulation.try_checks import (
@@ -64,9 +64,11 @@ class Rest:
 class Checkers:
     """Show them every step: the event, or None for the passing of time, and the actions."""
 
-    def __init__(self, scenario: Scenario, executions: Counter[RequestId]) -> None:
+    def __init__(
+        self, scenario: Scenario, executions: Counter[RequestId], ignored: Set[str] = frozenset()
+    ) -> None:
         self._ledger = Ledger(scenario.limits, scenario.pools, scenario.settings)
-        self.observer = Observer(self._ledger)
+        self.observer = Observer(self._ledger, ignored)
         self._hedges = HedgeWatch(self._ledger)
         self._executions = executions
         """The truth: how often a handler began with each request."""
@@ -86,7 +88,8 @@ class Checkers:
         """Violation if a promise is broken by this step."""
         ledger = self._ledger
         slots_before = ledger.roster.slot_count()
-        self.observer.look(now, event)
+        if event is not None:
+            self.observer.look(now, event)
         ledger.note_event(now, event)
         for action in actions:
             _CHECKS[type(action)](ledger, now, action)
@@ -95,14 +98,14 @@ class Checkers:
             self._count(now, action)
         if event is None:
             ledger.note_time(now)
-        rest_checks.check_placing(ledger, now, slots_before)
-        rest_checks.check_settled(ledger, now)
-        if any(self._goes_on(action) for action in actions):
-            rest_checks.check_retries(ledger, now)
+        state_checks.check_placing(ledger, now, slots_before)
+        state_checks.check_settled(ledger, now)
+        if actions and any(map(self._goes_on, actions)):
+            state_checks.check_retries(ledger, now)
         ledger.note_end_of_step(now)
-        rest_checks.check_waiting(ledger, now)
-        rest_checks.check_holders(ledger, now)
-        rest_checks.check_dates(ledger, now, next_deadline)
+        state_checks.check_waiting(ledger, now)
+        state_checks.check_holders(ledger, now)
+        state_checks.check_dates(ledger, now, next_deadline)
         self._hedges.check(now)
         self._check_counts(open_requests, is_drained)
 

@@ -2,10 +2,10 @@
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome, Reason, WorkerReply
-from tests.simulation.books import AT_ONCE, TINY_S, Case, Prospect, State, Violation, grace_s
 from tests.simulation.failures import costs_budget
 from tests.simulation.ledger import Ledger, arrivals_of
 from tests.simulation.overflow_checks import could_overflow
+from tests.simulation.records import AT_ONCE, TINY_S, Case, Prospect, State, Violation, grace_s
 from tests.simulation.session_checks import check_sticky, could_move, has_no_room
 from tests.simulation.tasks import value_of
 

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from balancer.core import events as ev
 from balancer.core.events import FailedTry, Why
-from tests.simulation.books import Attempt, Case, grace_s
+from tests.simulation.records import Attempt, Case, grace_s
 
 if TYPE_CHECKING:
     from tests.simulation.ledger import Ledger

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 from balancer.core import events as ev
 from balancer.core.events import RequestId, Why, WorkerId
-from tests.simulation.books import TINY_S, Attempt, Case, State, Violation, Worker
-from tests.simulation.company import may_wait_for, up_for
+from tests.simulation.batch_rules import may_wait_for, up_for
 from tests.simulation.ledger import Ledger
 from tests.simulation.order_checks import is_preferred
+from tests.simulation.records import TINY_S, Attempt, Case, State, Violation, Worker
 from tests.simulation.try_checks import check_times, check_untried
 
 
@@ -84,6 +84,8 @@ class HedgeWatch:
         if ledger.hedges.after_s is None:
             self._soon.clear()
             return
+        if ledger.event is not None and not self._soon:
+            return  # an event can only make the set smaller
         able = {
             (case.arrived.request, attempt.worker): now - attempt.started_at
             for case in ledger.cases.values()
@@ -100,13 +102,13 @@ class HedgeWatch:
     def _could_have_another(self, case: Case, attempt: Attempt, now: float) -> bool:
         ledger, worker = self._ledger, self._ledger.roster.workers.get(attempt.worker.slot)
         return (
-            _may_have_another(case)
-            and worker is not None
+            worker is not None
             and worker.attempt is attempt  # else it was retired
             and not attempt.is_batch
             and attempt.pool not in case.declined_pools
             and case.deadline - now >= ledger.limits.try_start_min_s
-            and ledger.hedges.allows_one(attempt.pool)
             and next(_untried_idle(ledger, case, attempt), None) is not None
+            and _may_have_another(case)
+            and ledger.hedges.allows_one(attempt.pool)
             and next(_waiting_for(ledger, now, attempt.pool), None) is None
         )

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from balancer.core.limits import HEDGE_P95, Limits
-from tests.simulation.books import TINY_S
+from tests.simulation.records import TINY_S
 
 _BURST = 10
 _SHORTEST_S = 0.001
@@ -25,6 +25,8 @@ class HedgeBook:
 
     def __init__(self, limits: Limits) -> None:
         self._after, self._cost = limits.hedge_after, limits.tries_per_hedge
+        self.after_s = self._after if isinstance(self._after, float) else None
+        """After how long a try is slow, if that is always the same."""
         self._pools: defaultdict[str, PoolBook] = defaultdict(PoolBook)
 
     def note_try(self, pool: str) -> None:
@@ -44,11 +46,6 @@ class HedgeBook:
             shorter = sum(one <= took_s + TINY_S for one in known)
             return took_s >= _SHORTEST_S and bool(known) and shorter >= 0.95 * len(known)
         return self.after_s is not None and took_s >= self.after_s - TINY_S
-
-    @property
-    def after_s(self) -> float | None:
-        """After how long that is, if it is always the same."""
-        return self._after if isinstance(self._after, float) else None
 
     def allows_one(self, pool: str) -> bool:
         """Whether one more is at most the agreed share of the tries: from the beginning, and but

@@ -15,9 +15,9 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from tests.simulation.habits import draw_batching, draw_habit
 from tests.simulation.processes import Process
 from tests.simulation.scenario import LASTING, Behaviour, Fault, Scenario
+from tests.simulation.slot_behaviour import draw_batching, draw_fixed_behaviour
 from tests.simulation.world import World
 
 _GOES_DOWN = "goes down for good"
@@ -39,7 +39,7 @@ class Launcher:
         self._world = world
         self._scenario = scenario
         self._incarnations: dict[str, int] = {}
-        self._habits: dict[str, Behaviour | None] = {}
+        self._fixed_behaviours: dict[str, Behaviour | None] = {}
         self._bad_starts: dict[str, int] = {}
         """How often the slot's next process will die at once."""
         self._failed: set[str] = set()
@@ -90,7 +90,7 @@ class Launcher:
             self._scenario,
             self.next_incarnation(slot),
             self.pool_of[slot],
-            self._habits[slot],
+            self._fixed_behaviours[slot],
             self._static[slot],
             self._batching[slot],
             self._on_death,
@@ -193,9 +193,11 @@ class Launcher:
         lane = self._world.lane(slot)
         self.pool_of[slot] = pool
         self.current[slot] = None
-        if slot not in self._habits:
+        if slot not in self._fixed_behaviours:
             is_quiet = self._world.is_quiet
-            self._habits[slot] = None if is_quiet else draw_habit(self._scenario, lane, pool)
+            self._fixed_behaviours[slot] = (
+                None if is_quiet else draw_fixed_behaviour(self._scenario, lane, pool)
+            )
             self._static[slot] = self.is_drawn(Fault.STATIC, slot, 0.5)
             is_static = self._static[slot]
             self._batching[slot] = draw_batching(self._scenario, lane, pool, is_static=is_static)
@@ -235,7 +237,7 @@ class Launcher:
         some are bad for ever, and in every pool one is good.
         """
         self._bad_starts.clear()
-        self._habits = dict.fromkeys(self._habits)
+        self._fixed_behaviours = dict.fromkeys(self._fixed_behaviours)
         for pool in self._scenario.pools:
             slots = [slot for slot in self.current if self.pool_of[slot] == pool]
             if not slots:
@@ -246,9 +248,9 @@ class Launcher:
 
     def _settle(self, slot: str, *, is_bad: bool) -> None:
         lane, process = self._world.lane(slot), self.current[slot]
-        self._habits[slot] = lane.choice(LASTING) if is_bad else None
+        self._fixed_behaviours[slot] = lane.choice(LASTING) if is_bad else None
         if process is not None:
-            process.habit = self._habits[slot]
+            process.fixed_behaviour = self._fixed_behaviours[slot]
             # A worker of somebody else's is never killed: only he could free it.
             if self._static[slot] and (process.is_busy or not process.is_ready):
                 process.die()

@@ -1,7 +1,7 @@
 """What must be true by the events and actions so far, worked out without the core's help."""
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any
 
@@ -18,9 +18,9 @@ from balancer.core.events import (
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy, PoolSettings
 from tests.simulation import failures, overtime, sessions
-from tests.simulation.books import Attempt, Case, Prospect, RetryBook, grace_s
 from tests.simulation.failures import note_try_failed
 from tests.simulation.hedges import HedgeBook
+from tests.simulation.records import Attempt, Case, Prospect, RetryBook, grace_s
 from tests.simulation.roster import Roster
 from tests.simulation.turns import TurnBook
 
@@ -37,6 +37,8 @@ class Ledger:
     ) -> None:
         self._settings = settings
         self.has_overflow = any(one.overflow for one in settings.values())
+        self.has_routes = any(one.routes for one in settings.values())
+        self._has_weights = any(one.weight is not None for one in settings.values())
         self._turns: defaultdict[tuple[str, ...], Counter[str]] = defaultdict(Counter)
         """How many turns each pool has had among those that share requests by their weights."""
         self._without_turn: list[Case] = []
@@ -45,7 +47,7 @@ class Ledger:
         self.roster = roster = Roster(limits, pools)
         self.cases: dict[RequestId, Case] = {}
         self.queued: dict[RequestId, Case] = {}
-        self.waiting: defaultdict[Prospect, list[Case]] = defaultdict(list)
+        self.waiting: defaultdict[str, list[Case]] = defaultdict(list)
         """Who is queued at the end of the step, by what there is to hope for."""
         self.now = 0.0
         self._is_stale = False
@@ -54,6 +56,7 @@ class Ledger:
         """Some request came with a key, and may wait for one worker while others pass it by."""
         self.queued_bytes = 0
         self.turns = TurnBook()
+        self._tries_before = 0
         self.unplaced: dict[RequestId, Case] = {}
         """New or fresh from a failed try: this step says where they go."""
         self.unreadable: RequestId | None = None
@@ -67,7 +70,7 @@ class Ledger:
         self.event: ev.Event | None = None
         self.is_draining = False
         self.drain_ends_at = 0.0
-        self._prospects: dict[tuple[object, ...], Prospect] = {}
+        self._prospects: dict[tuple[object, ...], str] = {}
         self._notes: dict[type, Callable[[float, Any], None]] = {
             ev.RequestArrived: self._note_request,
             ev.RequestsArrived: self._note_requests,
@@ -96,22 +99,24 @@ class Ledger:
             ev.Readmitted: roster.note_readmitted,
         }
 
-    def prospect(self, case: Case) -> Prospect:
-        self._take_turns()
-        if case.awaits_overdue or (case.is_unsure and case.overdue):
+    def prospect(self, case: Case) -> str:
+        if self._without_turn:
+            self._take_turns()
+        if case.overdue and (case.awaits_overdue or case.is_unsure):
             return Prospect.OVERDUE
         if case.is_final:
             return Prospect.NOBODY
         own_key = case.arrived.key if case.is_sticky else None
-        key = case.excluded_slots, case.excluded_pools, case.first_pool, own_key
+        key = case.excluded_slots, case.closed_pools, case.declined_pools, case.first_pool, own_key
         known = self._prospects.get(key)
         if known is None:
-            known = self._prospects[key] = self.roster.prospect(key[:2], self.sweep(case))
+            exclusion = case.excluded_slots, case.excluded_pools
+            known = self._prospects[key] = self.roster.prospect(exclusion, self.sweep(case))
         # Where nobody can tell whether it was allowed a second run, it may wait or give way.
         if case.overdue if known in _NOT_UP else case.is_unsure:
             return Prospect.OVERDUE
         # After work that is done only handlers are waited for that were not asked.
-        is_done = known in (Prospect.ALIVE, Prospect.STARTING) and case.done_by is not None
+        is_done = case.done_by is not None and known in (Prospect.ALIVE, Prospect.STARTING)
         return Prospect.DOWN if is_done and not self._has_unasked_pool(case) else known
 
     def _has_unasked_pool(self, case: Case) -> bool:
@@ -164,10 +169,11 @@ class Ledger:
 
     def note_time(self, now: float) -> None:
         """All dates up to now have passed and been acted upon."""
-        if self.roster.note_time(now) | sessions.note_time(self, now):
+        if self.roster.note_time(now) | (self.has_keys and sessions.note_time(self, now)):
             self._outdate()
         for case in self.queued.values():
-            case.waits_last = case.waits_last and case.patient_until > now
+            if case.waits_last and case.patient_until <= now:
+                case.waits_last = False
             if case.gives_way_until is not None and case.gives_way_until <= now:
                 case.gives_way_until = None
 
@@ -188,26 +194,31 @@ class Ledger:
             case.waits_since = self.turns.tries
             self.queued_bytes += case.arrived.size_bytes
         self.unplaced.clear()
-        if len(self.roster.slots) > 1:  # a request may change its line: nobody can tell whose turn
+        # With several pools a request may change its line: nobody can tell whose turn it is.
+        if len(self.roster.slots) > 1 and self._tries_before != self.turns.tries:
+            self._tries_before = tries = self.turns.tries
             for case in self.queued.values():
-                case.waits_since = self.turns.tries
+                case.waits_since = tries
         self.roster.released = self.unreadable = None
         self.roster.replies = {}
         self.known_names.clear()
         if self._is_stale:
             self.waiting.clear()
         cases = self.queued.values() if self._is_stale else newcomers
-        self._note_waiting(cases, now + grace_s(self.limits))
+        if cases:
+            self._note_waiting(cases, now + grace_s(self.limits))
         self._is_stale = False
         if self.limits.queue_timeout_s is not None:
             self._note_patience(now + self.limits.queue_timeout_s)
-        sessions.note_waits(self, now)
+        if self.has_keys:
+            sessions.note_waits(self, now)
 
     def _note_waiting(self, cases: Iterable[Case], grace_ends_at: float) -> None:
+        down = Prospect.DOWN
         for case in cases:
             prospect = self.prospect(case)
             self.waiting[prospect].append(case)
-            if prospect is not Prospect.DOWN:
+            if prospect is not down:
                 case.grace_ends_at = None
             elif case.grace_ends_at is None:
                 case.grace_ends_at = grace_ends_at
@@ -227,17 +238,14 @@ class Ledger:
         case.closed_pools = self._closed_to(event.route)
         self.has_keys |= event.key is not None
         case.is_sticky = sessions.may_wait(case, limits)
-        self._without_turn.append(case)
+        if self._has_weights:
+            self._without_turn.append(case)
         self.cases[event.request] = self.unplaced[event.request] = case
         self.of_client[event.client] += 1
         if event.once and event.id in self.once_names:
             self.known_names.add(event.request)
         elif event.once and event.id is not None:
             self.once_names[event.id] = None
-
-    @property
-    def has_routes(self) -> bool:
-        return any(one.routes for one in self._settings.values())
 
     def _closed_to(self, route: str | None) -> frozenset[str]:
         """The pools that do not serve the route. Without any routes, all serve all."""
@@ -286,22 +294,25 @@ class Ledger:
         copies = helping | ({self.overflow_of(pool)} & serving)
         return copies | (serving & weighted if weighted & {pool, *copies} else set())
 
-    def sweep(self, case: Case) -> Iterator[tuple[str, Mapping[str, None]]]:
+    def sweep(self, case: Case) -> Iterable[tuple[str, Mapping[str, None]]]:
         """The pools that the request may go to, in the order of its sweep, with the slots that are
         open to it now."""
-        for pool, slots in self.pools_of(case):
-            yield pool, sessions.open_slots(self, case, slots)
+        pools = self.pools_of(case)
+        if not case.is_sticky:
+            return pools
+        return ((pool, sessions.open_slots(self, case, slots)) for pool, slots in pools)
 
-    def pools_of(self, case: Case) -> Iterator[tuple[str, dict[str, None]]]:
+    def pools_of(self, case: Case) -> Iterable[tuple[str, dict[str, None]]]:
         """The pools that the request may go to with all their slots, in the order of its sweep."""
-        self._take_turns()
-        pools = sorted(self.roster.slots, key=lambda pool: self._rank(case, pool))
-        return ((pool, self.roster.slots[pool]) for pool in pools)
+        if self._without_turn:
+            self._take_turns()
+        pools = self.roster.slots.items()
+        if case.first_pool is None:
+            return pools
+        return sorted(pools, key=lambda pair: self._rank(case, pair[0]))
 
     def _rank(self, case: Case, pool: str) -> tuple[int, int]:
         """The one whose turn it is, then others by their weights, then the rest in their order."""
-        if case.first_pool is None:
-            return 0, 0
         weight = self._settings[pool].weight
         if weight is None:
             return 2, 0

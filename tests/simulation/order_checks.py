@@ -6,11 +6,11 @@ from itertools import chain
 from balancer.core.events import Batching, RequestId
 from balancer.core.pool_settings import Policy
 from tests.simulation import sessions
-from tests.simulation.books import AT_ONCE, TINY_S, Case, State, Violation, Worker
-from tests.simulation.company import fill_until, up_for, waits_in
+from tests.simulation.batch_rules import fill_until, up_for, waits_in
 from tests.simulation.ledger import Ledger, arrivals_of
+from tests.simulation.records import AT_ONCE, TINY_S, Case, State, Violation, Worker
 from tests.simulation.sessions import could_take
-from tests.simulation.turns import rank_of
+from tests.simulation.turns import Rank, rank_of
 
 
 def check_sweep(ledger: Ledger, now: float, case: Case, chosen: Worker) -> None:
@@ -78,9 +78,14 @@ def check_turn(
 ) -> None:
     """The most urgent first, but now and then a lower priority; of these who comes back from a
     failed try, then the clients in turn."""
-    is_lower = False
+    is_lower, rank = False, rank_of(case)
+    # With these, a client's next request may be for another pool or worker, or wait for others.
+    has_no_turn = case.failed or ledger.has_routes or ledger.has_keys or ledger.limits.batch_wait_s
     for request, other in chain(ledger.queued.items(), _came_with_it(ledger, case)):
-        wrong = _wrong_between(ledger, case, other, worker.pool)
+        others = rank_of(other)
+        if has_no_turn and rank == others:
+            continue
+        wrong = _wrong_between(ledger, case, other, worker.pool, rank, others)
         if (
             wrong
             and not (is_lower and wrong == _LOWER)
@@ -103,13 +108,11 @@ def check_turn(
 _LOWER = "has a lower priority than"
 
 
-def _wrong_between(ledger: Ledger, case: Case, other: Case, pool: str) -> str:
+def _wrong_between(
+    ledger: Ledger, case: Case, other: Case, pool: str, rank: Rank, others: Rank
+) -> str:
     """What is wrong if the request goes while the other one could, or an empty text."""
-    rank, others = rank_of(case), rank_of(other)
     if rank == others:
-        # With these, a client's next request may be for another pool or worker, or wait for others.
-        if case.failed or ledger.has_routes or ledger.has_keys or ledger.limits.batch_wait_s:
-            return ""
         return "overtakes" if ledger.turns.has_had_its_turn(case, other, pool) else ""
     if rank < others:
         return "starves" if ledger.turns.is_starved(other, pool) else ""

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from itertools import chain
 
-from tests.simulation.books import TINY_S, Case, Prospect, State, Violation, Worker
-from tests.simulation.company import fill_until, up_for
+from tests.simulation.batch_rules import fill_until, up_for
 from tests.simulation.ledger import Ledger
 from tests.simulation.order_checks import is_preferred
+from tests.simulation.records import TINY_S, Case, Prospect, State, Violation, Worker
 from tests.simulation.session_checks import may_leave
 from tests.simulation.sessions import could_take
 from tests.simulation.turns import rank_of
@@ -49,7 +49,8 @@ def is_overflow(ledger: Ledger, now: float, case: Case, chosen: Worker) -> bool:
     """Return True if the worker may have the request because the request's own pool is full."""
     gives_way_until = case.gives_way_until or 0.0
     return (
-        chosen.state is State.IDLE
+        ledger.has_overflow
+        and chosen.state is State.IDLE
         and (not gives_way_until or (ledger.event is None and gives_way_until <= now + TINY_S))
         and may_leave(ledger, now, case)
         and any(
@@ -113,10 +114,13 @@ def could_overflow(ledger: Ledger, case: Case) -> bool:
 def check_overflowing(ledger: Ledger, now: float) -> None:
     """Check that no request waits for a full pool while another pool could take it. One that waited
     to share a batch when the pool became full may wait on."""
+    waiting = ledger.waiting[Prospect.BUSY]
+    if not waiting:
+        return
     targets = {ledger.overflow_of(pool) for pool in ledger.roster.slots}
     if not any(one.state is State.IDLE and one.pool in targets for one in ledger.roster.all()):
         return
-    for case in ledger.waiting[Prospect.BUSY]:
+    for case in waiting:
         may_wait = case.gives_way_until is not None or case.is_sticky
         if may_wait or fill_until(ledger.limits, case) >= now:
             continue

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from balancer.core import events as ev
 from balancer.core.events import FailedTry, Outcome, RequestId, Why
 from balancer.core.limits import Limits
-from tests.simulation.books import TINY_S, Attempt, Case, Worker
+from tests.simulation.records import TINY_S, Attempt, Case, Worker
 
 _HOUR_S = 3600.0
 _LOOK_EVERY_S = 1.0

@@ -1,8 +1,8 @@
 """Checks of workers that take longer than a try should: Replace, Kill, and the dates of both."""
 
 from balancer.core import events as ev
-from tests.simulation.books import NEVER, TINY_S, Attempt, State, Violation, Worker
 from tests.simulation.ledger import Ledger
+from tests.simulation.records import NEVER, TINY_S, Attempt, State, Violation, Worker
 
 
 def check_kill(ledger: Ledger, now: float, action: ev.Kill) -> None:
@@ -70,7 +70,7 @@ def check_replaced(ledger: Ledger, now: float) -> None:
     Whoever is not is looked at again later."""
     for worker in ledger.roster.all():
         attempt = worker.attempt
-        if attempt is None or not _is_to_be_looked_at(worker, attempt) or attempt.look_at > now:
+        if attempt is None or attempt.look_at > now or not _is_to_be_looked_at(worker, attempt):
             continue
         roster = ledger.roster
         has_room = _beside(ledger, worker.pool, now) < len(roster.slots[worker.pool]) or any(
@@ -103,7 +103,10 @@ def next_date(ledger: Ledger, worker: Worker) -> float:
     """When something is due for it, if it stays as it is."""
     attempt = worker.attempt
     if attempt is None:
-        return min(_kill_at(worker), worker.ejected_until)
+        kill_at = _kill_at(worker)
+        return kill_at if kill_at < worker.ejected_until else worker.ejected_until
+    if not attempt.is_over and attempt.times_out_at <= attempt.look_at:
+        return attempt.times_out_at  # the usual case, which needs no search for those who wait
     dates = [] if attempt.is_over else [attempt.times_out_at]
     waiting = ledger.awaited(attempt) if attempt.may_run_over else []
     if waiting and _is_to_be_looked_at(worker, attempt):

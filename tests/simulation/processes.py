@@ -14,7 +14,7 @@ from balancer.core.events import (
     WorkerReply,
 )
 from tests.simulation.batch_work import BatchWork
-from tests.simulation.books import Violation
+from tests.simulation.records import Violation
 from tests.simulation.scenario import Behaviour, Fault, Scenario
 from tests.simulation.tasks import Reply, Task, tries_of, value_of
 from tests.simulation.world import World
@@ -33,7 +33,7 @@ class Process:
         scenario: Scenario,
         worker: WorkerId,
         pool: str,
-        habit: Behaviour | None,
+        fixed_behaviour: Behaviour | None,
         is_static: bool,
         batching: Batching,
         on_death: Callable[["Process"], None],
@@ -41,7 +41,7 @@ class Process:
         self.worker = worker
         """The incarnation as which the balancer knows it, or will."""
         self.pool = pool
-        self.habit = habit
+        self.fixed_behaviour = fixed_behaviour
         """What it does with every try; None for one that has good and bad moments."""
         self.batching = batching
         """What it does with several requests in one message."""
@@ -157,8 +157,8 @@ class Process:
         if Fault.POISON in scenario.faults and request % 7 == 0:
             self._world.faults[Fault.POISON] += 1
             return Behaviour.HANGS if request % 2 and not self._is_static else Behaviour.DIES_DURING
-        if self.habit is not None:
-            return self.habit
+        if self.fixed_behaviour is not None:
+            return self.fixed_behaviour
         is_good = self._world.is_quiet or not scenario.behaviours
         if is_good or not lane.chance(1 - scenario.quick_share):
             return Behaviour.QUICK

@@ -1,14 +1,14 @@
 """Who must be up, and in which state, by the events and actions so far: no help from the core."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome, RequestId, WorkerId, WorkerReply
 from balancer.core.limits import Limits
-from tests.simulation.books import NEVER, Attempt, Prospect, State, Worker
 from tests.simulation.overtime import LongMemory
-from tests.simulation.records import note_record, replies_by_request, time_of_each_s
+from tests.simulation.records import NEVER, Attempt, Prospect, State, Worker
+from tests.simulation.worker_replies import note_record, replies_by_request, time_of_each_s
 
 Exclusion = tuple[frozenset[str], frozenset[str]]
 """The slots and the pools that a request is done with."""
@@ -53,9 +53,8 @@ class Roster:
         current = self.workers.get(worker.slot)
         return current if current is not None and current.id == worker else self.aside.get(worker)
 
-    def all(self) -> Iterator[Worker]:
-        yield from self.workers.values()
-        yield from self.aside.values()
+    def all(self) -> list[Worker]:
+        return [*self.workers.values(), *self.aside.values()]
 
     def replaced(self, pool: str) -> int:
         """How many of the pool's workers finish beside another process in their slot."""
@@ -67,9 +66,9 @@ class Roster:
 
     def prospect(
         self, exclusion: Exclusion, sweep: Iterable[tuple[str, Mapping[str, None]]]
-    ) -> Prospect:
+    ) -> str:
         excluded_slots, excluded_pools = exclusion
-        seen: set[State | None] = set()
+        seen: set[str | None] = set()
         for pool, slots in sweep:
             if pool in excluded_pools:
                 continue
@@ -288,14 +287,20 @@ class Roster:
 
     def note_time(self, now: float) -> bool:
         """All dates up to now have passed and been acted upon; whether any date had come."""
-        tried = [(worker, worker.attempt) for worker in self.all() if worker.attempt is not None]
-        late = [pair for pair in tried if pair[1].times_out_at <= now and not pair[1].is_over]
-        for worker, attempt in late:
-            self.be_overdue(worker, attempt, now)
-        ejected = [worker for worker in self.workers.values() if worker.ejected_until <= now]
+        has_come, ejected = False, []
+        for worker in self.all():
+            attempt = worker.attempt
+            if attempt is not None and attempt.times_out_at <= now and not attempt.is_over:
+                self.be_overdue(worker, attempt, now)
+                has_come = True
+        for worker in self.workers.values():
+            if worker.ejected_until <= now:
+                ejected.append(worker)
+        if not ejected:
+            return has_come
         for worker in sorted(ejected, key=lambda w: (w.ejected_until, -w.idle_order)):
             self._be_idle(worker, is_known=False)
-        return bool(late or ejected)
+        return True
 
     def be_overdue(self, worker: Worker, attempt: Attempt, now: float) -> None:
         """If the balancer sees it late, that is not counted to the worker."""

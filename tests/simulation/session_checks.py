@@ -2,8 +2,8 @@
 
 from balancer.core import events as ev
 from balancer.core.events import Sticky
-from tests.simulation.books import AT_ONCE, NEVER, TINY_S, Case, Violation, Worker
 from tests.simulation.ledger import Ledger
+from tests.simulation.records import AT_ONCE, NEVER, TINY_S, Case, Violation, Worker
 from tests.simulation.sessions import open_slots, own_order
 
 

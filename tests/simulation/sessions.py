@@ -6,7 +6,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from balancer.core.limits import Limits
-from tests.simulation.books import NEVER, Case, State, Worker
+from tests.simulation.records import NEVER, Case, State, Worker
 
 if TYPE_CHECKING:
     from tests.simulation.ledger import Ledger

@@ -1,7 +1,6 @@
 """From a failing tape to the shortest that fails in the same way: leave out, then lower."""
 
 from collections.abc import Callable, Iterator
-from time import monotonic
 
 from tests.simulation.tape import Recording, to_text, without_last_zeros
 
@@ -13,32 +12,24 @@ really taken of it; else None.
 Variants = Callable[[list[int], int, int], Iterator[list[int]]]
 """What could stand in place of a lane's values; begin and end say which of them are in question."""
 
-RUNS_MAX = 20_000
-TIME_MAX_S = 8.0
+RUNS_MAX = 2_000
 
 
 class Shrinker:
     """Greedy: whatever fails in the same way and is simpler is what we go on with."""
 
     def __init__(
-        self,
-        cost: Cost,
-        recording: Recording,
-        retry: Retry,
-        *,
-        runs_max: int = RUNS_MAX,
-        time_max_s: float = TIME_MAX_S,
+        self, cost: Cost, recording: Recording, retry: Retry, runs_max: int = RUNS_MAX
     ) -> None:
         self.best = recording
         self.runs = 0
         self._cost = cost
         self._retry = retry
         self._runs_max = runs_max
-        self._ends_at = monotonic() + time_max_s
         self._known: set[str] = {to_text(recording)}
 
     def run(self) -> Recording:
-        """Until nothing makes it simpler any more, or runs or time are used up."""
+        """Until nothing makes it simpler any more, or the runs are used up."""
         before: Recording = {}
         while before != self.best and not self._is_over():
             before = self.best
@@ -52,7 +43,7 @@ class Shrinker:
         return self.best
 
     def _is_over(self) -> bool:
-        return self.runs >= self._runs_max or monotonic() >= self._ends_at
+        return self.runs >= self._runs_max
 
     def _pass(self, parts: int | None, variants: Variants) -> None:
         """Change every one of so many parts of every lane, or with None every single value."""

@@ -4,7 +4,7 @@ Everything is decided by one tape: the same seed, or the same tape, gives the sa
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from dataclasses import dataclass, field
 from hashlib import sha256
 from random import Random
@@ -14,8 +14,6 @@ from balancer.core.events import (
     Action,
     DrainStarted,
     Event,
-    Forward,
-    ForwardBatch,
     Hedge,
     Kill,
     Released,
@@ -23,18 +21,21 @@ from balancer.core.events import (
     RequestArrived,
     RequestsArrived,
 )
-from tests.simulation.books import Violation
 from tests.simulation.checkers import Checkers, Rest
 from tests.simulation.clients import Clients
+from tests.simulation.fault_injection import FaultInjector, Links
 from tests.simulation.launcher import Launcher
 from tests.simulation.ledger import arrivals_of
+from tests.simulation.records import Violation
 from tests.simulation.scenario import Fault, Scenario, draw
 from tests.simulation.tape import Recording, Tape
-from tests.simulation.troubles import Links, Troubles
+from tests.simulation.tasks import Task
+from tests.simulation.watchdog import watchdog
 from tests.simulation.world import START_AT, World
 
-_STEPS_MAX = 100_000
-"""No seed needs a tenth of them: a world that does not come to rest is a finding."""
+STEPS_MAX = 200_000
+"""A world that needs more does not come to rest. Most seeds need some hundred. Seed 6638 needs
+40,683: its limits allow 1,000 strikes, and each of six requests kills so many workers."""
 _SETTLES_IN_S = 20.0
 """Frozen workers have thawed by then, hanging ones were killed, and restarts are done."""
 
@@ -68,31 +69,26 @@ class Result:
         return sha256("\n".join(self.lines()).encode()).hexdigest()
 
 
-def play(seed: int, core: type[Dispatcher] = Dispatcher) -> Result:
-    """Run one seed to its end, or to the first broken promise, which is in ``error``."""
-    return play_tape(Tape(dice=Random(seed)), core)
+def play(seed: int, core: type[Dispatcher] = Dispatcher, ignored: Set[str] = frozenset()) -> Result:
+    """Run one seed to its end, or to the first broken promise, which is in ``error``. The ignored
+    situations are not looked for."""
+    return Simulation(Tape(dice=Random(seed)), core, ignored=ignored).play()
 
 
 def replay(recording: Recording, core: type[Dispatcher] = Dispatcher) -> Result:
     """Run a recorded tape in the same way."""
-    return play_tape(Tape(recording), core)
-
-
-def play_tape(tape: Tape, core: type[Dispatcher] = Dispatcher) -> Result:
-    simulation = Simulation(tape, core)
-    try:
-        simulation.run()
-    # A core that crashes is as much a finding as one that breaks a promise.
-    except Exception as error:
-        simulation.result.error = error
-    return simulation.finish()
+    return Simulation(Tape(recording), core).play()
 
 
 class Simulation:
     """The loop of the balancer, with a world around it that can be played only once."""
 
     def __init__(
-        self, tape: Tape, core: type[Dispatcher], scenario: Scenario | None = None
+        self,
+        tape: Tape,
+        core: type[Dispatcher],
+        scenario: Scenario | None = None,
+        ignored: Set[str] = frozenset(),
     ) -> None:
         self._tape = tape
         self._scenario = scenario = scenario or draw(tape.lane("scenario"))
@@ -101,7 +97,7 @@ class Simulation:
         self._links = Links(world, self._launcher)
         self._clients = Clients(world, scenario)
         self._dispatcher = core(scenario.limits, scenario.pools, scenario.settings)
-        self._checkers = Checkers(scenario, world.executions)
+        self._checkers = Checkers(scenario, world.executions, ignored)
         self._pauses: list[tuple[float, float]] = []
         self._slow_step_s = 0.0
         # Everything that the one is told, a second core is told too: it must do the same.
@@ -111,18 +107,30 @@ class Simulation:
         )
         self.result = Result(scenario)
 
+    def play(self) -> Result:
+        """Run to the end or to the first error. Raise Stuck if one step does not end."""
+        try:
+            with watchdog(self.result.trace.__len__):
+                self.run()
+        except MemoryError:
+            raise  # it depends on the machine
+        # A core that crashes is as much a finding as one that breaks a promise.
+        except Exception as error:
+            self.result.error = error
+        return self._finish()
+
     def run(self) -> None:
         self._prepare()
-        for _ in range(_STEPS_MAX):
+        while len(self.result.trace) < STEPS_MAX:
             wake_at = self._next_wake()
             if wake_at is None:
                 self._check_at_rest()
                 return
             self._world.advance(wake_at)
             self._turn()
-        raise RuntimeError("the world does not come to rest")
+        raise Violation("liveness", f"the world has not come to rest after {STEPS_MAX} steps")
 
-    def finish(self) -> Result:
+    def _finish(self) -> Result:
         result, world = self.result, self._world
         result.recording = self._tape.taken()
         result.faults = world.faults
@@ -136,7 +144,7 @@ class Simulation:
         world, scenario = self._world, self._scenario
         self._launcher.start()
         self._clients.start()
-        Troubles(world, scenario, self._launcher).start()
+        FaultInjector(world, scenario, self._launcher).start()
         lane = world.lane("loop")
         if Fault.DRAIN in scenario.faults:
             world.later(lane.duration_s(0.0, scenario.period_s), self._drain)
@@ -167,8 +175,9 @@ class Simulation:
         world = self._world
         if world.mail:
             return world.now
-        dates = (world.next_at(), self._dispatcher.next_deadline())
-        wake_at = min((at for at in dates if at is not None), default=None)
+        wake_at, due_at = world.next_at(), self._dispatcher.next_deadline()
+        if wake_at is None or (due_at is not None and due_at < wake_at):
+            wake_at = due_at
         if wake_at is None:
             return None
         for begin, end in self._pauses:
@@ -201,9 +210,10 @@ class Simulation:
     def _step(self, event: Event | None) -> None:
         world, dispatcher = self._world, self._dispatcher
         now = world.now
-        self.result.trace.append((now, event, []))
+        trace = self.result.trace
+        trace.append((now, event, []))
         actions = dispatcher.expire(now) if event is None else dispatcher.step(event, now)
-        self.result.trace[-1] = (now, event, actions)
+        trace[-1] = (now, event, actions)
         if self._twin is not None:
             again = self._twin.expire(now) if event is None else self._twin.step(event, now)
             if again != actions:
@@ -217,7 +227,7 @@ class Simulation:
             is_drained=dispatcher.drained,
         )
         for action in actions:
-            if isinstance(action, Forward | ForwardBatch):
+            if isinstance(action, Task):
                 self._links.forward(action)
             elif isinstance(action, Hedge):
                 self._links.forward(action.forward)

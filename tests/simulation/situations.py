@@ -1,18 +1,18 @@
 """Rare situations by name: a run in which one of them never came up has not tried it."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 
 from balancer.core import events as ev
 from balancer.core.events import Reason
-from tests.simulation import end_moments as end
-from tests.simulation import moments as at
-from tests.simulation.batch_moments import BATCHES
-from tests.simulation.books import State
-from tests.simulation.hedge_moments import HEDGES
+from tests.simulation import end_predicates as end
+from tests.simulation import situation_predicates as at
+from tests.simulation.batch_situations import BATCHES
+from tests.simulation.hedge_situations import HEDGES
 from tests.simulation.ledger import Ledger
-from tests.simulation.overflow_moments import OVERFLOWS
-from tests.simulation.overtime_moments import OVERTIME
-from tests.simulation.session_moments import SESSIONS
+from tests.simulation.overflow_situations import OVERFLOWS
+from tests.simulation.overtime_situations import OVERTIME
+from tests.simulation.records import State
+from tests.simulation.session_situations import SESSIONS
 
 SITUATIONS: dict[type, dict[str, at.Predicate]] = {
     ev.RequestArrived: {
@@ -156,6 +156,10 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
 
 
 _TABLES = (SITUATIONS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOWS)
+_BY_KIND = {
+    kind: [pair for table in _TABLES for pair in table.get(kind, {}).items()]
+    for kind in {kind for table in _TABLES for kind in table}
+}
 
 
 def names() -> Iterable[str]:
@@ -165,12 +169,12 @@ def names() -> Iterable[str]:
 class Observer:
     """Notes which situations one world has reached."""
 
-    def __init__(self, ledger: Ledger) -> None:
+    def __init__(self, ledger: Ledger, ignored: Set[str]) -> None:
         self.reached: set[str] = set()
         self._ledger = ledger
         self._left = {
-            kind: [pair for table in _TABLES for pair in table.get(kind, {}).items()]
-            for kind in {kind for table in _TABLES for kind in table}
+            kind: [pair for pair in pairs if pair[0] not in ignored]
+            for kind, pairs in _BY_KIND.items()
         }
 
     def look(self, now: float, item: ev.Event | ev.Action | None) -> None:

@@ -34,9 +34,9 @@ from balancer.core.events import (
     WorkerId,
     WorkerReply,
 )
-from tests.simulation.books import Violation
 from tests.simulation.checkers import Checkers, Rest
 from tests.simulation.ledger import arrivals_of
+from tests.simulation.records import Violation
 from tests.simulation.scenario import Fault
 from tests.simulation.simulator import Result, Simulation
 from tests.simulation.tape import Lane, Tape
@@ -49,13 +49,7 @@ _FIRST_ID = 1_000_000
 
 def play_streaming(seed: int, core: type[Dispatcher] = Dispatcher) -> Result:
     """Run the world of this seed with clients that take results piece by piece."""
-    simulation = StreamingSimulation(Tape(dice=Random(seed)), core)
-    try:
-        simulation.run()
-    # As in ``play_tape``.
-    except Exception as error:
-        simulation.result.error = error
-    return simulation.finish()
+    return StreamingSimulation(Tape(dice=Random(seed)), core).play()
 
 
 @dataclass(slots=True)
@@ -168,13 +162,13 @@ class StreamingSimulation(Simulation):
             raise Violation("stream", f"{stream} goes on with {answer}")
         stream.pieces += 1
         self._world.faults["pieces"] += 1
-        habit = self._lane.below(8)
-        if habit == 7:
+        reaction = self._lane.below(8)
+        if reaction == 7:
             self._world.mail.append(StreamClosed(stream.client, stream.id))
-        elif habit < 6:  # else it does not read on
-            delay_s = self._lane.duration_s(0.0, 2.0) if habit == 5 else 0.0
+        elif reaction < 6:  # else it does not read on
+            delay_s = self._lane.duration_s(0.0, 2.0) if reaction == 5 else 0.0
             self._world.later(delay_s, partial(self._ask, stream, PieceAsked))
-            if habit == 4:  # it closes the stream although it has asked
+            if reaction == 4:  # it closes the stream although it has asked
                 self._world.later(0.0, partial(self._close, stream))
 
     def _close(self, stream: Stream) -> None:

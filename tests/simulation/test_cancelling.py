@@ -6,9 +6,9 @@ import pytest
 
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Forget, Kill, RequestCancelled
+from tests.simulation.broken_cores import deaf_to, without
 from tests.simulation.cancelling import play_cancelling
 from tests.simulation.simulator import Result
-from tests.simulation.test_simulation import deaf_to, without
 from tests.support.compiled import needs_plain_python
 
 

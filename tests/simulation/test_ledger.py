@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.simulation.books import Prospect
 from tests.simulation.ledger import Ledger
 from tests.simulation.simulator import play
 
@@ -12,8 +11,8 @@ from tests.simulation.simulator import play
 def test_what_the_queue_may_hope_for_is_as_if_worked_out_anew(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    kept: list[dict[int, Prospect]] = []
-    anew: list[dict[int, Prospect]] = []
+    kept: list[dict[int, str]] = []
+    anew: list[dict[int, str]] = []
     note_end_of_step = Ledger.note_end_of_step
 
     def note_and_compare(ledger: Ledger, now: float) -> None:

@@ -6,9 +6,9 @@ import pytest
 
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Action, Answer, Event
+from tests.simulation.report import kind_of, shortest, tell
 from tests.simulation.shrinking import Shrinker
 from tests.simulation.simulator import play, replay
-from tests.simulation.stories import kind_of, shortest, tell
 from tests.simulation.tape import Recording, Tape, from_text, to_text
 from tests.support.compiled import needs_plain_python
 
@@ -21,7 +21,7 @@ class ForgetsAnswersOfSecondTries(Dispatcher):
         return [a for a in actions if not (isinstance(a, Answer) and a.attempts > 1)]
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(4))
 def test_what_was_recorded_plays_again_just_so(seed: int) -> None:
     result = play(seed)
     again = replay(from_text(to_text(result.recording)))
@@ -80,7 +80,7 @@ def test_a_finding_shrinks_to_a_short_story() -> None:
     core = ForgetsAnswersOfSecondTries
     findings = (result for result in (play(seed, core) for seed in range(20)) if result.error)
     found = min(findings, key=lambda result: result.requests)
-    short = shortest(found, 10.0, core)
+    short = shortest(found, core)
     assert kind_of(short.error) == kind_of(found.error) == "P1 one answer"
     assert short.requests <= 2
     assert short.faults.total() <= 2

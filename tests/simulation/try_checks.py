@@ -4,7 +4,6 @@ from collections.abc import Collection
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome, RequestId, Why
-from tests.simulation.books import TINY_S, Attempt, Case, State, Violation, Worker
 from tests.simulation.ledger import Ledger
 from tests.simulation.order_checks import (
     check_last_resort,
@@ -13,6 +12,7 @@ from tests.simulation.order_checks import (
     check_way,
 )
 from tests.simulation.overflow_checks import check_overflow, is_overflow
+from tests.simulation.records import TINY_S, Attempt, Case, State, Violation, Worker
 from tests.simulation.session_checks import check_keeper
 
 _MAY_GET_A_TRY = {State.IDLE, State.EJECTED}

@@ -1,14 +1,15 @@
 """Whose turn it is among the clients of a line, by what each of them got while others waited."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
 
-from tests.simulation.books import Case, Violation
+from tests.simulation.records import Case, Violation
 
 SHARE = 16
 """Of so many turns, each of the two lower priorities has one."""
 _LAST = 3
 """Behind all priorities."""
+
+Rank = tuple[int, bool]
 
 
 class TurnBook:
@@ -66,19 +67,19 @@ class TurnBook:
         return min(self.tries - other.waits_since, passed) >= 4 * SHARE
 
 
-def _names(case: Case, pool: str) -> Iterator[tuple[object, ...]]:
+def _names(case: Case, pool: str) -> tuple[tuple[object, ...], ...]:
     """The connection, and the one behind it."""
     arrived = case.arrived
-    yield pool, arrived.priority, arrived.client
-    yield pool, arrived.priority, arrived.client, arrived.sender
+    connection = pool, arrived.priority, arrived.client
+    return connection, (*connection, arrived.sender)
 
 
 def is_of_same(one: Case, other: Case) -> bool:
     """Whether the two are untried requests of the same client and priority."""
-    return not (one.failed or other.failed) and [*_names(one, "")] == [*_names(other, "")]
+    return not (one.failed or other.failed) and _names(one, "") == _names(other, "")
 
 
-def rank_of(case: Case) -> tuple[int, bool]:
+def rank_of(case: Case) -> Rank:
     """By priority, and who comes back from a failed try first."""
     if case.gives_way_until is not None and case.waits_last:
         return _LAST, False

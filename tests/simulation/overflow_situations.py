@@ -1,9 +1,9 @@
-"""Predicates like those of ``moments``: of requests that leave a full pool."""
+"""Rare situations of requests that leave a full pool."""
 
 from balancer.core import events as ev
 from tests.simulation.ledger import Ledger
-from tests.simulation.moments import Predicate
 from tests.simulation.overflow_checks import is_overflow
+from tests.simulation.situation_predicates import Predicate
 
 
 def overflows(*, has_waited: bool) -> Predicate:

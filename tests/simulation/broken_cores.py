@@ -1,12 +1,7 @@
-"""Some hundred seeds of the simulated world, and proof that its checkers notice a broken core."""
+"""Cores with one mistake each, and the promise that each of them breaks."""
 
-import os
-import subprocess
-import sys
 from collections.abc import Callable
 from dataclasses import replace
-
-import pytest
 
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
@@ -30,78 +25,6 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from tests.simulation.campaign import play_bounded
-from tests.simulation.scenario import Behaviour, Fault
-from tests.simulation.simulator import Result, play
-from tests.simulation.situations import names
-from tests.support.compiled import needs_plain_python
-
-SEEDS = 120
-
-
-@pytest.fixture(scope="module")
-def results() -> list[Result]:
-    return [play_bounded(seed) for seed in range(SEEDS)]
-
-
-def test_no_promise_is_broken(results: list[Result]) -> None:
-    broken = {seed: str(r.error) for seed, r in enumerate(results) if r.error is not None}
-    assert not broken, f"replay with: python -m tests.simulation --seed {min(broken)}"
-
-
-def test_every_fault_and_every_outcome_occurs(results: list[Result]) -> None:
-    faults = {fault for result in results for fault in result.faults}
-    outcomes = {outcome for result in results for outcome in result.outcomes}
-    assert faults >= {*Fault, *Behaviour} - {Behaviour.QUICK}
-    assert outcomes == {"answer", "forget", *Reason} - {Reason.STREAM_OVER}
-
-
-def test_most_rare_situations_are_reached_by_few_seeds(results: list[Result]) -> None:
-    reached = set().union(*(result.situations for result in results))
-    assert reached <= set(names())
-    assert len(list(names())) == len(set(names())) >= 80
-    assert len(reached) >= 65
-
-
-def test_many_seeds_on_all_cores_add_up_and_end_at_the_first_finding() -> None:
-    command = [sys.executable, "-m", "tests.simulation", "--seeds", "60", "--cores", "2"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert done.stdout.startswith("60 seeds in ")
-    assert "no promise broken" in done.stdout
-    assert "never reached: " in done.stdout
-
-
-# --- the law -----------------------------------------------------------------------------------
-
-
-def test_the_same_events_at_the_same_times_give_the_same_actions(results: list[Result]) -> None:
-    for result in results[:50]:
-        core = Dispatcher(result.scenario.limits, result.scenario.pools, result.scenario.settings)
-        for now, event, actions in result.trace:
-            assert (core.expire(now) if event is None else core.step(event, now)) == actions
-
-
-def test_the_same_seed_gives_the_same_trace_whatever_the_hashes() -> None:
-    script = (
-        "from tests.simulation.simulator import play\n"
-        "print(*(play(seed).digest() for seed in range(10)))"
-    )
-    digests = [" ".join(play(seed).digest() for seed in range(10))]
-    for hash_seed in ("1", "2"):
-        process = subprocess.run(
-            [sys.executable, "-c", script],
-            env={**os.environ, "PYTHONHASHSEED": hash_seed},
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=True,
-        )
-        digests.append(process.stdout.strip())
-    assert len(set(digests)) == 1
-
-
-# --- the checkers ------------------------------------------------------------------------------
 
 
 def deaf_to(*events: type[Event]) -> type[Dispatcher]:
@@ -253,11 +176,3 @@ BROKEN: dict[str, tuple[str, type[Dispatcher]]] = {
     "a drain is not heard": ("drain", deaf_to(DrainStarted)),
     "a drain that does not end": ("drain", NeverDone),
 }
-
-
-@needs_plain_python
-@pytest.mark.parametrize("bug", BROKEN)
-def test_a_broken_core_is_caught(bug: str) -> None:
-    promise, core = BROKEN[bug]
-    errors = (play(seed, core).error for seed in range(60))
-    assert any(getattr(error, "promise", None) == promise for error in errors)

@@ -4,11 +4,11 @@ from collections import defaultdict
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome
-from tests.simulation.books import AT_ONCE, NEVER, TINY_S, Case, Prospect, State, Violation
-from tests.simulation.company import fill_until, is_due, waits_in
+from tests.simulation.batch_rules import fill_until, is_due, waits_in
 from tests.simulation.ledger import Ledger, arrivals_of
 from tests.simulation.overflow_checks import check_overflowing
 from tests.simulation.overtime_checks import check_replaced, next_date
+from tests.simulation.records import AT_ONCE, NEVER, TINY_S, Case, Prospect, State, Violation
 from tests.simulation.sessions import may_keep_waiting
 
 
@@ -68,7 +68,7 @@ def check_settled(ledger: Ledger, now: float) -> None:
         raise Violation("retired", f"{ledger.roster.to_release} are free and not released")
     if ledger.roster.to_eject:
         raise Violation("ejection", f"{ledger.roster.to_eject} are not ejected")
-    if any(request in ledger.cases for request in ledger.known_names):
+    if not ledger.cases.keys().isdisjoint(ledger.known_names):
         raise Violation("P6 once", f"{event} is taken in a second time")
     if ledger.unreadable is not None:
         raise Violation("P1 one answer", f"{event} gets no answer")
@@ -83,6 +83,8 @@ def _check_done(ledger: Ledger, case: Case) -> None:
 
 def check_waiting(ledger: Ledger, now: float) -> None:
     """Nobody waits for nothing, nor while somebody untried stands by, but for company."""
+    if not ledger.queued:
+        return
     company: defaultdict[str, list[Case]] = defaultdict(list)
     for prospect in AT_ONCE:
         for case in ledger.waiting[prospect]:
@@ -91,7 +93,7 @@ def check_waiting(ledger: Ledger, now: float) -> None:
                 if pool is None and may_keep_waiting(ledger, case):
                     continue
                 if pool is None:
-                    raise Violation("P4 failover", f"{case} waits though {prospect.value}")
+                    raise Violation("P4 failover", f"{case} waits though {prospect}")
                 company[pool].append(case)
             elif _is_at_ease(ledger, case):
                 raise Violation("suspects", f"{case} waits and nothing is wrong")
@@ -104,7 +106,8 @@ def check_waiting(ledger: Ledger, now: float) -> None:
         raise Violation("P5 503 last", f"{case} waits and nobody is left to ask")
     if ledger.event is None:
         for case in ledger.queued.values():
-            _check_patience(ledger, now, case)
+            if case.grace_ends_at is not None or case.patience_ends_at is not None:
+                _check_patience(ledger, now, case)
     for pool, cases in company.items():
         if is_due(ledger, cases):
             raise Violation("batch", f"{cases} wait for more in {pool}, and somebody is idle")
@@ -137,20 +140,7 @@ def check_dates(ledger: Ledger, now: float, next_deadline: float | None) -> None
     """
     if ledger.event is None:
         check_replaced(ledger, now)
-    dates = [case.deadline for case in ledger.cases.values()]
-    if ledger.is_draining and dates:
-        dates.append(ledger.drain_ends_at)
-    for case in ledger.waiting[Prospect.IDLE]:
-        if waits_in(ledger, now, case) is not None:
-            dates.append(fill_until(ledger.limits, case))
-    dates += [
-        case.patient_until if case.patient_until > now else case.gives_way_until
-        for case in ledger.queued.values()
-        if case.gives_way_until is not None
-    ]
-    dates += [case.sticky_until or NEVER for case in ledger.queued.values()]
-    dates += [next_date(ledger, worker) for worker in ledger.roster.all()]
-    soonest = min(dates, default=NEVER)
+    soonest = _soonest_date(ledger, now)
     if ledger.event is None and soonest <= now - TINY_S:
         raise Violation("P1 deadline", f"what was due at {soonest} was not done")
     if ledger.event is None and next_deadline is not None and next_deadline <= now:
@@ -159,9 +149,32 @@ def check_dates(ledger: Ledger, now: float, next_deadline: float | None) -> None
         raise Violation("P1 deadline", f"the next date is {soonest}, not {next_deadline}")
 
 
+def _soonest_date(ledger: Ledger, now: float) -> float:
+    # Loops and comparisons instead of ``min``: this runs after every step, for every request.
+    soonest = ledger.drain_ends_at if ledger.is_draining and ledger.cases else NEVER
+    for case in ledger.cases.values():
+        if case.deadline < soonest:
+            soonest = case.deadline
+    for case in ledger.waiting[Prospect.IDLE]:
+        if waits_in(ledger, now, case) is not None:
+            soonest = min(soonest, fill_until(ledger.limits, case))
+    for case in ledger.queued.values():
+        if case.gives_way_until is not None:
+            is_patient = case.patient_until > now
+            soonest = min(soonest, case.patient_until if is_patient else case.gives_way_until)
+        if case.sticky_until and case.sticky_until < soonest:
+            soonest = case.sticky_until
+    for worker in ledger.roster.all():
+        if (date := next_date(ledger, worker)) < soonest:
+            soonest = date
+    return soonest
+
+
 def check_holders(ledger: Ledger, now: float) -> None:
     """Who waits for a try waits for one that a worker has in hand and whose time is not over."""
     for case in ledger.cases.values():
+        if case.holder is None and case.beside is None:
+            continue
         for attempt in (case.holder, case.beside):
             if attempt is None:
                 continue

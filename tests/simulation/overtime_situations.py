@@ -3,10 +3,10 @@ takes note."""
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome, Reason
-from tests.simulation.books import Case
-from tests.simulation.end_moments import refused
+from tests.simulation.end_predicates import refused
 from tests.simulation.ledger import Ledger
-from tests.simulation.moments import Predicate, attempt_of
+from tests.simulation.records import Case
+from tests.simulation.situation_predicates import Predicate, attempt_of
 
 
 def awaited_late(ledger: Ledger, item: ev.ReplyArrived | ev.WorkerLost) -> Case | None:

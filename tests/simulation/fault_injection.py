@@ -22,13 +22,13 @@ from balancer.core.events import (
 from tests.simulation.launcher import Launcher
 from tests.simulation.processes import Process
 from tests.simulation.scenario import Fault, Scenario, draw_hedging, draw_limits
-from tests.simulation.tasks import Task, belongs_to, value_of
+from tests.simulation.tasks import Reply, Task, belongs_to, value_of
 from tests.simulation.world import World
 
 _HEARTBEAT_TIMEOUT_S = 1.5
 
 
-class Troubles:
+class FaultInjector:
     """Each has its time and its victim on the tape of its own."""
 
     def __init__(self, world: World, scenario: Scenario, launcher: Launcher) -> None:
@@ -214,7 +214,7 @@ class Links:
         """A strict socket throws away whatever came before its latest request was sent."""
         if isinstance(event, WorkerLost):
             self._awaited.pop(event.worker, None)
-        if not isinstance(event, ReplyArrived | BatchReplied):
+        if not isinstance(event, Reply):
             return True
         task = self._awaited.get(event.worker)
         if task is not None and not belongs_to(event, task):

@@ -1,12 +1,12 @@
-"""Predicates like those of ``moments``: of how requests end, and of ejections."""
+"""Predicates like those of ``situation_predicates``: of how requests end, and of ejections."""
 
 from collections.abc import Callable
 
 from balancer.core import events as ev
 from balancer.core.events import Reason, Why
-from tests.simulation.books import Case, State
 from tests.simulation.ledger import Ledger
-from tests.simulation.moments import Predicate, worker_of
+from tests.simulation.records import Case, State
+from tests.simulation.situation_predicates import Predicate, worker_of
 
 
 def causes(action: ev.Answer | ev.Refuse) -> int:

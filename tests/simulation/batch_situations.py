@@ -2,11 +2,11 @@
 
 from balancer.core import events as ev
 from balancer.core.events import Batching, Outcome, Reason, Why
-from tests.simulation.books import Attempt, Case, State
-from tests.simulation.company import fill_until, up_for
-from tests.simulation.end_moments import last_in_hand, refused
+from tests.simulation.batch_rules import fill_until, up_for
+from tests.simulation.end_predicates import last_in_hand, refused
 from tests.simulation.ledger import Ledger, arrivals_of
-from tests.simulation.moments import (
+from tests.simulation.records import Attempt, Case, State
+from tests.simulation.situation_predicates import (
     Predicate,
     attempt_of,
     is_late,

@@ -1,12 +1,12 @@
-"""Predicates like those of ``moments``: of requests with a key and the workers they keep to."""
+"""Rare situations of requests with a key and the workers they keep to."""
 
 from balancer.core import events as ev
 from balancer.core.events import Sticky
-from tests.simulation.books import Case
 from tests.simulation.ledger import Ledger
-from tests.simulation.moments import Predicate
+from tests.simulation.records import Case
 from tests.simulation.session_checks import has_no_room
 from tests.simulation.sessions import open_slots
+from tests.simulation.situation_predicates import Predicate
 
 
 def has_waited(ledger: Ledger, now: float, action: ev.Forward) -> bool:

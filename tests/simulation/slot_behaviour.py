@@ -5,7 +5,7 @@ from tests.simulation.scenario import Behaviour, Scenario
 from tests.simulation.tape import Lane
 
 
-def draw_habit(scenario: Scenario, lane: Lane, pool: str) -> Behaviour | None:
+def draw_fixed_behaviour(scenario: Scenario, lane: Lane, pool: str) -> Behaviour | None:
     """What they do with every try; None for those that have good and bad moments."""
     if pool == scenario.slow_pool:
         return Behaviour.NEAR_TIMEOUT

@@ -5,8 +5,8 @@ from itertools import chain
 
 from balancer.core.events import Batching
 from balancer.core.limits import Limits
-from tests.simulation.books import NEVER, TINY_S, Case, State, Worker
 from tests.simulation.ledger import Ledger
+from tests.simulation.records import NEVER, TINY_S, Case, State, Worker
 
 HAND_OVER_S = 0.0002
 """What is done within so long is not worth sharing."""

@@ -1,4 +1,4 @@
-"""A played tape as a story for people: the scenario where it differs, then what happened."""
+"""A played tape as a report for people: the scenario where it differs, then what happened."""
 
 from collections.abc import Iterator
 from dataclasses import fields
@@ -8,7 +8,7 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Event
 from tests.core.story import say
 from tests.simulation.scenario import Scenario, draw
-from tests.simulation.shrinking import Cost, Shrinker
+from tests.simulation.shrinking import RUNS_MAX, Cost, Shrinker
 from tests.simulation.simulator import Result, replay
 from tests.simulation.tape import Recording, Tape, to_text
 from tests.simulation.world import START_AT
@@ -21,15 +21,17 @@ def kind_of(error: Exception | None) -> str | None:
     return getattr(error, "promise", None) or (type(error).__name__ if error else None)
 
 
-def shortest(result: Result, time_max_s: float, core: type[Dispatcher] = Dispatcher) -> Result:
-    """The simplest tape found that fails like this result, played."""
+def shortest(
+    result: Result, core: type[Dispatcher] = Dispatcher, runs_max: int = RUNS_MAX
+) -> Result:
+    """The simplest tape that so many replays find to fail like this result, played."""
     kind = kind_of(result.error)
 
     def retry(recording: Recording) -> tuple[Cost, Recording] | None:
         again = replay(recording, core)
         return (_cost(again), again.recording) if kind_of(again.error) == kind else None
 
-    shrinker = Shrinker(_cost(result), result.recording, retry, time_max_s=time_max_s)
+    shrinker = Shrinker(_cost(result), result.recording, retry, runs_max)
     return replay(shrinker.run(), core)
 
 

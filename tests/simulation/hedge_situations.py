@@ -3,9 +3,9 @@
 from balancer.core import events as ev
 from balancer.core.events import Outcome
 from balancer.core.limits import HEDGE_P95
-from tests.simulation.books import Case
 from tests.simulation.ledger import Ledger
-from tests.simulation.moments import Predicate, held_case
+from tests.simulation.records import Case
+from tests.simulation.situation_predicates import Predicate, held_case
 
 
 def is_hedged(case: Case | None) -> bool:

@@ -8,8 +8,8 @@ from typing import Any
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome
-from tests.simulation.books import NEVER, Attempt, Case, State, Worker
 from tests.simulation.ledger import Ledger
+from tests.simulation.records import NEVER, Attempt, Case, State, Worker
 
 Predicate = Callable[[Ledger, float, Any], bool]
 
@@ -18,7 +18,7 @@ def worker_of(ledger: Ledger, item: Any) -> Worker | None:
     return ledger.roster.find(item.worker)
 
 
-def state_of(ledger: Ledger, item: Any) -> State | None:
+def state_of(ledger: Ledger, item: Any) -> str | None:
     worker = worker_of(ledger, item)
     return worker.state if worker is not None else None
 
@@ -150,11 +150,11 @@ def pool_runs_empty(ledger: Ledger, now: float, event: ev.SlotRetired) -> bool:
     return bool(ledger.queued) and any(len(slots) == 1 for slots in pools)
 
 
-def holds(state: State) -> Predicate:
+def holds(state: str) -> Predicate:
     return lambda ledger, now, item: state_of(ledger, item) is state
 
 
-def slot_holds(state: State) -> Predicate:
+def slot_holds(state: str) -> Predicate:
     def predicate(ledger: Ledger, now: float, event: ev.SlotRemoved | ev.SlotRetired) -> bool:
         worker = ledger.roster.workers.get(event.slot)
         return worker is not None and worker.state is state

@@ -1,0 +1,17 @@
+"""A few seeds of each kind of simulated world. ``python -m tests.simulation`` plays many."""
+
+import pytest
+
+from tests.simulation.cancelling import play_cancelling
+from tests.simulation.simulator import play
+from tests.simulation.streaming import play_streaming
+
+
+@pytest.mark.parametrize(
+    ("play_seed", "seeds"), [(play, 25), (play_cancelling, 5), (play_streaming, 10)]
+)
+def test_no_promise_is_broken(play_seed, seeds):
+    for seed in range(seeds):
+        result = play_seed(seed)
+        assert result.error is None, f"{play_seed.__name__}({seed})"
+        assert result.requests

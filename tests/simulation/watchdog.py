@@ -1,0 +1,33 @@
+"""A guard against a core that never returns from one step. Steps bound everything else."""
+
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+STEP_CPU_S_MAX = 120.0
+"""A step takes milliseconds at most."""
+
+
+class Stuck(BaseException):
+    """One step did not end. This is a verdict of the clock, so it never counts as a finding."""
+
+
+@contextmanager
+def watchdog(count_steps: Callable[[], int]) -> Iterator[None]:
+    """Raise Stuck if the count stays the same for ``STEP_CPU_S_MAX`` of processor time."""
+    steps_before = -1
+
+    def look(*_: object) -> None:
+        nonlocal steps_before
+        steps = count_steps()
+        if steps == steps_before:
+            raise Stuck(f"step {steps} has not ended after {STEP_CPU_S_MAX:g} s of processor time")
+        steps_before = steps
+
+    previous = signal.signal(signal.SIGVTALRM, look)
+    signal.setitimer(signal.ITIMER_VIRTUAL, STEP_CPU_S_MAX, STEP_CPU_S_MAX)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        signal.signal(signal.SIGVTALRM, previous)
