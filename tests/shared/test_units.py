@@ -1,6 +1,8 @@
 """Durations and sizes as people write them."""
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from balancer.units import format_duration_s, format_size_bytes, parse_duration_s, parse_size_bytes
 
@@ -55,7 +57,7 @@ def test_what_is_no_size_is_refused_with_the_way_to_write_it(text: str) -> None:
         parse_size_bytes(text)
 
 
-@pytest.mark.parametrize("duration_s", [0.0, 0.0002, 0.001, 0.1, 0.5, 5 / 3, 1 / 3, 30.0, 604800.0])
+@given(st.just(0.0) | st.floats(0.0001, 1e15) | st.integers(1, 10_000).map(lambda ms: ms / 1000))
 def test_a_written_duration_reads_as_exactly_the_same(duration_s: float) -> None:
     assert parse_duration_s(format_duration_s(duration_s)) == duration_s
 
@@ -78,4 +80,9 @@ def test_durations_are_written_in_seconds_and_below_one_in_milliseconds() -> Non
 )
 def test_sizes_are_written_in_the_largest_unit_that_fits(size_bytes: int, text: str) -> None:
     assert format_size_bytes(size_bytes) == text
-    assert parse_size_bytes(text) == size_bytes
+
+
+@given(st.integers(0, 10**9), st.integers(0, 30))
+def test_a_written_size_reads_as_exactly_the_same(number, shift):
+    size_bytes = min(number << shift, 10**18 - 1)
+    assert parse_size_bytes(format_size_bytes(size_bytes)) == size_bytes

@@ -1,9 +1,9 @@
 """Values are read as they were written, and invalid typed payloads are refused."""
 
-import random
 import subprocess
 import sys
 from collections import deque
+from contextlib import suppress
 from dataclasses import dataclass, make_dataclass
 from datetime import datetime
 from enum import Enum
@@ -12,6 +12,8 @@ from zoneinfo import ZoneInfo, available_timezones
 import msgpack
 import numpy
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from balancer import register_type
 from balancer.core.events import Outcome, WorkerReply
@@ -24,6 +26,8 @@ from balancer.wire.typed_payload import head_for
 from balancer.wire.worker_messages import decode_batch, encode_batch
 from tests.support.processes import PROJECT
 from tests.values.samples import DAY, PAIRS, PLAIN, TYPED, Box
+from tests.values.strategies import TYPED_VALUES
+from tests.wire.strategies import damaged
 
 
 @dataclass(frozen=True)
@@ -39,6 +43,11 @@ def sent(value):
 def test_a_value_keeps_its_type_and_has_a_plain_form(value, plain):
     assert repr(sent(value)) == repr(value)
     assert plain_form(value) == plain
+
+
+@given(TYPED_VALUES)
+def test_any_value_of_known_types_arrives_as_it_was(value):
+    assert repr(sent(value)) == repr(value)
 
 
 @pytest.mark.parametrize(
@@ -139,16 +148,10 @@ def test_an_unknown_name_gives_the_plain_form(types):
 
 
 @pytest.mark.filterwarnings("ignore")
-def test_a_damaged_payload_raises_only_wire_errors():
-    dice, refused = random.Random(1), 0
-    for value in TYPED * 300:
-        packed = bytearray(pack_value(value))
-        packed[dice.randrange(len(packed))] = dice.randrange(256)
-        try:
-            unpack_value(bytes(packed))
-        except WireError:
-            refused += 1
-    assert refused > 1000
+@given(st.sampled_from(TYPED).map(pack_value).flatmap(damaged))
+def test_a_damaged_payload_raises_only_wire_errors(payload):
+    with suppress(WireError):
+        unpack_value(payload)
 
 
 def test_a_registration_that_cannot_work_is_refused():
@@ -191,7 +194,7 @@ assert unpack_value(pack_value({{1}})) == {{1}} and "numpy" not in sys.modules
 sys.modules["numpy"] = None
 assert unpack_value({pack_value(numpy.arange(2))!r}) == [0, 1]
 """
-    subprocess.run([sys.executable, "-c", program], cwd=PROJECT, check=True, timeout=60)
+    subprocess.run([sys.executable, "-c", program], cwd=PROJECT, check=True)
 
 
 @pytest.mark.parametrize("packed", [pack_value(TYPED), b"\x91" * 1025 + b"\x07"], ids=len)

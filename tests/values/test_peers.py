@@ -13,27 +13,30 @@ import zmq
 from balancer import AsyncClient, Cluster
 from balancer.errors import HandlerError
 from tests.http_gateway.running import gateway
-from tests.support.processes import PROJECT
+from tests.support.processes import PROJECT, running
+from tests.support.waiting import PATIENCE_S
 from tests.values.samples import PLAIN, TYPED, Doubler, Values
+
+PATIENT = {"timeout": PATIENCE_S, "deadline": 2 * PATIENCE_S, "try_timeout": PATIENCE_S}
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(Values, workers=1) as cluster:
+    with Cluster(Values, workers=1, **PATIENT) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def context():
     context = zmq.Context()
-    context.rcvtimeo = 30_000
+    context.rcvtimeo = int(PATIENCE_S * 1000)
     yield context
     context.destroy(0)
 
 
 def output_of(*arguments):
     command = [sys.executable, "-m", *arguments]
-    return subprocess.check_output(command, cwd=PROJECT, text=True, timeout=90)
+    return subprocess.check_output(command, cwd=PROJECT, text=True)
 
 
 def check_calls(client):
@@ -52,25 +55,22 @@ def test_every_kind_of_call_keeps_types(cluster):
 
 
 def test_handlers_in_this_process_get_the_same():
-    with Cluster(Values, workers=0) as cluster:
+    with Cluster(Values, workers=0, **PATIENT) as cluster:
         check_calls(cluster)
 
 
 def test_our_worker_at_an_endpoint_gets_the_same(tmp_path):
     address = f"ipc://{tmp_path}/w"
     command = [sys.executable, "-m", "workers", "tests.values.samples:Values", "--bind", address]
-    with subprocess.Popen(command, cwd=PROJECT) as worker:
-        try:
-            with Cluster({"name": "own", "endpoints": [address], "routes": ["*"]}) as cluster:
-                check_calls(cluster)
-                assert cluster.call.show(TYPED * 300) == repr(TYPED * 300)  # a large header
-        finally:
-            worker.kill()
+    pool = {"name": "own", "endpoints": [address], "routes": ["*"]}
+    with running(command), Cluster(pool, **PATIENT) as cluster:
+        check_calls(cluster)
+        assert cluster.call.show(TYPED * 300) == repr(TYPED * 300)  # a large header
 
 
 def test_an_async_client_gets_the_same(cluster):
     async def ask():
-        async with AsyncClient(cluster.address) as client:
+        async with AsyncClient(cluster.address, timeout=PATIENCE_S) as client:
             return await client.call.echo(TYPED), [one async for one in client.stream.each(TYPED)]
 
     assert repr(asyncio.run(ask())) == repr((TYPED, TYPED))
@@ -78,7 +78,7 @@ def test_an_async_client_gets_the_same(cluster):
 
 def test_a_batch_may_return_an_array():
     rows = numpy.arange(200, dtype="f4").reshape(100, 2)
-    with Cluster(Doubler, workers=1) as cluster:
+    with Cluster(Doubler, workers=1, **PATIENT) as cluster:
         results = numpy.stack(list(cluster.map(rows)))
     numpy.testing.assert_array_equal(results, rows * 2, strict=True)
 
@@ -100,7 +100,7 @@ def test_a_plain_client_gets_plain_msgpack_and_is_told_to_send_it(cluster, conte
 def test_a_plain_worker_gets_plain_msgpack(context):
     with context.socket(zmq.REP) as worker:
         address = f"tcp://127.0.0.1:{worker.bind_to_random_port('tcp://127.0.0.1')}"
-        with Cluster({"name": "plain", "endpoints": [address]}) as cluster:
+        with Cluster({"name": "plain", "endpoints": [address]}, **PATIENT) as cluster:
             for count in (1, 300):
                 future = cluster.submit(TYPED * count)
                 _, payload = worker.recv_multipart()

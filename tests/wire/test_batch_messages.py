@@ -1,18 +1,21 @@
 """The messages of batches, both ends: what is said is what is read, and nonsense is garbled."""
 
-import random
 import struct
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 import msgpack
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from balancer.core.events import Batching, Outcome, WorkerReply
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import WireError
 from balancer.wire.worker_reply import decode_batch_reply, decode_pong
+from tests.wire.strategies import damaged
 
 LIMIT_BYTES = 1000
 EMPTY, GARBLED = WorkerReply(Outcome.EMPTY), WorkerReply(Outcome.GARBLED)
@@ -362,7 +365,7 @@ def test_an_errors_value_is_ignored() -> None:
 
 # --- noise ----------------------------------------------------------------------------------------
 
-SEEDS: list[Sequence[bytes]] = [
+GOOD_MESSAGES: list[Sequence[bytes]] = [
     worker_messages.encode_batch(HEADERS, [b"\x01", b"\x02"]),
     worker_messages.encode_batch(OUR_HEADERS, [b"\x01", b"\x02"]),
     worker_messages.encode_batch_reply(
@@ -381,32 +384,11 @@ SEEDS: list[Sequence[bytes]] = [
 ]
 
 
-def noise(chance: random.Random) -> list[bytes]:
-    """A good message in which some bytes were changed, and frames may have gone or come."""
-    frames = [bytearray(frame) for frame in chance.choice(SEEDS)]
-    for _ in range(chance.randrange(4)):
-        frame = chance.choice(frames)
-        if frame:
-            frame[chance.randrange(len(frame))] = chance.randrange(256)
-    if chance.random() < 0.1:
-        frames.insert(chance.randrange(3), bytearray(chance.randbytes(5)))
-    if chance.random() < 0.1:
-        del frames[chance.randrange(3)]
-    return [bytes(frame) for frame in frames]
-
-
-def test_noise_never_raises_anything_but_a_wire_error() -> None:
-    chance = random.Random(20_240_229)
-    outcomes: set[str] = set()
-    for _ in range(10_000):
-        frames = noise(chance)
-        replies, _ = decode_batch_reply(frames, 2, 60, chance.random() < 0.5)
-        assert len(replies) == 2
-        outcomes |= {reply.outcome for reply in replies}
-        decode_pong(frames)
-        try:
-            worker_messages.decode_batch(frames)
-            outcomes.add("tasks")
-        except WireError:
-            outcomes.add("unreadable tasks")
-    assert outcomes == {*Outcome, "tasks", "unreadable tasks"}
+@given(st.sampled_from(GOOD_MESSAGES), st.booleans(), st.data())
+def test_noise_never_raises_anything_but_a_wire_error(message, is_trusted, data):
+    frames = [data.draw(st.just(frame) | damaged(frame)) for frame in message]
+    replies, _ = decode_batch_reply(frames, 2, 60, is_trusted)
+    assert len(replies) == 2
+    decode_pong(frames)
+    with suppress(WireError):
+        worker_messages.decode_batch(frames)

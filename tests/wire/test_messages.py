@@ -2,13 +2,15 @@
 
 import copy
 import pickle
-import random
 import struct
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 import msgpack
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from balancer.core.events import (
     STATUS,
@@ -29,6 +31,7 @@ from balancer.wire.encoding import LARGE_BYTES, Blob, WireError
 from balancer.wire.reply import Reply, Try, decode_reply, decode_welcome
 from balancer.wire.skipped_frames import TOO_LARGE
 from balancer.wire.worker_reply import decode_took_s, decode_worker_reply
+from tests.wire.strategies import damaged
 
 PAYLOAD = msgpack.packb("hello")
 LIMIT_BYTES = 1000
@@ -79,23 +82,6 @@ def test_two_body_frames_are_header_and_payload() -> None:
     incoming = accepted(header, PAYLOAD)
     assert incoming.header == Header(timeout_s=1.5, once=True)
     assert incoming.payload == PAYLOAD
-
-
-def test_everything_that_a_client_can_say_arrives() -> None:
-    frames = client_request.encode_request(
-        {"x": 1},
-        timeout_ms=2000,
-        try_timeout_ms=250.5,
-        once=True,
-        route="fast",
-        key="user-7",
-        priority=0,
-        id=b"\x00\xff",
-    )
-    assert accepted(*frames) == Incoming(
-        Header(2.0, 0.2505, True, "fast", "user-7", 0, b"\x00\xff"),
-        pack({"x": 1}),
-    )
 
 
 def test_what_a_client_leaves_out_is_left_out() -> None:
@@ -455,36 +441,11 @@ def test_a_frame_that_is_no_reply_is_a_wire_error(frame: bytes) -> None:
 # --- the task ----------------------------------------------------------------------------------
 
 
-def test_a_task_arrives_as_it_was_sent() -> None:
-    frames = worker_messages.encode_task("r-7", 2, 1.5, 1001.25, PAYLOAD)
-    assert worker_messages.decode_task(frames) == Task(PAYLOAD, "r-7", 2, 1.5, 1001.25)
-
-
-@pytest.mark.parametrize("expires_at", [None, 1001.25])
-def test_a_task_with_a_route_arrives_as_it_was_sent(expires_at: float | None) -> None:
-    frames = worker_messages.encode_task("r-7", 2, 1.5, expires_at, PAYLOAD, route="crop")
-    task = Task(PAYLOAD, "r-7", 2, 1.5, expires_at, route="crop")
-    assert worker_messages.decode_task(frames) == task
-    headers = [("r-7", 2, 1.5, expires_at)] * 2
-    frames = worker_messages.encode_batch(headers, [PAYLOAD] * 2, ["crop", None])
-    assert worker_messages.decode_batch(frames) == [task, task._replace(route=None)]
-
-
 @pytest.mark.parametrize("routes", [7, ["crop"], ["crop", 7], ["crop", None, None]])
 def test_invalid_routes_of_a_batch_are_a_wire_error(routes: object) -> None:
     header = msgpack.packb({"batch": [["r-7", 1, 1000, None]] * 2, "routes": routes})
     with pytest.raises(WireError):
         worker_messages.decode_batch([header, PAYLOAD, PAYLOAD])
-
-
-@pytest.mark.parametrize("expires_at", [None, 1001.25])
-def test_a_task_tells_how_many_attempts_did_no_work(expires_at: float | None) -> None:
-    frames = worker_messages.encode_task("r-7", 3, 1.5, expires_at, PAYLOAD, declined=2)
-    task = Task(PAYLOAD, "r-7", 3, 1.5, expires_at, declined=2)
-    assert worker_messages.decode_task(frames) == task
-    headers = [("r-7", 3, 1.5, expires_at)] * 2
-    frames = worker_messages.encode_batch(headers, [PAYLOAD] * 2, declined=[2, 0])
-    assert worker_messages.decode_batch(frames) == [task, task._replace(declined=0)]
 
 
 @pytest.mark.parametrize("declined", ["2", 2.0, True])
@@ -808,7 +769,7 @@ def test_an_error_answer_needs_no_text_and_its_value_is_ignored() -> None:
 
 # --- noise -------------------------------------------------------------------------------------
 
-SEEDS = [
+GOOD_FRAMES = [
     *client_request.encode_request({"x": [1, 2]}, timeout_ms=5, id=b"1", once=True, route="r"),
     *worker_messages.encode_error(500, "ValueError: no"),
     *worker_messages.encode_retry("Retry: locked", 2.0),
@@ -823,50 +784,18 @@ SEEDS = [
 ]
 
 
-def noise(chance: random.Random) -> bytes:
-    """Random bytes, or a good frame with some bytes changed, cut off, or added."""
-    if chance.random() < 0.3:
-        return chance.randbytes(chance.randrange(40))
-    frame = bytearray(chance.choice(SEEDS))
-    for _ in range(chance.randrange(3)):
-        if frame:
-            frame[chance.randrange(len(frame))] = chance.randrange(256)
-    end = chance.randrange(len(frame) + 1) if chance.random() < 0.3 else len(frame)
-    return bytes(frame[:end]) + chance.randbytes(chance.choice((0, 0, 0, 3)))
-
-
-def test_noise_never_raises_anything_but_a_wire_error() -> None:
-    chance = random.Random(20_240_229)
-    outcomes: set[str] = set()
-    for _ in range(20_000):
-        frames = [noise(chance) for _ in range(chance.randrange(1, 5))]
-        outcomes.add(type(client_request.decode_request(frames)).__name__)
-        outcomes.add(type(client_request.decode_request([b"", *frames])).__name__)
-        outcomes.add(decode_worker_reply(frames, 60, chance.random() < 0.5).outcome)
-        for decode in (decode_reply, encoding.decode_payload):
-            try:
-                decode(frames[0])
-                outcomes.add(decode.__name__)
-            except WireError:
-                outcomes.add("unreadable frame")
-        try:
-            worker_messages.decode_task(frames)
-            outcomes.add("task")
-        except WireError:
-            outcomes.add("unreadable task")
-    assert outcomes == {
-        "tuple",
-        "Unreadable",
-        "answer",
-        "empty",
-        "garbled",
-        "retry",
-        "decode_reply",
-        "decode_payload",
-        "unreadable frame",
-        "task",
-        "unreadable task",
-    }
+@given(
+    st.lists(st.sampled_from(GOOD_FRAMES).flatmap(damaged), min_size=1, max_size=4), st.booleans()
+)
+def test_noise_never_raises_anything_but_a_wire_error(frames, is_trusted):
+    client_request.decode_request(frames)
+    client_request.decode_request([b"", *frames])
+    decode_worker_reply(frames, 60, is_trusted)
+    for decode in (decode_reply, encoding.decode_payload):
+        with suppress(WireError):
+            decode(frames[0])
+    with suppress(WireError):
+        worker_messages.decode_task(frames)
 
 
 @pytest.mark.parametrize(

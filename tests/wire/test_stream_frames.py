@@ -1,9 +1,10 @@
 """Messages on a stream: whole however they are cut, and nonsense is told from them."""
 
-import random
 import struct
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from balancer.wire.encoding import WireError
 from balancer.wire.stream_frames import (
@@ -14,6 +15,7 @@ from balancer.wire.stream_frames import (
     frame_of,
     pack_one,
 )
+from tests.wire.strategies import pieces
 
 FRAME_BYTES_MAX = 1000
 
@@ -68,17 +70,11 @@ def test_a_message_is_whole_wherever_it_is_cut(frames: list[bytes]) -> None:
         assert assembler.take(whole[at:]) == frames
 
 
-def test_a_message_is_whole_however_often_it_is_cut() -> None:
-    dice = random.Random(5)
+@given(st.lists(st.binary(max_size=40), min_size=1, max_size=5), st.data())
+def test_a_message_is_whole_however_often_it_is_cut(frames, data):
     assembler = Assembler(FRAME_BYTES_MAX)
-    for _ in range(300):
-        frames = [dice.randbytes(dice.randrange(40)) for _ in range(dice.randrange(1, 6))]
-        rest, pieces = message(*frames), []
-        while rest:
-            size = dice.randrange(1, 1 + min(12, len(rest)))
-            pieces.append(rest[:size])
-            rest = rest[size:]
-        *before, last = pieces
+    for _ in range(2):
+        *before, last = data.draw(pieces(message(*frames)))
         assert [assembler.take(piece) for piece in before] == [None] * len(before)
         assert assembler.take(last) == frames
 

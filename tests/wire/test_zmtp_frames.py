@@ -1,10 +1,11 @@
 """ZMTP's messages come out of a stream as they went in, however it is cut, and nonsense is told."""
 
-import random
 import tracemalloc
 from collections.abc import Iterable
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from balancer.wire.encoding import LARGE_BYTES, WireError
 from balancer.wire.envelope import RETURNED_FRAMES_MAX, count_frames
@@ -42,12 +43,8 @@ def new(framing: Framing = FRAMING, frames_max: int = FRAMES_MAX) -> Decoder:
     return Decoder(framing, FRAME_BYTES_MAX, frames_max)
 
 
-def cut(data: bytes, dice: random.Random, most: int) -> Iterable[bytes]:
-    at = 0
-    while at < len(data):
-        size = dice.randrange(1, most + 1)
-        yield data[at : at + size]
-        at += size
+def cut(data: bytes, size_bytes: int) -> Iterable[bytes]:
+    return (data[at : at + size_bytes] for at in range(0, len(data), size_bytes))
 
 
 def as_message(frames: list[bytes], framing: Framing = FRAMING) -> Message:
@@ -84,26 +81,31 @@ def test_a_message_is_whole_wherever_it_is_cut(framing: Framing, most: int) -> N
         assert read(new(framing), [data[:at], data[at:]], most) == whole
 
 
+def frames_of(sizes):
+    """Frames whose content repeats only after 251 bytes, so that a shifted part differs."""
+    pattern = bytes(range(251)) * (max(SIZES) // 251 + 2)
+    return st.builds(
+        lambda at, size: pattern[at : at + size], st.integers(0, 250), st.sampled_from(sizes)
+    )
+
+
+MESSAGES = st.builds(
+    lambda first, last: [*first, last], st.lists(frames_of(SIZES[:6]), max_size=5), frames_of(SIZES)
+)
+
+
 @BOTH
-@pytest.mark.parametrize("seed", range(12))
+@given(
+    messages=st.lists(MESSAGES, min_size=1, max_size=9),
+    piece_bytes=st.integers(200, 300_000),
+    most=st.sampled_from((1, 2, 64)),
+)
 def test_messages_of_all_sizes_are_whole_however_often_they_are_cut(
-    framing: Framing, seed: int
-) -> None:
-    dice = random.Random(seed)
-    messages = [
-        [
-            *(dice.randbytes(dice.choice(SIZES[:6])) for _ in range(dice.randrange(3))),
-            *([b""] * dice.randrange(2)),
-            *(dice.randbytes(dice.choice(SIZES[:6])) for _ in range(dice.randrange(3))),
-            dice.randbytes(dice.choice(SIZES)),
-        ]
-        for _ in range(9)
-    ]
+    framing, messages, piece_bytes, most
+):
     data = b"".join(write(frames, framing) for frames in messages)
     whole = [as_message(frames, framing) for frames in messages]
-    most_bytes = dice.choice([5_000, 65_536, 300_000])
-    pieces = list(cut(data, dice, most_bytes))
-    assert read(new(framing), pieces, dice.choice([1, 2, 64])) == whole
+    assert read(new(framing), cut(data, piece_bytes), most) == whole
 
 
 @BOTH
@@ -123,8 +125,7 @@ def test_large_frames_ahead_of_the_empty_one_are_not_kept(
 ) -> None:
     cargo, payload = bytes(300_000), b"x" * 300_000
     data = write([cargo, cargo, b"", payload], framing) + write([b"", payload], framing)
-    pieces = [data[at : at + piece_bytes] for at in range(0, len(data), piece_bytes)]
-    (frames, envelope), good = read(new(framing), pieces)
+    (frames, envelope), good = read(new(framing), cut(data, piece_bytes))
     assert [len(frame) for frame in frames] == [256, 256, 0, 300_000]
     assert envelope == b""
     assert good == as_message([b"", payload], framing)
@@ -143,8 +144,7 @@ def test_a_frame_above_the_limit_is_read_to_its_end_and_not_kept(
     assert decoder.is_skipping
     rest = large[LARGE_BYTES:] + write([b"", b"next"], framing)
     tracemalloc.start()
-    pieces = (rest[at : at + piece_bytes] for at in range(0, len(rest), piece_bytes))
-    found = read(decoder, pieces)
+    found = read(decoder, cut(rest, piece_bytes))
     peak_bytes = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert peak_bytes < 3 * piece_bytes + 10_000
@@ -198,7 +198,7 @@ def test_a_command_between_frames_is_no_part_of_the_message_or_its_envelope() ->
 
 def test_a_command_may_have_a_long_head_and_no_more_than_a_piece() -> None:
     decoder = new()
-    assert read(decoder, cut(encode_command(b"READY", bytes(3000)), random.Random(1), 700)) == []
+    assert read(decoder, cut(encode_command(b"READY", bytes(3000)), 700)) == []
     assert decoder.commands == [b"\x05READY" + bytes(3000)]
     decoder.feed(encode_command(b"READY", bytes(LARGE_BYTES))[:1000])
     with pytest.raises(WireError, match="a command of"):
@@ -216,7 +216,7 @@ def test_frames_beyond_the_most_are_dropped(size_bytes: int) -> None:
     data = write(frames) + write([b"", b"next"])
     wanted = frames if size_bytes == 1 else frames[:3]  # small ones may be a nested envelope
     for most_bytes in (3_000, 65_536):
-        found = read(new(frames_max=3), cut(data, random.Random(2), most_bytes))
+        found = read(new(frames_max=3), cut(data, most_bytes))
         assert [kept for kept, _ in found] == [wanted, [b"", b"next"]]
 
 
@@ -236,7 +236,7 @@ def test_a_large_frame_is_not_kept_where_it_is_dropped_nor_in_crumbs() -> None:
 def test_an_envelope_without_end_is_not_kept_either() -> None:
     frames = [*[b"x"] * 5_000, b"", b"y"]
     for most_bytes in (1, 700, 100_000):
-        found = read(new(), cut(write(frames), random.Random(3), most_bytes))
+        found = read(new(), cut(write(frames), most_bytes))
         assert found == [(frames[:RETURNED_FRAMES_MAX], b"")]
 
 

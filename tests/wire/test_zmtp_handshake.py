@@ -1,18 +1,20 @@
 """Whoever asks is understood, of whatever version of ZMTP; whoever does not is told from them."""
 
-import random
 import socket
 from collections.abc import Iterator
 from contextlib import suppress
 
 import pytest
 import zmq
+from hypothesis import given
+from hypothesis import strategies as st
 
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp_frames import Message
 from balancer.wire.zmtp_handshake import Peer
 from balancer.wire.zmtp_heads import FRAMING, OLD_FRAMING, encode_command
-from tests.server.peers import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
+from tests.wire.strategies import damaged, pieces
 
 SIGNATURE = b"\xff" + bytes(7) + b"\x01\x7f"
 NULL = b"NULL" + bytes(16)
@@ -222,19 +224,20 @@ def test_what_else_a_peer_says_of_itself_does_not_matter(kind: bytes) -> None:
     assert Talk(GREETING + said + REQUEST).messages == [MESSAGE]
 
 
-def test_noise_is_no_accident() -> None:
-    dice = random.Random(7)
-    begins = [
-        b"",
-        b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
-        b"\x16\x03\x01\x02\0\x01\0\x01\xfc",
-    ]
-    for _ in range(500):
-        some = dice.choice([*begins, *BY_VERSION.values()])
-        noise = some[: dice.randrange(len(some) + 1)] + dice.randbytes(dice.randrange(1, 2_000))
-        size = dice.choice([1, 10, 10_000])
-        with suppress(WireError):
-            Talk(*(noise[at : at + size] for at in range(0, len(noise), size)))
+OTHER_PROTOCOLS = [
+    b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"\x16\x03\x01\x02\0\x01\0\x01\xfc",
+]
+
+
+@given(
+    st.sampled_from([*BY_VERSION.values(), *OTHER_PROTOCOLS]).flatmap(damaged),
+    st.binary(),
+    st.data(),
+)
+def test_noise_never_raises_anything_but_a_wire_error(start, rest, data):
+    with suppress(WireError):
+        Talk(*data.draw(pieces(start + rest)))
 
 
 # --- signs of life ------------------------------------------------------------------------------
