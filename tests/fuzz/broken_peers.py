@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 
 import msgpack
 import zmq
+from zmq.utils.monitor import recv_monitor_message
 
 from balancer.keys.curve import new_secret, protect_client, public_key
 from balancer.wire.curve_handshake import GREETING
@@ -15,9 +16,11 @@ from balancer.wire.zmtp_heads import COMMAND, FRAMING, MORE
 from tests.fuzz import samples
 from tests.fuzz.damage import cut, damage_bytes, damage_message
 from tests.fuzz.jobs import FORBIDDEN
+from tests.support.waiting import PATIENCE_S
 
 LEFT_OPEN_MAX = 300
-WAIT_S = 0.05
+PAUSE_S = 0.05
+"""How long a peer stays for a reply that need not come."""
 
 _REQUEST = [b"", msgpack.packb(FORBIDDEN)]
 _VERSION_2 = samples.SIGNATURE + b"\x01\x03\x00\x00"
@@ -55,16 +58,24 @@ class BrokenPeers:
             self._send_bytes(port, OPENINGS[kind](self._dice))
         elif kind == "damaged messages":
             with self._peer(port, zmq.DEALER, self._secret, self._secret) as peer:
+                self._wait_for(zmq.EVENT_HANDSHAKE_SUCCEEDED, kind)
                 for _ in range(3):
                     peer.send_multipart(damage_message(self._dice, sample(self._dice)), zmq.NOBLOCK)
-                peer.poll(WAIT_S * 1000)
+                peer.poll(PAUSE_S * 1000)
         else:
             own = self._secret if kind == "wrong socket type" else self._other_secret
             theirs = self._other_secret if kind == "wrong key" else self._secret
             socket_type = zmq.PUSH if kind == "wrong socket type" else zmq.DEALER
             with self._peer(port, socket_type, own, theirs) as peer:
                 peer.send_multipart(_REQUEST, zmq.NOBLOCK)
-                self._disconnects.poll(WAIT_S * 1000)
+                self._wait_for(zmq.EVENT_DISCONNECTED, kind)
+
+    def _wait_for(self, event, kind):
+        """Without this, a slow machine would close the peer before it has connected."""
+        while self._events.poll(PATIENCE_S * 1000):
+            if recv_monitor_message(self._events)["event"] in (event, zmq.EVENT_DISCONNECTED):
+                return
+        raise AssertionError(f"no {event!r} for a peer of the kind {kind!r}")
 
     @contextmanager
     def _peer(self, port, socket_type, own_secret, server_secret):
@@ -73,7 +84,8 @@ class BrokenPeers:
             protect_client(peer, own_secret)
             peer.curve_serverkey = public_key(server_secret)
             address = f"inproc://{self._dice.random()}"
-            with peer.get_monitor_socket(zmq.EVENT_DISCONNECTED, address) as self._disconnects:
+            events = zmq.EVENT_DISCONNECTED | zmq.EVENT_HANDSHAKE_SUCCEEDED
+            with peer.get_monitor_socket(events, address) as self._events:
                 peer.connect(f"tcp://127.0.0.1:{port}")
                 try:
                     yield peer
@@ -81,9 +93,9 @@ class BrokenPeers:
                     peer.disable_monitor()
 
     def _send_bytes(self, port, data):
-        connection = socket.create_connection(("127.0.0.1", port), 60)
+        connection = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connection.settimeout(WAIT_S)
+        connection.settimeout(PAUSE_S)
         ending = self._dice.choice(("close", "reset", "read", "stay"))
         pieces = cut(self._dice, data)
         with suppress(OSError):  # the server may disconnect at any time

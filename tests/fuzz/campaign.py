@@ -4,9 +4,7 @@ A target makes one input from its random numbers, and returns True if the decode
 exception is a finding, and so is an input that takes too much processor time.
 """
 
-import math
 import signal
-import time
 import traceback
 from dataclasses import dataclass, field
 from random import Random
@@ -15,9 +13,9 @@ from tests.fuzz import samples
 from tests.fuzz.byte_targets import handshakes, zmtp
 from tests.fuzz.http_target import http
 from tests.fuzz.message_targets import replies, requests, workers
+from tests.support.waiting import PATIENCE_S
 
 TARGETS = {one.__name__: one for one in (zmtp, handshakes, requests, workers, replies, http)}
-INPUT_CPU_S_MAX = 2.0
 
 
 class TooSlow(BaseException):
@@ -32,31 +30,30 @@ class Result:
     """The first seed and its traceback, for each line that has raised."""
 
 
-def run(target, seeds, cpu_s=math.inf):
-    """Try the seeds until they or the processor time are used up."""
+def run(target, seeds, input_cpu_s_max=PATIENCE_S):
+    """Try all the seeds."""
     samples.payloads()  # its imports must not count as the time of an input
-    result, end_at = Result(), time.process_time() + cpu_s
-    previous = signal.signal(signal.SIGPROF, _interrupt)
+
+    def interrupt(*_):
+        raise TooSlow(f"one input took {input_cpu_s_max} s of processor time")
+
+    result = Result()
+    previous = signal.signal(signal.SIGPROF, interrupt)
     try:
         for seed in seeds:
-            _try_seed(target, seed, result)
-            if time.process_time() >= end_at:
-                break
+            _try_seed(target, seed, result, input_cpu_s_max)
     finally:
-        signal.setitimer(signal.ITIMER_PROF, 0)
         signal.signal(signal.SIGPROF, previous)
     return result
 
 
-def _try_seed(target, seed, result):
+def _try_seed(target, seed, result, cpu_s_max):
     result.inputs += 1
-    signal.setitimer(signal.ITIMER_PROF, INPUT_CPU_S_MAX)
     try:
+        signal.setitimer(signal.ITIMER_PROF, cpu_s_max)
         result.accepted += target(Random(seed))
     except (Exception, TooSlow) as error:
         place = traceback.extract_tb(error.__traceback__)[-1]
         result.findings.setdefault((place.filename, place.lineno), (seed, traceback.format_exc()))
-
-
-def _interrupt(*_):
-    raise TooSlow(f"one input took {INPUT_CPU_S_MAX} s of processor time")
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)

@@ -6,7 +6,6 @@ No process may restart, a good client must get every answer, and memory and desc
 import argparse
 import os
 import re
-import subprocess
 import sys
 import tempfile
 import threading
@@ -26,26 +25,25 @@ from tests.fuzz.jobs import FORBIDDEN
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster
 from tests.support.ports import free_address
-from tests.support.processes import PROJECT, process_tree
-from tests.support.waiting import wait_until
+from tests.support.processes import process_tree, running
+from tests.support.waiting import PATIENCE_S, wait_until
 
 GROWTH_MIB_MAX = 8
 """For each process. Allocators keep some freed memory."""
 LOG_LINES_PER_MINUTE_MAX = 40
+PATIENT = ("--deadline", f"{2 * PATIENCE_S:g}", "--try-timeout", f"{PATIENCE_S:g}")
 MODULE = re.compile(r"workers|balancer\.\w+")
 
 
 @contextmanager
 def remote_worker(address, key, log):
     command = ["-m", "workers", "tests.fuzz.jobs:echo", "--bind", address, "--key", key]
-    with open(log, "w") as file:
-        worker = subprocess.Popen([sys.executable, *command], cwd=PROJECT, stdout=file, stderr=file)
-    try:
-        wait_until(lambda: address in log.read_text(), 60, "the worker listens")
+    with (
+        open(log, "w") as file,
+        running([sys.executable, *command], stdout=file, stderr=file) as worker,
+    ):
+        wait_until(lambda: address in log.read_text(), what="the worker listens")
         yield worker
-    finally:
-        worker.terminate()
-        worker.wait(60)
 
 
 def usage(roots):
@@ -76,7 +74,7 @@ def ask_until(is_over, address, key):
     """Count the outcomes of good requests. Each tenth needs a new connection."""
     outcomes = Counter()
     while not outcomes or not is_over.is_set():
-        with Client(address, key=key) as client:
+        with Client(address, key=key, timeout=PATIENCE_S) as client:
             for number in range(10):
                 reply = client.send(number)
                 outcomes["answered" if reply.body == [number] else str(reply)] += 1
@@ -102,11 +100,11 @@ def run(folder, count, seed=0):
     config.write_text(f'[[pool]]\nname = "remote"\nprobe = true\nendpoints = ["{address}"]')
     with (
         remote_worker(address, key, log) as worker,
-        Cluster("--config", str(config), "--key", key) as cluster,
-        Client(cluster.address, key=key) as client,
+        Cluster("--config", str(config), "--key", key, *PATIENT) as cluster,
+        Client(cluster.address, key=key, timeout=PATIENCE_S) as client,
         ThreadPoolExecutor(1) as thread,
     ):
-        cluster.wait_for_workers(1, 60)
+        cluster.wait_for_workers(1)
         client.call(unpack_value(samples.payloads()[-1]))  # the worker imports NumPy for it
         before, began_at = usage(roots := (cluster.launcher, worker)), time.monotonic()
         good_client = thread.submit(ask_until, is_over, cluster.address, key)
@@ -116,7 +114,7 @@ def run(folder, count, seed=0):
             is_over.set()
         outcomes, took_s = good_client.result(), time.monotonic() - began_at
         with suppress(AssertionError):
-            wait_until(lambda: not changes(before, usage(roots)), 40)
+            wait_until(lambda: not changes(before, usage(roots)))
         after, logs = usage(roots), f"{cluster.log()}\n{log.read_text()}"
     # Requests come from peers with the key, so the limit for refused peers does not apply to them.
     logs = re.sub(r".* request \S+ answered .*\n", "", logs)
@@ -145,6 +143,8 @@ def main():
     parser.add_argument("--count", type=int, default=20_000, help="connections to each port")
     parser.add_argument("--seed", type=int, default=0)
     options = parser.parse_args()
+    if options.count < len(KINDS):
+        parser.error(f"--count must be at least {len(KINDS)}, for one connection of each kind")
     with tempfile.TemporaryDirectory() as folder:
         problems = run(Path(folder), options.count, options.seed)
     for problem in problems:

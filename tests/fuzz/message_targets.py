@@ -64,6 +64,8 @@ def _read_worker_reply(dice):
     worker_reply.decode_took_s(frames)
     single = worker_reply.decode_worker_reply(frames, BODY_BYTES_MAX, False)
     batch, _ = worker_reply.decode_batch_reply(frames, 2, BODY_BYTES_MAX, False)
+    worker_reply.decode_worker_reply(frames, BODY_BYTES_MAX, True)
+    worker_reply.decode_batch_reply(frames, 2, BODY_BYTES_MAX, True)
     answers = [reply for reply in (single, *batch) if reply.outcome is Outcome.ANSWER]
     for answer in answers:
         frame = encode_answer(answer, "a-1", 1, (), dice.choice((None, b"id")))

@@ -1,8 +1,11 @@
 """The first seeds of each target, and proof that a campaign reports what goes wrong."""
 
+from itertools import count
+
 import pytest
 
 from tests.fuzz import campaign
+from tests.fuzz.__main__ import main
 
 
 @pytest.mark.filterwarnings("ignore:no explicit representation of timezones")
@@ -22,7 +25,14 @@ def test_the_seed_of_a_finding_repeats_it():
     assert campaign.run(target, [seed]).findings
 
 
-def test_a_slow_input_is_a_finding(monkeypatch):
-    monkeypatch.setattr(campaign, "INPUT_CPU_S_MAX", 0.05)
-    result = campaign.run(lambda _: any(number < 0 for number in range(10**8)), [0])
+def test_an_input_without_end_is_a_finding():
+    result = campaign.run(lambda _: any(number < 0 for number in count()), [0], 0.01)
     assert "TooSlow" in str(result.findings)
+
+
+@pytest.mark.parametrize(
+    ("target", "code"), [(lambda _: True, 0), (lambda _: False, 1), (lambda _: 1 // 0, 1)]
+)
+def test_the_command_fails_for_a_finding_and_if_nothing_is_accepted(target, code, monkeypatch):
+    monkeypatch.setitem(campaign.TARGETS, "http", target)
+    assert main(["--targets", "http", "--inputs", "100"]) == code
