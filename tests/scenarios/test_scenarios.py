@@ -1,14 +1,12 @@
 """Every transcript in this directory tells what the core does; and the runner can tell when not."""
 
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-from tests.scenarios.transcript import HERE, TranscriptError, play, transcripts
+from tests.scenarios.__main__ import main
+from tests.scenarios.transcript import TranscriptError, play, transcripts
 
-ROOT = HERE.parent.parent
 GOOD = """\
 # A worker that dies hands its request to the next one.
 pool echo: a b
@@ -90,13 +88,6 @@ def test_a_transcript_that_makes_no_sense_is_refused(text: str, error: str) -> N
         play(text)
 
 
-def test_the_command_says_whether_the_transcripts_are_up_to_date() -> None:
-    done = subprocess.run(
-        [sys.executable, "-m", "tests.scenarios"],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-    )
-    assert (done.returncode, done.stdout) == (0, f"0 of {len(transcripts())} differ\n")
+def test_the_command_says_whether_the_transcripts_are_up_to_date(capsys) -> None:
+    assert main([]) == 0
+    assert capsys.readouterr().out == f"0 of {len(transcripts())} differ\n"
