@@ -4,6 +4,7 @@ import contextlib
 import gc
 import importlib
 import os
+import re
 import signal
 import sys
 from importlib.util import find_spec
@@ -36,7 +37,7 @@ hypothesis.settings.register_profile(
 hypothesis.settings.load_profile("seeded")
 
 QUICK_TIER = "not system"
-SYSTEM_MARK = "\npytestmark = pytest.mark.system\n"
+SYSTEM_MARK = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.system\b", re.MULTILINE)
 """A file is in the system tier as a whole. The quick tier does not import it, so it needs none of
 its packages."""
 
@@ -107,7 +108,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     tier = config.option.markexpr
     if tier not in (QUICK_TIER, "system") or not collection_path.match("test_*.py"):
         return None
-    is_system = SYSTEM_MARK in collection_path.read_text(encoding="utf-8")
+    is_system = bool(SYSTEM_MARK.search(collection_path.read_text(encoding="utf-8")))
     return True if is_system != (tier == "system") else None
 
 

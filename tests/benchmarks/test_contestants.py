@@ -17,6 +17,8 @@ from tests.benchmarks.rows_of_echo import OUTSTANDING, ROWS, section_of
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.system
+
 ECHO = replace(next(row for row in ROWS if row.name == "echo"), settings=(Setting(workers=1),))
 FEW = Scale(requests_max=40)
 CHOSEN = ["direct", "loop", "strict"]

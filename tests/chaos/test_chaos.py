@@ -9,6 +9,8 @@ import pytest
 from tests.chaos.faults import FAULTS
 from tests.chaos.run import run
 
+pytestmark = pytest.mark.system
+
 SECONDS = 3.0
 
 

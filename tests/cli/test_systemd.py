@@ -11,8 +11,7 @@ import pytest
 
 from balancer import Client
 from balancer.control.queries import ask
-from tests.http_gateway.running import LONG_TIMEOUTS
-from tests.support.cluster import command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

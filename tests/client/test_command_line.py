@@ -18,6 +18,8 @@ from tests.support.ports import free_address
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 ROOT = PROJECT
 COMMAND = [sys.executable, "-m", "balancer.client"]
 ENVIRONMENT = {**os.environ, "TERM": "dumb"}

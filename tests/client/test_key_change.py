@@ -11,6 +11,8 @@ from tests.keys.files import write_keys
 from tests.support.cluster import Cluster
 from tests.support.waiting import NEVER_S, wait_until
 
+pytestmark = pytest.mark.system
+
 OLD, NEW = new_secret(), new_secret()
 
 

@@ -22,6 +22,8 @@ from tests.support.ports import free_address
 from tests.support.processes import PROJECT
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.system
+
 WORK = "tests.curve_gateway.jobs:work"
 
 

@@ -12,6 +12,8 @@ from tests.client.fake_balancer import Answer, Asked, balancing, echo, silence
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.system
+
 BALANCER = """
 from tests.client.fake_balancer import FakeBalancer
 print(FakeBalancer().address, flush=True)

@@ -14,6 +14,8 @@ from tests.support.cluster import Cluster
 from tests.support.processes import process_tree
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 WORK = "tests.client.keyed_jobs:work"
 
 

@@ -4,8 +4,8 @@ import tempfile
 
 import pytest
 
-from tests.cluster.shared import Gate
 from tests.support.clients import Record
+from tests.support.waiting import Gate
 
 
 @pytest.fixture

@@ -3,10 +3,14 @@
 import os
 import signal
 
-from tests.cluster.shared import LONG_TIMEOUTS, WORK, balancer_pid, wait_until_all, worker_pids
+import pytest
+
+from tests.cluster.steps import WORK, balancer_pid, wait_until_all, worker_pids
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 FRAGILE = """\
 from pathlib import Path

@@ -12,13 +12,15 @@ import msgpack
 import pytest
 import zmq
 
-from tests.cluster.shared import (
+from tests.cluster.steps import (
     balancer_pid,
 )
 from tests.server.dealer import GREETING, READY
 from tests.support.clients import PlainClient, plain_client
 from tests.support.cluster import Cluster
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 MEMORY_MARGIN_BYTES = 64 << 20
 """A leak of one large payload per message would be several times as much."""

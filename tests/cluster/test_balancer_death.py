@@ -7,18 +7,12 @@ import pytest
 
 from balancer.client import Client
 from balancer.errors import Unavailable
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-    NEVER_MS,
-    WORK,
-    balancer_pid,
-    paused,
-    wait_for_queue,
-    worker_pids,
-)
+from tests.cluster.steps import NEVER_MS, WORK, balancer_pid, paused, wait_for_queue, worker_pids
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 
 @pytest.fixture(scope="module")

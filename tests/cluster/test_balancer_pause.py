@@ -2,10 +2,14 @@
 
 import time
 
-from tests.cluster.shared import LONG_TIMEOUTS, WORK, balancer_pid, paused, wait_until_all
+import pytest
+
+from tests.cluster.steps import WORK, balancer_pid, paused, wait_until_all
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.system
 
 TRY_TIMEOUT_S = 0.5
 

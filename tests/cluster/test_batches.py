@@ -2,12 +2,16 @@
 
 import time
 
+import pytest
+
 from balancer import Client
 from balancer.errors import HandlerError, Poisoned
-from tests.cluster.shared import LONG_TIMEOUTS, totals
+from tests.cluster.steps import totals
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.waiting import PATIENCE_S
+
+pytestmark = pytest.mark.system
 
 TOGETHER = "tests.cluster.jobs:Together"
 

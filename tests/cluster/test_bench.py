@@ -15,11 +15,12 @@ from typing import Any
 import pytest
 
 from balancer.bench import schedule, worker_killer
-from tests.http_gateway.running import LONG_TIMEOUTS
-from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 
 @pytest.fixture(scope="module")

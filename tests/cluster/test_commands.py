@@ -14,17 +14,13 @@ from typing import Any
 import pytest
 
 from balancer.launcher.log_buffer import LINES_MAX
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-    ask_every_worker,
-    full_status,
-    wait_for_queue,
-    wait_until_all,
-)
+from tests.cluster.steps import ask_every_worker, full_status, wait_for_queue, wait_until_all
 from tests.support.clients import PlainClient, asker, plain_client
-from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.processes import PROJECT, is_alive, process_tree, running
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 OPERATIONS = (PROJECT / "balancer" / "docs" / "operations.md").read_text()
 HANDLER = r"""

@@ -6,13 +6,15 @@ import signal
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.http_gateway.running import LONG_TIMEOUTS, pid_of
+from tests.http_gateway.running import pid_of
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 MODULE = "balancer.dashboard"
 

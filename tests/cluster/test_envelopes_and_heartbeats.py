@@ -16,6 +16,8 @@ from tests.support.clients import plain_client
 from tests.support.cluster import Cluster
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture(scope="module")
 def cluster():

@@ -12,11 +12,13 @@ import pytest
 from balancer import Client
 from balancer.control import queries
 from balancer.server.log_filter import LINES_BURST
-from tests.cluster.shared import LONG_TIMEOUTS, WORK, balancer_pid, hang, paused, wait_until_all
+from tests.cluster.steps import WORK, balancer_pid, hang, paused, wait_until_all
 from tests.support.clients import asker
-from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.processes import is_alive, running
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 
 @pytest.fixture(scope="module")

@@ -1,8 +1,12 @@
 """A client with few requests, beside one that has filled the queue."""
 
-from tests.cluster.shared import LONG_TIMEOUTS, WORK, wait_for_queue
+import pytest
+
+from tests.cluster.steps import WORK, wait_for_queue
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
+
+pytestmark = pytest.mark.system
 
 HEAVY, LIGHT = 20, 3
 

@@ -4,19 +4,12 @@ import re
 
 import pytest
 
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-    WORK,
-    Gate,
-    hang,
-    paused,
-    totals,
-    wait_until_all,
-    worker_pids,
-)
+from tests.cluster.steps import WORK, hang, paused, totals, wait_until_all, worker_pids
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
-from tests.support.waiting import wait_until
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.waiting import Gate, wait_until
+
+pytestmark = pytest.mark.system
 
 
 @pytest.fixture(scope="module")

@@ -1,10 +1,14 @@
 """A request whose first worker is slow is answered by a second one."""
 
+import pytest
+
 from balancer.core.limits import Limits
-from tests.cluster.shared import LONG_TIMEOUTS, WORK, Gate, full_status, totals, wait_until_all
+from tests.cluster.steps import WORK, full_status, totals, wait_until_all
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
-from tests.support.waiting import wait_until
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.waiting import Gate, wait_until
+
+pytestmark = pytest.mark.system
 
 TRIES_PER_HEDGE = Limits().tries_per_hedge
 

@@ -8,16 +8,15 @@ import pytest
 import balancer
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory, control_path, path_of
 from balancer.descriptor_limit import DESCRIPTORS_MAX
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-    WORK,
-)
+from tests.cluster.steps import WORK
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 ECHO = ("workers.demo:echo", "-w", "1")
 

@@ -9,11 +9,13 @@ import pytest
 
 from balancer.client import Client
 from balancer.control.runtime_directory import path_of
-from tests.cluster.shared import LONG_TIMEOUTS, WORK, balancer_pid
+from tests.cluster.steps import WORK, balancer_pid
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 
 @pytest.fixture

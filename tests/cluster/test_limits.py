@@ -7,11 +7,13 @@ from contextlib import ExitStack
 import pytest
 
 from balancer.core.limits import Limits
-from tests.cluster.shared import LONG_TIMEOUTS, NEVER_MS, WORK, wait_for_queue, wait_until_all
+from tests.cluster.steps import NEVER_MS, WORK, wait_for_queue, wait_until_all
 from tests.server.dealer import GREETING, READY
 from tests.support.clients import asker, plain_client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.waiting import NEVER_S, PATIENCE_S
+
+pytestmark = pytest.mark.system
 
 ONE_WORKER = (WORK, "-w", "1", *LONG_TIMEOUTS, "--hang-kill-after", f"{NEVER_S}s")
 UNLIMITED = {"timeout_ms": NEVER_MS, "try_timeout_ms": NEVER_MS}

@@ -12,6 +12,8 @@ from tests.support.load import Load, plain_sender
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture(scope="module")
 def cluster():

@@ -7,12 +7,14 @@ import signal
 import pytest
 
 from balancer import AsyncClient, Client
-from tests.cluster.shared import (
+from tests.cluster.steps import (
     balancer_pid,
     totals,
 )
 from tests.support.cluster import Cluster
 from tests.support.waiting import PATIENCE_S
+
+pytestmark = pytest.mark.system
 
 PICTURES = "tests.cluster.jobs:Pictures"
 

@@ -5,12 +5,14 @@ import subprocess
 import pytest
 
 from balancer.control.runtime_directory import path_of
-from tests.cluster.shared import LONG_TIMEOUTS, WORK
+from tests.cluster.steps import WORK
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 ECHO = ("workers.demo:echo", "-w", "1")
 

@@ -3,18 +3,18 @@
 import json
 from contextlib import ExitStack, closing, contextmanager
 
+import pytest
 import zmq
 
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-)
 from tests.interop.runs import LONG_JOB_S
 from tests.server.old_workers import old_worker, sending, serving
 from tests.server.peers import peer
 from tests.support.clients import asker
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.ports import free_address
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.system
 
 
 @contextmanager

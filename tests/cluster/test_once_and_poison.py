@@ -9,17 +9,13 @@ import pytest
 
 from balancer.client import Client
 from balancer.launcher.restart_policy import FAILED_STARTS_MAX
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-    WORK,
-    paused,
-    wait_for_queue,
-    wait_until_all,
-)
+from tests.cluster.steps import WORK, paused, wait_for_queue, wait_until_all
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.proxy import Proxy
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 WORKERS = 3
 

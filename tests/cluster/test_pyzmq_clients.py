@@ -8,14 +8,13 @@ import msgpack
 import pytest
 import zmq
 
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-    totals,
-)
+from tests.cluster.steps import totals
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S
+
+pytestmark = pytest.mark.system
 
 IN_FLIGHT = 500
 Connect = Callable[[str], zmq.Socket[bytes]]

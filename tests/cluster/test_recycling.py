@@ -3,11 +3,15 @@
 import re
 import time
 
+import pytest
+
 from tests.cluster.stream import stream
 from tests.support.clients import asker
 from tests.support.cluster import Cluster
 from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.system
 
 JOBS = "tests.cluster.jobs:work"
 

@@ -4,17 +4,12 @@ import time
 
 import pytest
 
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-    ask_every_worker,
-    balancer_pid,
-    paused,
-    wait_until_all,
-    worker_pids,
-)
+from tests.cluster.steps import ask_every_worker, balancer_pid, paused, wait_until_all, worker_pids
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.system
 
 PAUSE_S = 1.8
 """Longer than a link lives without a heartbeat, shorter than a balancer may be silent."""

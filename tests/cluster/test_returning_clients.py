@@ -6,10 +6,12 @@ import msgpack
 import pytest
 import zmq
 
-from tests.cluster.shared import LONG_TIMEOUTS, WORK, totals, wait_until_all
-from tests.support.cluster import Cluster
+from tests.cluster.steps import WORK, totals, wait_until_all
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.proxy import Proxy
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 
 @pytest.fixture(scope="module")

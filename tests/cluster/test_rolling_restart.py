@@ -14,6 +14,8 @@ from tests.support.cluster import Cluster
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 WORKERS = 2
 SLOW_START = """
 import os, pathlib, time

@@ -5,12 +5,14 @@ import signal
 
 import pytest
 
-from tests.cluster.shared import LONG_TIMEOUTS, WORK, wait_for_queue
+from tests.cluster.steps import WORK, wait_for_queue
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.ports import free_port
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 SLOW_START = """
 import os, time

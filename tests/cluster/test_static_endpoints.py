@@ -10,18 +10,14 @@ from pathlib import Path
 import pytest
 
 from balancer import Client
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-    ask_every_worker,
-    full_status,
-    wait_for_queue,
-    wait_until_all,
-)
+from tests.cluster.steps import ask_every_worker, full_status, wait_for_queue, wait_until_all
 from tests.support.clients import asker, plain_client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 Start = Callable[..., subprocess.Popen[bytes]]
 PYZMQ_WORKER = Path(__file__).with_name("pyzmq_worker.py")

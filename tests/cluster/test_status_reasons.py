@@ -4,10 +4,12 @@ import re
 
 import pytest
 
-from tests.cluster.shared import LONG_TIMEOUTS, WORK
+from tests.cluster.steps import WORK
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.system
 
 
 @pytest.fixture(scope="module")

@@ -18,6 +18,8 @@ from tests.support.load import Load
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 JOBS = ("tests.cluster.jobs:work", "--try-timeout", "200s", "--deadline", "300s")
 
 

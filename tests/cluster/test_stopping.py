@@ -5,14 +5,18 @@ import signal
 import time
 from contextlib import contextmanager
 
+import pytest
+
 from balancer.control.queries import ask
 from balancer.control.runtime_directory import path_of
 from balancer.launcher.shutdown import SECOND_STOP_S
-from tests.cluster.shared import LONG_TIMEOUTS, WORK, balancer_pid, wait_for_queue
+from tests.cluster.steps import WORK, balancer_pid, wait_for_queue
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 
 @contextmanager

@@ -8,18 +8,13 @@ from contextlib import suppress
 
 import pytest
 
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-    WORK,
-    balancer_pid,
-    paused,
-    wait_until_all,
-    worker_pids,
-)
+from tests.cluster.steps import WORK, balancer_pid, paused, wait_until_all, worker_pids
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import NEVER_S, wait_until
+
+pytestmark = pytest.mark.system
 
 SLOTS = ["work-1", "work-2", "work-3"]
 STRAY = """

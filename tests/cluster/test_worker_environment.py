@@ -7,12 +7,11 @@ import subprocess
 
 import pytest
 
-from tests.cluster.shared import (
-    LONG_TIMEOUTS,
-)
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 JOBS = """
 import os, subprocess, sys, threading, time

@@ -5,6 +5,8 @@ import pytest
 from tests.comparison.clusters import open_own
 from tests.comparison.runs import measure
 
+pytestmark = pytest.mark.system
+
 
 def test_this_project_answers_all_requests_while_a_worker_is_killed():
     with open_own() as running:

@@ -14,6 +14,8 @@ from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 
 def raw(cluster, host="127.0.0.1"):
     port = int(cluster.address.split(":")[2])

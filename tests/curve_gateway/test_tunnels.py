@@ -14,6 +14,8 @@ from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 MB = 1_000_000
 
 

@@ -13,6 +13,8 @@ from tests.dashboard.conftest import TOKEN
 from tests.dashboard.running import READER_TIMEOUT, REQUEST_TIMEOUT, Dashboard
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.system
+
 
 def status_line(connection: socket.socket) -> bytes:
     return connection.recv(1000).partition(b"\r\n")[0]

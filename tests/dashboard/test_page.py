@@ -15,6 +15,8 @@ from tests.dashboard.conftest import TOKEN
 from tests.dashboard.running import POLL_INTERVAL, Dashboard
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.system
+
 FOREIGN = """
 const [url, token, done] = arguments;
 (async () => {

@@ -12,6 +12,8 @@ from tests.support.ports import free_port
 from tests.support.processes import running
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.system
+
 NGINX = """daemon off; master_process off; pid nginx.pid; events {{}}
 http {{
     access_log off; client_body_temp_path t; proxy_temp_path t;

@@ -11,6 +11,8 @@ import pytest
 from tests.dashboard.running import Dashboard
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 
 def test_it_speaks_ipv6() -> None:
     try:

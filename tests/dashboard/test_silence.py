@@ -6,6 +6,8 @@ from tests.control.fake_cluster import FakeCluster, event, worker
 from tests.dashboard.running import REPLY_TIMEOUT, Dashboard, Reader
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.parametrize("how", ["gone", "silent"])
 def test_a_cluster_that_is_gone_or_silent_comes_back(how):

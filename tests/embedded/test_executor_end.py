@@ -17,6 +17,8 @@ from tests.embedded import calls
 from tests.embedded.programs import program
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 ENDS = {
     "returns": (0, "runs\nan Executor cannot be used after a fork: .*\n0\n1\n2\n"),
     "killed": (-signal.SIGKILL, "runs\n"),

@@ -12,6 +12,8 @@ from tests.client.alarms import Interrupted, handling, interrupt
 from tests.embedded import calls
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.system
+
 INTERRUPTS = 150
 
 

@@ -18,6 +18,8 @@ from tests.embedded import calls
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.system
+
 NOTEBOOK = """
 from balancer import Executor
 factor = None

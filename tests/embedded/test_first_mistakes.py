@@ -8,6 +8,8 @@ from balancer import AsyncClient, Cluster
 from balancer.errors import ClusterFailed, NoRoute, TooLarge, Unavailable
 from tests.embedded.jobs import add, echo
 
+pytestmark = pytest.mark.system
+
 
 class Model:
     def predict(self, request):

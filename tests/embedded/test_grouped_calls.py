@@ -9,6 +9,8 @@ from balancer import Executor, WorkerDied
 from tests.embedded import calls
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture(scope="module")
 def executor():

@@ -6,6 +6,8 @@ from balancer import Cluster
 from balancer.errors import Poisoned, Unavailable
 from tests.embedded import jobs
 
+pytestmark = pytest.mark.system
+
 
 def test_the_limit_of_a_function_is_named():
     with Cluster(jobs.hang, workers=1) as cluster:

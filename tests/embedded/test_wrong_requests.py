@@ -6,6 +6,8 @@ import balancer
 from balancer import Cluster, errors
 from tests.worker import jobs
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.parametrize("workers", [0, 2])
 def test_a_wrong_request_is_answered_at_once_with_the_text(workers: int) -> None:

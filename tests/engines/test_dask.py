@@ -10,13 +10,14 @@ import pytest
 from balancer.keys.key_file import create_key_file, read_secrets
 from tests.cluster import jobs
 from tests.engines.dask_commands import runs_handler, scheduler_command, worker_command
-from tests.http_gateway.running import LONG_TIMEOUTS
 from tests.support.clients import Record, asker
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.load import Load, plain_sender
 from tests.support.ports import free_port
 from tests.support.processes import is_alive, process_tree, running
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 
 @contextmanager

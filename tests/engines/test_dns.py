@@ -12,6 +12,8 @@ from tests.support.clients import asker
 from tests.support.cluster import Cluster
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 RESOLVER_FILES = {
     "hosts": "",
     "host.conf": "multi on\n",

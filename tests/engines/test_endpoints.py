@@ -9,12 +9,13 @@ from contextlib import ExitStack
 import pytest
 
 from balancer.control.queries import ask
-from tests.http_gateway.running import LONG_TIMEOUTS
 from tests.support.clients import asker
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.system
 
 EMPTY_POOL = '[[pool]]\nname = "jobs"\nendpoints = []\nprobe = true\n'
 

@@ -24,6 +24,8 @@ from tests.hosts.network import Network, why_unavailable
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 FOLDER = PROJECT / "balancer/docs/kubernetes"
 OBJECTS = {
     f"{one['kind']}/{one['metadata']['name']}": one

@@ -9,6 +9,8 @@ from tests.hosts.network import Network, why_unavailable
 from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture
 def hosts():

@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.processes import PROJECT
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.parametrize(
     "command",

@@ -15,8 +15,6 @@ from tests.support.ports import free_port
 from tests.support.waiting import wait_until
 
 API = "tests.http_gateway.handlers:Api"
-LONG_TIMEOUTS = ("--deadline=5m", "--try-timeout=4m", "--drain-timeout=5m")
-"""Options of a cluster whose timeouts no test outlasts."""
 SMALL_BUFFER_BYTES = 128 * 1024
 """With less than a segment on loopback, 64 KiB, TCP would pause again and again."""
 

@@ -12,6 +12,8 @@ from balancer.wire.reply import decode_reply
 from tests.support.cluster import Cluster
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.parametrize("kind", ["path", "abstract"])
 def test_requests_on_an_ipc_address(kind: str, tmp_path: Path) -> None:

@@ -7,6 +7,8 @@ import pytest
 
 from tests.http_gateway.running import Gateway, gateway
 
+pytestmark = pytest.mark.system
+
 ROUTES = """
 [[pool]]
 handler = "tests.http_gateway.handlers:Api"

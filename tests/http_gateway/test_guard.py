@@ -8,8 +8,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.http_gateway.running import API, LONG_TIMEOUTS, Gateway, gateway
+from tests.http_gateway.running import API, Gateway, gateway
+from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.system
 
 MIB = 1024 * 1024
 CONNECTIONS_MAX = 500

@@ -13,14 +13,16 @@ import pytest
 
 from balancer import Cluster as EmbeddedCluster
 from balancer.errors import ClusterFailed
-from tests.http_gateway.running import API, LONG_TIMEOUTS, Gateway, gateway
+from tests.http_gateway.running import API, Gateway, gateway
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, run_cluster_command
 from tests.support.http import Answer, HttpClient
 from tests.support.load import Load
 from tests.support.ports import free_port
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
 
 MODULE = "tests.http_gateway.handlers"
 FUNCTION = f"{MODULE}:echo_later"

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.http_gateway.running import API, LONG_TIMEOUTS, Gateway, gateway
+from tests.http_gateway.running import API, Gateway, gateway
+from tests.support.cluster import LONG_TIMEOUTS
 
 
 @pytest.fixture(scope="module")

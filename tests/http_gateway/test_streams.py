@@ -9,8 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.http_gateway.running import LONG_TIMEOUTS, Gateway, gateway
+from tests.http_gateway.running import Gateway, gateway
+from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.system
 
 EVENTS, LINES = "text/event-stream", "application/x-ndjson"
 

@@ -5,6 +5,8 @@ import pytest
 from tests.interop.__main__ import main
 from tests.interop.runs import Tally
 
+pytestmark = pytest.mark.system
+
 RIGHT = {"status": 200, "body": [50, b"ba"], "tried": [{"why": "died"}]}
 
 

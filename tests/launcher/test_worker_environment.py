@@ -9,6 +9,8 @@ from balancer.config.cluster import from_options
 from balancer.launcher import worker_environment
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture(autouse=True)
 def sixteen_cores(monkeypatch):

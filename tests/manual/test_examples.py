@@ -10,6 +10,8 @@ from tests.manual.reader import INSTALL_TIMEOUT_S, Reader, outside_any_virtual_e
 from tests.support.checkout import files_of_a_clone
 from tests.support.processes import PROJECT
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture(scope="module")
 def clone(tmp_path_factory):

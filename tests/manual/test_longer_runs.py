@@ -9,6 +9,8 @@ import pytest
 from tests.manual.pages import PAGES
 from tests.support.processes import PROJECT
 
+pytestmark = pytest.mark.system
+
 COMMANDS = [
     command.split()
     for page in PAGES

@@ -11,6 +11,8 @@ from balancer.command_name import command_name
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.system
+
 NAMES = {
     "failover-cluster": [str(Path(sys.executable).with_name("failover-cluster"))],
     "run_cluster.py": [sys.executable, str(PROJECT / "run_cluster.py")],

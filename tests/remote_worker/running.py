@@ -16,10 +16,12 @@ SECRET = new_secret()
 
 
 class Worker:
-    def __init__(self, folder, handler="Jobs", secrets=(SECRET,), prefix=()):
+    def __init__(
+        self, folder, handler="tests.remote_worker.jobs:Jobs", secrets=(SECRET,), prefix=()
+    ):
         self.key, self._log = folder / "worker.key", folder / "worker.log"
         options = ["--key", write_keys(self.key, *secrets)] if secrets else []
-        command = [sys.executable, "-m", "workers", f"tests.remote_worker.jobs:{handler}"]
+        command = [sys.executable, "-m", "workers", handler]
         with self._log.open("w") as log:
             self.process = subprocess.Popen(
                 [*prefix, *command, "--bind", "tcp://127.0.0.1:*", *options],

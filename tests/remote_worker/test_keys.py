@@ -8,6 +8,8 @@ from tests.keys.files import write_keys
 from tests.remote_worker.running import SECRET, Worker, cluster_for, linked, wait_for_links
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.system
+
 OTHER = new_secret()
 
 

@@ -12,6 +12,8 @@ from balancer.wire.curve_handshake import GREETING
 from tests.remote_worker.running import SECRET, linked
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture(scope="module")
 def worker(tmp_path_factory):

@@ -10,6 +10,8 @@ import pytest
 from tests.remote_worker.running import linked
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture(scope="module")
 def client(tmp_path_factory):
@@ -34,7 +36,7 @@ def test_a_handler_without_a_result_succeeds(client, tmp_path):
 
 def test_an_async_handler_gets_batches(tmp_path):
     options = "--batch-max", "8", "--batch-wait", "5s"
-    with linked(tmp_path, *options, handler="BatchSizes") as (_, cluster):
+    with linked(tmp_path, *options, handler="tests.remote_worker.jobs:BatchSizes") as (_, cluster):
         requests, sizes = zip(*cluster.client.map(range(16)), strict=True)
     assert list(requests) == list(range(16))
     assert max(sizes) > 1

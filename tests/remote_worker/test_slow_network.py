@@ -10,7 +10,10 @@ from tests.remote_worker.running import Worker, cluster_for, wait_for_links
 from tests.support.proxy import Proxy
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has TCP_INFO")
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.skipif(sys.platform != "linux", reason="only Linux has TCP_INFO"),
+]
 MB = 1_000_000
 
 

@@ -14,6 +14,8 @@ from tests.remote_worker.running import SECRET, Worker, linked, wait_for_links
 from tests.support.processes import PROJECT, is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.parametrize(
     ("options", "timeout_s"),

@@ -76,12 +76,12 @@ class Asker:
         self._replies[number] = Reply(msgpack.unpackb(body), time.monotonic())
         return number
 
-    def reply(self, number: int, timeout_s: float = PATIENCE_S) -> Reply:
+    def reply(self, number: int) -> Reply:
         """Wait for the reply to this request."""
-        deadline = time.monotonic() + timeout_s
+        deadline = time.monotonic() + PATIENCE_S
         while number not in self._replies:
             left_s = deadline - time.monotonic()
-            assert self.receive(left_s) or left_s > 0, f"no reply within {timeout_s} s"
+            assert self.receive(left_s) or left_s > 0, f"no reply within {PATIENCE_S:g} s"
         return self._replies[number]
 
     def ask(self, payload: Any, **header: Any) -> Reply:
@@ -155,6 +155,6 @@ class Record:
         """Every run so far, whatever the request's name."""
         return [json.loads(line) for line in Path(self.path).read_text().splitlines()]
 
-    def wait_for_runs(self, number: int, timeout_s: float = PATIENCE_S) -> None:
+    def wait_for_runs(self, number: int) -> None:
         """Wait until requests without a name have run so many times."""
-        wait_until(lambda: len(self.runs()) >= number, timeout_s, f"{number} runs")
+        wait_until(lambda: len(self.runs()) >= number, what=f"{number} runs")

@@ -18,9 +18,14 @@ from balancer.cli.main import main
 from balancer.control.queries import ask
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-START_TIMEOUT_S = PATIENCE_S
+LONG_TIMEOUTS = (
+    *("--try-timeout", f"{NEVER_S}s", "--drain-timeout", f"{NEVER_S}s"),
+    *("--deadline", f"{2 * NEVER_S}s", "--deadline-max", f"{2 * NEVER_S}s"),
+    *("--stop-grace", f"{NEVER_S}s"),
+)
+"""No timeout of the cluster ends during a test. A later option replaces one of these."""
 SHOWN_CHARACTERS_MAX = 20_000
 _numbers = count(1)
 
@@ -60,7 +65,7 @@ class Cluster:
     def __enter__(self) -> "Cluster":
         self.start()
         try:
-            self.wait_for_log("ready on", START_TIMEOUT_S)
+            self.wait_for_log("ready on")
         except BaseException:
             self.close()
             raise
@@ -88,7 +93,7 @@ class Cluster:
         os.close(write_end)
 
     def close(self) -> None:
-        """Stop it if it runs; it is a failure if anything of it stays alive."""
+        """Stop it if it runs, and kill it if open requests keep it. No process may stay alive."""
         tree = process_tree(self.launcher.pid)
         if self.launcher.poll() is None:
             self.launcher.send_signal(signal.SIGTERM)
@@ -96,10 +101,8 @@ class Cluster:
                 self.launcher.wait(5)
             except subprocess.TimeoutExpired:
                 self.launcher.kill()
-                self.launcher.wait(5)
-        wait_until(
-            lambda: not any(map(is_alive, tree)), what="the end of every process"
-        )
+                self.launcher.wait()
+        wait_until(lambda: not any(map(is_alive, tree)), what="the end of every process")
         self.log()
         os.close(self._log_pipe)
 
@@ -118,25 +121,23 @@ class Cluster:
         size = fcntl.ioctl(self._log_pipe, termios.FIONREAD, bytes(4))
         return int.from_bytes(size, sys.byteorder)
 
-    def wait_for_log(self, text: str, timeout_s: float = PATIENCE_S) -> str:
+    def wait_for_log(self, text: str) -> str:
         """Wait for a line that holds the text, and return the line."""
 
         def find() -> str | None:
-            return next((line for line in self.log().splitlines() if text in line), None)
-
-        def found_or_dead() -> str | None:
-            return find() or (self.launcher.poll() is not None and find()) or None
+            has_ended = self.launcher.poll() is not None
+            line = next((line for line in self.log().splitlines() if text in line), None)
+            assert line or not has_ended, f"the cluster has ended without {text!r} in its log"
+            return line
 
         try:
-            line = wait_until(found_or_dead, timeout_s, f"{text!r} in the log")
+            return wait_until(find, what=f"{text!r} in the log")
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.log()[-SHOWN_CHARACTERS_MAX:]}") from None
-        assert line is not None
-        return line
 
     def look(self) -> dict[str, Any]:
         """What ``status --json`` says."""
-        return ask(self.name, "status")
+        return ask(self.name, "status", PATIENCE_S)
 
     def worker(self, name: str) -> dict[str, Any]:
         """The worker of that name in ``status --json``."""
@@ -148,22 +149,21 @@ class Cluster:
         os.kill(pid, number)
         return pid
 
-    def wait_for_workers(self, number: int, timeout_s: float = PATIENCE_S) -> None:
+    def wait_for_workers(self, number: int) -> None:
         """Wait until so many workers are in rotation."""
 
         def is_complete() -> bool:
             workers = self.look()["workers"]
             return sum(w["state"] in ("idle", "busy") for w in workers) >= number
 
-        wait_until(is_complete, timeout_s, f"{number} workers in rotation")
+        wait_until(is_complete, what=f"{number} workers in rotation")
 
-    def wait_for_holder(self, but: str = "", timeout_s: float = PATIENCE_S) -> dict[str, Any]:
+    def wait_for_holder(self, but: str = "") -> dict[str, Any]:
         """Wait until some worker is busy, another than ``but``, and return it."""
         return wait_until(
             lambda: next(
                 (w for w in self.look()["workers"] if w["state"] == "busy" and w["name"] != but),
                 {},
             ),
-            timeout_s,
-            "a busy worker",
+            what="a busy worker",
         )

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import TypeVar
 
 PATIENCE_S = 60.0
@@ -14,12 +15,21 @@ NEVER_S = 600.0
 T = TypeVar("T")
 
 
+class Gate:
+    """A file that a handler waits for, so that the test decides when a request ends."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = str(path)
+
+    def open(self) -> None:
+        Path(self.path).touch()
+
+    def close(self) -> None:
+        Path(self.path).unlink(missing_ok=True)
+
+
 def wait_until(
-    condition: Callable[[], T],
-    timeout_s: float = PATIENCE_S,
-    what: str = "",
-    *,
-    step: Callable[[], object] | None = None,
+    condition: Callable[[], T], *, what: str = "", step: Callable[[], object] | None = None
 ) -> T:
     """Return the first true value of the condition. Fail if there is none within ``PATIENCE_S``.
 
@@ -28,7 +38,7 @@ def wait_until(
     began_at = time.monotonic()
     while not (found := condition()):
         waited_s = time.monotonic() - began_at
-        assert waited_s < timeout_s, f"not within {timeout_s:g} s: {what or condition}"
+        assert waited_s < PATIENCE_S, f"not within {PATIENCE_S:g} s: {what or condition}"
         if step is None:
             time.sleep(_pause_s(waited_s))
         else:
@@ -36,7 +46,7 @@ def wait_until(
     return found
 
 
-async def wait_until_async(condition: Callable[[], T], what: str = "") -> T:
+async def wait_until_async(condition: Callable[[], T], *, what: str = "") -> T:
     """``wait_until`` for a coroutine."""
     began_at = time.monotonic()
     while not (found := condition()):

@@ -17,6 +17,8 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.top.answered_requests import answer
 from tests.top.terminals import DOWN, UP, top
 
+pytestmark = pytest.mark.system
+
 BEGINS_FRAME = b"\x1b[?2026h"
 THREE = [worker("slow-1"), worker("slow-2", "busy"), worker("slow-3")]
 

@@ -3,8 +3,12 @@
 import os
 import signal
 
+import pytest
+
 from tests.support.cluster import Cluster
 from tests.top.terminals import top
+
+pytestmark = pytest.mark.system
 
 
 def test_it_kills_a_worker_and_outlives_the_balancer_and_the_cluster() -> None:

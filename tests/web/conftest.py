@@ -8,8 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.http_gateway.running import LONG_TIMEOUTS
-from tests.support.cluster import Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S
 

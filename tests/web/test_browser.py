@@ -2,10 +2,14 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.dashboard.browser import chromium
 from tests.support.clients import asker
 from tests.support.waiting import wait_until
 from tests.web.conftest import TOKEN, SecuredCluster
+
+pytestmark = pytest.mark.system
 
 TILE = '.tile[data-worker="work-1"]'
 

@@ -13,6 +13,8 @@ from tests.dashboard.running import Dashboard
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.web.conftest import TOKEN, connect_with_tls, write_files
 
+pytestmark = pytest.mark.system
+
 
 def connect(cluster, server="http"):
     return socket.create_connection(("127.0.0.1", cluster.ports[server]), PATIENCE_S)

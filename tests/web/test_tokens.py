@@ -12,6 +12,8 @@ from tests.dashboard.running import Dashboard
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.web.conftest import TOKEN, write_files
 
+pytestmark = pytest.mark.system
+
 SECOND = "the-second-token-of-the-tests"
 
 

@@ -1,4 +1,4 @@
-"""Options and steps that the tests of real clusters share."""
+"""Steps that the tests of real clusters share."""
 
 import os
 import signal
@@ -10,25 +10,6 @@ from tests.support.waiting import NEVER_S, wait_until
 
 WORK = "tests.cluster.jobs:work"
 NEVER_MS = int(NEVER_S * 1000)
-LONG_TIMEOUTS = (
-    *("--try-timeout", f"{NEVER_S}s", "--drain-timeout", f"{NEVER_S}s"),
-    *("--deadline", f"{2 * NEVER_S}s", "--deadline-max", f"{2 * NEVER_S}s"),
-    *("--stop-grace", f"{NEVER_S}s"),
-)
-"""No timeout of the cluster ends during a test. A later option replaces one of these."""
-
-
-class Gate:
-    """A file that a handler waits for: ``{"until": gate.path}``."""
-
-    def __init__(self, path):
-        self.path = str(path)
-
-    def open(self):
-        Path(self.path).touch()
-
-    def close(self):
-        Path(self.path).unlink(missing_ok=True)
 
 
 def full_status(cluster):
