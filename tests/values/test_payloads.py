@@ -133,6 +133,9 @@ def test_a_value_without_a_plain_form_is_refused(value, text):
         (["ndarray", "<U9999999", [8]], [""] * 8, "far more memory"),
         (["ndarray", "<U99", [1]], [[""] * 9], "not have its shape"),
         (["object_array", [2**40], None], [1], "not have its shape"),
+        (["ndarray", "<f8", [-1]], [], "the shape is invalid"),
+        (["timedelta"], "soon", "not a duration"),
+        (["decimal"], 1, "it is not a string"),
         (["list", 2**60, None], [1], "it has 1 items"),
         (["list", 1, ["object", "Fraction", None]], [[1, 0]], r"at \[0\]: .*ZeroDivisionError"),
     ],
@@ -152,6 +155,16 @@ def test_an_unknown_name_gives_the_plain_form(types):
 def test_a_damaged_payload_raises_only_wire_errors(payload):
     with suppress(WireError):
         unpack_value(payload)
+
+
+def test_bytes_after_a_typed_value_are_refused():
+    with pytest.raises(WireError, match="more than one value"):
+        unpack_value(pack_value(DAY) + b"\x01")
+
+
+def test_an_unknown_zone_leaves_the_offset():
+    types, text = ["datetime", "Europe/Atlantis", 0], "2024-07-01T12:00:00+01:00"
+    assert unpack_value(head_for(msgpack.packb(types)) + msgpack.packb(text)).isoformat() == text
 
 
 def test_a_registration_that_cannot_work_is_refused():

@@ -17,6 +17,8 @@ from tests.support.processes import PROJECT, running
 from tests.support.waiting import PATIENCE_S
 from tests.values.samples import PLAIN, TYPED, Doubler, Values
 
+pytestmark = pytest.mark.system
+
 PATIENT = {"timeout": PATIENCE_S, "deadline": 2 * PATIENCE_S, "try_timeout": PATIENCE_S}
 
 

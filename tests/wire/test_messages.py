@@ -127,6 +127,12 @@ def test_no_empty_frame_is_answered_without_an_envelope() -> None:
         assert found == Unreadable("no empty frame between envelope and body")
 
 
+def test_a_frame_before_a_valid_header_is_ignored():
+    header = client_request.encode_header(priority=2)
+    found = accepted(b"other", header, PAYLOAD)
+    assert found == Incoming(Header(priority=2), PAYLOAD)
+
+
 def test_nothing_is_no_request() -> None:
     for frames in ([], [b""]):
         assert isinstance(client_request.decode_request(frames), Unreadable)
@@ -637,6 +643,12 @@ def test_a_payload_that_cannot_be_read_says_why(payload: bytes, error: str) -> N
     with pytest.raises(WireError) as caught:
         encoding.decode_payload(payload)
     assert str(caught.value) == error
+
+
+def test_the_error_names_the_place_after_parts_that_can_be_read():
+    payload = pack({"good": [1], "bad": "x"}).replace(b"\xa1x", b"\xa1\xff")
+    with pytest.raises(WireError, match="at bad"):
+        encoding.decode_payload(payload)
 
 
 def test_a_key_that_is_nested_deeply_is_read_or_refused() -> None:

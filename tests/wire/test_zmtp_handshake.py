@@ -42,6 +42,10 @@ BY_VERSION = {
     "1.0": OLD_ID + OLD_REQUEST,
     "1.0, a long id": b"\xff" + (256).to_bytes(8, "big") + b"\0" + b"i" * 255 + OLD_REQUEST,
 }
+OTHER_PROTOCOLS = [
+    b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"\x16\x03\x01\x02\0\x01\0\x01\xfc",
+]
 
 
 class Talk:
@@ -213,6 +217,14 @@ def test_whoever_does_not_ask_is_told_from_those_who_do(greeting: bytes) -> None
     assert not talk.peer.is_ready
 
 
+@pytest.mark.parametrize(
+    ("greeting", "name"), [*zip(OTHER_PROTOCOLS, ("HTTP", "TLS"), strict=True)]
+)
+def test_another_protocol_is_named(greeting, name):
+    with pytest.raises(WireError, match=f"it speaks {name}"):
+        Talk(greeting)
+
+
 @pytest.mark.parametrize("kind", [zmq.REQ, zmq.DEALER, zmq.ROUTER])
 def test_of_the_second_version_the_same_kinds_are_served(kind: int) -> None:
     assert Talk(SIGNATURE + b"\x01" + bytes([kind]) + b"\0\0" + REQUEST).messages == [MESSAGE]
@@ -222,12 +234,6 @@ def test_of_the_second_version_the_same_kinds_are_served(kind: int) -> None:
 def test_what_else_a_peer_says_of_itself_does_not_matter(kind: bytes) -> None:
     said = ready((b"X-Long", b"x" * 300), (b"socket-TYPE", kind), (b"Identity", b"\0"))
     assert Talk(GREETING + said + REQUEST).messages == [MESSAGE]
-
-
-OTHER_PROTOCOLS = [
-    b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
-    b"\x16\x03\x01\x02\0\x01\0\x01\xfc",
-]
 
 
 @given(
