@@ -48,7 +48,7 @@ LONG_FILES = (
     "tests/manual/test_examples.py",
     "tests/house/test_style.py",
     "tests/packaging/",
-    "tests/simulation/test_simulation.py",
+    "tests/simulation/test_many_seeds.py",
     "tests/chaos/",
     "tests/cluster/",
 )

@@ -7,6 +7,8 @@ import pytest
 from tests.fuzz import campaign
 from tests.fuzz.__main__ import main
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.filterwarnings("ignore:no explicit representation of timezones")
 @pytest.mark.parametrize("name", campaign.TARGETS)

@@ -8,6 +8,8 @@ from tests.mutants.table import Mutant
 from tests.simulation import watchdog
 from tests.simulation.simulator import play
 
+pytestmark = pytest.mark.system
+
 NOTHING = Mutant("nothing", "suspect_requests.py", "\nUNUSUAL = 10\n", "\nUNUSUAL = 5 + 5\n")
 
 

@@ -8,6 +8,8 @@ from tests.simulation.simulator import play
 from tests.simulation.situations import names
 from tests.support.compiled import needs_plain_python
 
+pytestmark = pytest.mark.system
+
 FIRST_SEEDS = {
     "work that is done is done again": 20,
     "a drain is not heard": 44,

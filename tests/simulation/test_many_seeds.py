@@ -16,6 +16,8 @@ from tests.simulation.simulator import Result, play
 from tests.simulation.situations import names
 from tests.support.processes import PROJECT
 
+pytestmark = pytest.mark.system
+
 SEEDS = 120
 
 

@@ -4,6 +4,8 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
+import pytest
+
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Answer, Batching, Forward, Refuse, ReplyArrived, TryFailed, Why
 from balancer.core.limits import Limits
@@ -13,6 +15,8 @@ from tests.simulation.scenario import Behaviour, Fault, draw
 from tests.simulation.simulator import Simulation
 from tests.simulation.tape import Tape
 from tests.simulation.tasks import value_of
+
+pytestmark = pytest.mark.system
 
 WORKERS = 1000
 SEED = 0
