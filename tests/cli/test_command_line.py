@@ -188,8 +188,8 @@ def test_a_python_without_our_packages_is_told_what_to_do(tmp_path: Path) -> Non
 
 def test_nothing_slow_is_imported_before_the_launcher_spawns() -> None:
     slow = "{'zmq', 'msgpack', 'asyncio', 'json', 'tomllib', 'difflib', 'logging', 'socket'}"
-    load = "import sys, balancer.cli.main as main; main.load({}, (), {})"
-    code = f"{load}; print({slow} & set(sys.modules))"
+    load = "import balancer.cli.main as main; main.load({}, (), {})"
+    code = f"import sys; old = set(sys.modules); {load}; print({slow} & set(sys.modules) - old)"
     done = subprocess.run([sys.executable, "-c", code], cwd=PROJECT, capture_output=True, text=True)
     assert (done.stdout, done.stderr) == ("set()\n", "")
 

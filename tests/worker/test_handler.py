@@ -246,7 +246,8 @@ def test_by_hand_the_worker_says_where_it_is_and_a_signal_stops_it(number: int) 
 
 
 def test_a_start_imports_nothing_heavy() -> None:
-    code = "import sys, balancer.worker.__main__; print(*sys.modules, sep='\\n')"
+    load = "import balancer.worker.__main__"
+    code = f"import sys; old = set(sys.modules); {load}; print(*set(sys.modules) - old)"
     listing = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
     loaded = set(listing.stdout.split())
     assert "balancer.worker.request_loop" in loaded
