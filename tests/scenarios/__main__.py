@@ -3,15 +3,16 @@
 Only commit what you get if you understand the difference.
 """
 
+import argparse
 import sys
 
 from tests.scenarios.transcript import play, transcripts
 
 
-def main(arguments: list[str]) -> int:
-    if arguments not in ([], ["--rewrite"]):
-        print("usage: python -m tests.scenarios [--rewrite]", file=sys.stderr)
-        return 2
+def main() -> int:
+    parser = argparse.ArgumentParser("python -m tests.scenarios", description=__doc__)
+    parser.add_argument("--rewrite", action="store_true", help="write those that differ")
+    rewrite = parser.parse_args().rewrite
     differing = 0
     for path in transcripts():
         before = path.read_text(encoding="utf-8")
@@ -19,11 +20,11 @@ def main(arguments: list[str]) -> int:
         if after != before:
             differing += 1
             print(path.name)
-            if arguments:
+            if rewrite:
                 path.write_text(after, encoding="utf-8")
-    print(f"{differing} of {len(transcripts())} " + ("rewritten" if arguments else "differ"))
-    return int(differing > 0 and not arguments)
+    print(f"{differing} of {len(transcripts())} " + ("rewritten" if rewrite else "differ"))
+    return int(differing > 0 and not rewrite)
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())
