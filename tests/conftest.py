@@ -36,6 +36,7 @@ hypothesis.settings.register_profile(
 )
 hypothesis.settings.load_profile("seeded")
 
+TESTS = Path(__file__).resolve().parent
 QUICK_TIER = "not system"
 SYSTEM_MARK = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.system\b", re.MULTILINE)
 """A file is in the system tier as a whole. The quick tier does not import it, so it needs none of
@@ -64,11 +65,21 @@ def pytest_configure(config: pytest.Config) -> None:
     options = config.option
     if not options.markexpr and config.args_source is not pytest.Config.ArgsSource.ARGS:
         options.markexpr = QUICK_TIER
-    if options.markexpr != QUICK_TIER and config.args == ["tests"] and not find_spec("selenium"):
+    if options.markexpr != QUICK_TIER and _names_all_tests(config) and not find_spec("selenium"):
         raise pytest.UsageError("install the system tier first: pip install -e '.[test-system]'")
     complaint = compiled_check.complaint()
     if complaint is not None:
         pytest.exit(complaint, returncode=2)
+
+
+def _names_all_tests(config: pytest.Config) -> bool:
+    return any(TESTS.is_relative_to(Path(argument).resolve()) for argument in config.args)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatus: int) -> None:
+    is_quick = terminalreporter.config.option.markexpr == QUICK_TIER
+    if is_quick and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        terminalreporter.line("Only the quick tier was searched: add -m system, or a path.")
 
 
 @pytest.hookimpl(tryfirst=True)  # before the plugin xdist looks at these options
@@ -91,13 +102,13 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     takes longer than anything else before the first test.
     """
     number, runners = (os.environ.get(f"PYTEST_XDIST_WORKER{end}") for end in ("", "_COUNT"))
-    if number is None or runners is None or session.config.args != ["tests"]:
+    if number is None or runners is None or not _names_all_tests(session.config):
         return
-    files = sorted(Path(__file__).parent.rglob("test_*.py"))
+    files = sorted(TESTS.rglob("test_*.py"))
     files = [file for file in files if not pytest_ignore_collect(file, session.config)]
     begin, end = (len(files) * (int(number[2:]) + i) // int(runners) for i in (0, 1))
     for file in files[begin:end]:
-        name = ".".join(file.relative_to(session.config.rootpath).with_suffix("").parts)
+        name = ".".join(file.relative_to(TESTS.parent).with_suffix("").parts)
         # The collection fails again in the same way, and reports it.
         with contextlib.suppress(Exception):
             importlib.import_module(name)

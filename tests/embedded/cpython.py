@@ -187,14 +187,16 @@ def replace_in_programs() -> None:
 
 
 def report(outcomes: dict[str, str], passed_min: int) -> int:
-    surprises = 0
+    surprises = []
     for name, outcome in outcomes.items():
         why = next((why for end, why in DIFFERENCES.items() if name.endswith(end)), None)
         has_failed = outcome not in ("passed", "skipped")
         is_surprise = has_failed != (why is not None) and outcome != "skipped"
-        surprises += is_surprise
-        if has_failed or is_surprise:
-            print(f"{'UNEXPECTED' if is_surprise else 'as known'}: {name}: {outcome} ({why})")
+        if is_surprise:
+            surprises.append(f"UNEXPECTED: {name}: {outcome} ({why})\n")
+        elif has_failed:
+            print(f"as known: {name}: {outcome} ({why})")
+    print(*surprises, sep="", end="")  # last, where the end of a log shows them
     counts = {kind: [*outcomes.values()].count(kind) for kind in ("passed", "skipped")}
     failed = len(outcomes) - sum(counts.values())
     print(f"{counts['passed']} passed, {failed} failed, {counts['skipped']} skipped")

@@ -112,7 +112,10 @@ def main():
     print(LINE.format(*TITLES, "").rstrip(), flush=True)
     with ThreadPoolExecutor(options.jobs) as threads:
         passed = list(threads.map(partial(play, back_s_max=options.back_within), options.rows))
-    return int(not all(passed))
+    failed = [row for row, has_passed in zip(options.rows, passed, strict=True) if not has_passed]
+    if failed:
+        print(f"FAILED rows: {', '.join(failed)}")
+    return int(bool(failed))
 
 
 if __name__ == "__main__":

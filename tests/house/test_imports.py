@@ -66,7 +66,9 @@ def loaded_by(module):
 
 
 def test_folders_import_at_most_what_the_contracts_allow():
-    assert lint_imports(str(Path(__file__).with_name("imports.toml")), no_cache=True) == 0
+    contracts = Path(__file__).with_name("imports.toml")
+    if lint_imports(str(contracts), no_cache=True, no_logo=True) != 0:
+        pytest.fail(f"remove the import named below, or allow it in {contracts}", pytrace=False)
 
 
 @pytest.mark.parametrize("module", LOADS_NEITHER)

@@ -9,10 +9,10 @@ import sys
 from tests.scenarios.transcript import play, transcripts
 
 
-def main() -> int:
+def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser("python -m tests.scenarios", description=__doc__)
     parser.add_argument("--rewrite", action="store_true", help="write those that differ")
-    rewrite = parser.parse_args().rewrite
+    rewrite = parser.parse_args(arguments).rewrite
     differing = 0
     for path in transcripts():
         before = path.read_text(encoding="utf-8")
@@ -27,4 +27,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))
