@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from balancer.server.transport import SETTLE_MAX_S
 from tests.cluster.steps import WORK, balancer_pid, paused, wait_until_all
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
@@ -15,12 +16,14 @@ TRY_TIMEOUT_S = 0.5
 
 
 def test_a_reply_that_came_during_the_pause_counts_although_its_timeout_is_over(record, gate):
-    """A slow machine may miss the timeout itself, so one success is enough. A balancer that
-    looks at its timers first never has one."""
-    with Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster, asker(cluster.address) as client:
+    """A slow machine may miss the timeout itself, and a balancer that looks at its timers first
+    may be lucky. So it takes three successes in a row."""
+    # Without an idle worker the balancer naps, and reads again after each nap in any case.
+    with Cluster(WORK, "-w", "2", *LONG_TIMEOUTS) as cluster, asker(cluster.address) as client:
         pid = balancer_pid(cluster)
 
         def is_answered_at_first_try():
+            time.sleep(2 * SETTLE_MAX_S)  # until the balancer has recovered from the last pause
             wait_until_all(cluster, "idle")
             gate.close()
             runs, job = len(record.runs()), {"until": gate.path, "record": record.path}
@@ -32,5 +35,5 @@ def test_a_reply_that_came_during_the_pause_counts_although_its_timeout_is_over(
             reply = client.reply(number)
             return (reply.status, reply.tried) == (200, [])
 
-        wait_until(is_answered_at_first_try)
-        assert cluster.worker("work-1")["restarts"] == 0
+        wait_until(lambda: all(is_answered_at_first_try() for _ in range(3)))
+        assert [worker["restarts"] for worker in cluster.look()["workers"]] == [0, 0]

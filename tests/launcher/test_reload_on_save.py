@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -123,16 +124,19 @@ def test_a_setup_that_fails_is_shown_once(project: Path) -> None:
 def test_files_saved_together_are_one_reload(cluster: Cluster, project: Path) -> None:
     ignored = "notes.txt .#jobs.py jobs.py~ .venv/a.py .git/b.py __pycache__/c.py"
 
-    def save_all() -> None:
+    def is_reported_together() -> bool:
         before = cluster.log().count(SAVED)
         for name in [*ignored.split(), *(f"part_{number:02}.py" for number in range(20))]:
             (project / name).parent.mkdir(exist_ok=True)
             (project / name).write_text("")
+            if name == "part_09.py":
+                time.sleep(0.02)  # long enough to split the group if the watcher does not wait
         wait_until(lambda: cluster.log().count(SAVED) > before, what="a report of saved files")
+        line = [line for line in cluster.log().splitlines() if SAVED in line][before]
+        return line.endswith(f" part_00.py, part_01.py, part_02.py and 17 more {SAVED}")
 
-    # A pause of this process splits the group. Then the files are saved again.
-    line = f" part_00.py, part_01.py, part_02.py and 17 more {SAVED}"
-    wait_until(lambda: line in cluster.log(), what=line, step=save_all)
+    # A pause of this process splits a group, and a pause of the watcher joins two.
+    wait_until(lambda: all(is_reported_together() for _ in range(3)))
 
 
 def test_a_save_during_a_reload_counts_too(project: Path) -> None:
