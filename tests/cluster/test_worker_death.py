@@ -11,7 +11,7 @@ import pytest
 from tests.cluster.steps import WORK, balancer_pid, paused, wait_until_all, worker_pids
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.processes import is_alive, process_tree
+from tests.support.processes import PROJECT, is_alive, process_tree
 from tests.support.waiting import NEVER_S, wait_until
 
 pytestmark = pytest.mark.system
@@ -28,6 +28,14 @@ def stray(request):
             except OSError:
                 pass
     return request
+"""
+NO_HEARTBEAT_TIMEOUT = """
+import sys
+
+if "balancer.server" in sys.orig_argv:
+    from balancer.server import worker_socket
+
+    worker_socket.HEARTBEAT_TIMEOUT_MS = 600_000
 """
 
 
@@ -97,19 +105,31 @@ def test_a_request_whose_holders_are_killed_one_after_another_is_answered_by_the
 
 
 def test_a_child_that_keeps_the_dead_workers_connection_open_does_not_keep_its_request(
-    client, record
+    record, gate, tmp_path
 ):
-    number = client.send({"do": "leave a daemon", "tries": 1, "record": record.path})
-    [run] = wait_until(record.runs)
-    [daemon] = wait_until(lambda: process_tree(run["pid"]) - {run["pid"]})
-    try:
-        wait_until(lambda: os.getsid(daemon) == daemon)
-        os.kill(run["pid"], signal.SIGKILL)
-        reply = client.reply(number)
-        assert (reply.status, [why for _, why in reply.tried]) == (200, ["died"])
-        assert is_alive(daemon)
-    finally:
-        os.kill(daemon, signal.SIGKILL)
+    """Only the launcher can tell: no heartbeat times out, and no successor takes the slot."""
+    (tmp_path / "sitecustomize.py").write_text(NO_HEARTBEAT_TIMEOUT)
+    options = ("-w", "2", *LONG_TIMEOUTS, "--startup-timeout", f"{NEVER_S}s")
+    env = {"PYTHONPATH": f"{tmp_path}:{PROJECT}", "START_GATE": gate.path}
+    gate.open()
+    with (
+        Cluster("tests.cluster.gated_start:work", *options, env=env) as cluster,
+        asker(cluster.address) as client,
+    ):
+        cluster.wait_for_workers(2)
+        gate.close()
+        number = client.send({"do": "leave a daemon", "tries": 1, "record": record.path})
+        [run] = wait_until(record.runs)
+        [daemon] = wait_until(lambda: process_tree(run["pid"]) - {run["pid"]})
+        try:
+            wait_until(lambda: os.getsid(daemon) == daemon)
+            os.kill(run["pid"], signal.SIGKILL)
+            reply = client.reply(number)
+            assert (reply.status, [why for _, why in reply.tried]) == (200, ["died"])
+            assert is_alive(daemon)
+        finally:
+            os.kill(daemon, signal.SIGKILL)
+            gate.open()
 
 
 def test_the_log_tells_what_died_of_what_and_where_its_request_went(
