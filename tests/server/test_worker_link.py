@@ -292,6 +292,10 @@ def test_a_killed_process_is_lost_without_a_timeout(dial: Dial, is_busy: bool) -
         assert lost(link) == WorkerLost(WORKER, "its connection closed")
 
 
+def test_the_heartbeats_allow_no_more_silence_than_the_manual_says() -> None:
+    assert worker_socket.SILENCE_MAX_S <= 2
+
+
 def test_a_worker_that_answers_no_heartbeat_is_lost(
     dial: Dial, monkeypatch: pytest.MonkeyPatch
 ) -> None:
