@@ -140,7 +140,9 @@ class Transport:
             self.frontend.flush()
             has_more = self._has_more()
             has_input = self.selector.run_callbacks(0.0 if has_more else min(SETTLE_S, end - now))
-            if not has_input and not has_more:
+            if time.monotonic() > end + STALL_S:  # paused again
+                end = time.monotonic() + SETTLE_MAX_S
+            elif not has_input and not has_more:
                 break
             yield from self._read()
 

@@ -4,7 +4,6 @@ import time
 
 import pytest
 
-from balancer.server.transport import SETTLE_MAX_S
 from tests.cluster.steps import WORK, balancer_pid, paused, wait_until_all
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
@@ -23,7 +22,6 @@ def test_a_reply_that_came_during_the_pause_counts_although_its_timeout_is_over(
         pid = balancer_pid(cluster)
 
         def is_answered_at_first_try():
-            time.sleep(2 * SETTLE_MAX_S)  # until the balancer has recovered from the last pause
             wait_until_all(cluster, "idle")
             gate.close()
             runs, job = len(record.runs()), {"until": gate.path, "record": record.path}

@@ -350,6 +350,24 @@ def test_what_is_due_does_not_wait_for_all_that_goes_on_arriving_after_a_stall(
     assert len(arrived) in (5, 6), "one before the stall is noticed, and those of SETTLE_MAX_S"
 
 
+def test_what_arrives_during_a_second_pause_is_read_before_the_timers(
+    loop: Loop, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A wait that SIGSTOP has interrupted ends without reporting what has arrived."""
+    waits = iter(["before the first pause is noticed", "paused", "arrives"])
+
+    def wait(timeout_s: float) -> bool:
+        happens = next(waits, "nothing")
+        if happens == "paused":
+            clock.now += 1.0
+        elif happens == "arrives":
+            loop.transport.emit(GONE)
+        return happens == "arrives"
+
+    monkeypatch.setattr(loop.transport.selector, "run_callbacks", wait)
+    assert list(loop.transport.poll(clock.now - 2 * STALL_S)) == [GONE]
+
+
 def test_an_event_of_our_own_is_not_waited_for(loop: Loop, clock: Clock) -> None:
     loop.transport.emit(GONE)
     assert (clock.poll(has_no_idle_worker=False), clock.waited_s) == ([GONE], 0)
