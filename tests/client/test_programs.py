@@ -114,7 +114,10 @@ Service().clients[0].call(1)
 """,
     "a thread in the middle of a call": """
 client = Client(address)
-threading.Thread(target=client.call, args=["never"], daemon=True).start()
+def call():
+    with contextlib.suppress(RuntimeError, ClusterError):  # the exit closes the client
+        client.call("never")
+threading.Thread(target=call, daemon=True).start()
 while not client.call(1): pass
 """,
     "a child process": """
@@ -153,8 +156,8 @@ def test_a_program_that_forgot_its_clients_ends(program: str) -> None:
 
     with balancing(answer) as up:
         code = f"""
-import asyncio, gc, os, sys, threading
-from balancer import AsyncClient, Client
+import asyncio, contextlib, gc, os, sys, threading
+from balancer import AsyncClient, Client, ClusterError
 address = {up.address!r}
 async def ask():
     return await AsyncClient(address).call(1)
