@@ -115,7 +115,7 @@ Service().clients[0].call(1)
     "a thread in the middle of a call": """
 client = Client(address)
 def call():
-    with contextlib.suppress(RuntimeError, ClusterError):  # the exit closes the client
+    with contextlib.suppress(ClusterError):  # the exit closes the client
         client.call("never")
 threading.Thread(target=call, daemon=True).start()
 while not client.call(1): pass
