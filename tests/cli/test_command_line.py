@@ -16,9 +16,11 @@ from unittest.mock import patch
 
 import pytest
 
+from balancer.cli import cluster_commands
 from balancer.cli.arguments import VERSION
 from balancer.cli.cluster_commands import not_running, show_status, stop
 from balancer.cli.main import main
+from balancer.config.cluster import Config
 from balancer.config.options import OPTIONS
 from balancer.control import runtime_directory
 from balancer.control.channel import listen
@@ -264,6 +266,16 @@ def test_without_a_cluster_a_command_says_how_to_start_one(command: str) -> None
     assert re.fullmatch(
         f"no cluster named {name!r} is running({how}|; choose another with --name: .+)\n", error
     )
+
+
+@pytest.mark.parametrize(("name", "option"), [(Config().name, ""), ("shop", " --name shop")])
+def test_the_command_that_starts_the_first_cluster_has_a_name_only_if_it_needs_one(
+    name: str, option: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cluster_commands, "hidden_directory_of", lambda name: None)
+    monkeypatch.setattr(cluster_commands, "other_user_of", lambda name: None)
+    monkeypatch.setattr(cluster_commands, "running_names", list)
+    assert not_running(name).endswith(f"; start one with: python run_cluster.py [HANDLER]{option}")
 
 
 def test_the_cluster_of_another_user_is_named(

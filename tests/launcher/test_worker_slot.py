@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
@@ -86,6 +87,20 @@ def test_without_a_successor_the_current_process_is_connected_again(loop: Loop, 
     slot.replace("m:a", "asked for")
     loop.turn()
     assert connected == [current]
+
+
+@pytest.mark.parametrize(
+    "ending", [{"is_alive": False}, {"is_stopping": True}, {"kill_reason": "hung"}], ids=str
+)
+def test_a_late_report_does_not_put_an_ending_process_into_rotation(
+    loop: Loop, log: Log, ending: dict[str, Any]
+) -> None:
+    slot = new_slot(loop, log, Config())
+    state = {"is_alive": True, "is_stopping": False, "kill_reason": ""} | ending
+    process = slot.processes.current = Mock(**state)
+    slot.on_ready(process)
+    process.on_in_rotation.assert_not_called()
+    assert (slot.why, log.lines) == ("starting", [])
 
 
 def test_no_process_is_started_after_everything_was_killed(loop: Loop, log: Log) -> None:

@@ -1,0 +1,26 @@
+"""A web server that cannot be started is tried again, however often it fails."""
+
+from contextlib import closing
+from unittest.mock import Mock
+
+from balancer.config.cluster import Config
+from balancer.launcher import helper_process
+from balancer.launcher.child_process import NoProcess
+from balancer.launcher.restart_policy import DELAY_MAX_S, FAILED_STARTS_MAX
+from balancer.launcher.web_process import WebProcess
+
+
+def test_a_web_server_is_never_given_up(monkeypatch):
+    monkeypatch.setattr(helper_process, "Process", Mock(side_effect=NoProcess("no memory")))
+    monkeypatch.setattr(helper_process, "time", Mock(monotonic=lambda: 0.0))
+    context, fail = Mock(config=Config()), Mock()
+    with closing(WebProcess(context, "127.0.0.1:0", fail)) as server:
+        for _ in range(FAILED_STARTS_MAX):
+            server.start()
+    assert server.restarts == FAILED_STARTS_MAX
+    delays_s = [call.args[0] for call in context.loop.after.call_args_list]
+    assert (len(delays_s), delays_s[-1]) == (FAILED_STARTS_MAX, DELAY_MAX_S)
+    first, *_, last = (call.args[1] for call in context.console.write.call_args_list)
+    assert first == "no memory; restarting in 0.1 s, the cluster goes on"
+    assert last == "no memory; restarting in 30.0 s, the cluster goes on"
+    fail.assert_not_called()
