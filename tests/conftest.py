@@ -3,6 +3,7 @@
 import contextlib
 import gc
 import importlib
+import logging
 import os
 import re
 import signal
@@ -14,6 +15,7 @@ import hypothesis
 import pytest
 
 from balancer.cli import compiled_check
+from balancer.embedded import launcher_process
 
 # The tests start a thousand processes. Without the files that this variable forbids, each of them
 # would compile every module that it imports.
@@ -144,3 +146,15 @@ def pytest_runtest_makereport(item: pytest.Item):
     if report.skipped and item.config.option.no_skips:
         report.outcome, report.longrepr = "failed", report.longrepr[-1]
     return report
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _silence_between_tests(pytestconfig: pytest.Config) -> None:
+    """Drop what the log thread of a shared ``Cluster`` writes while pytest captures nothing."""
+
+    def print_if_captured(text: str, file: object) -> None:
+        if file is not sys.__stderr__ or pytestconfig.option.capture == "no":
+            print(text, file=file)
+
+    launcher_process.print = print_if_captured
+    logging.getLogger().addHandler(logging.NullHandler())

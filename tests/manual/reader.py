@@ -19,10 +19,10 @@ import pytest
 
 from tests.manual.pages import Block, Page
 from tests.support.processes import is_alive, process_tree
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import NEVER_S, wait_until
 from tests.top.terminals import Terminal as Screen
 
-INSTALL_TIMEOUT_S = 4 * PATIENCE_S
+INSTALL_TIMEOUT_S = NEVER_S
 """Any block may install packages."""
 
 

@@ -71,19 +71,21 @@ class Proxy:
         self._is_thawed.clear() if is_frozen else self._is_thawed.set()
 
     async def _reset(self) -> None:
-        await asyncio.sleep(0)  # a task that is cancelled before its start closes no socket
         for connection in self._connections:
             connection.cancel()
         await asyncio.gather(*self._connections, return_exceptions=True)
 
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
-            connection = self._loop.create_task(self._serve(self._listener.accept()[0]))
+            client, _ = self._listener.accept()
+            connection = self._loop.create_task(self._serve(client))
+            # A task that is cancelled before its start runs none of its code.
+            connection.add_done_callback(lambda _: client.close())
             self._connections.add(connection)
             connection.add_done_callback(self._connections.discard)
 
     async def _serve(self, client: socket.socket) -> None:
-        with client, socket.socket() as server:
+        with socket.socket() as server:
             for end in (client, server):
                 end.setblocking(False)
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
