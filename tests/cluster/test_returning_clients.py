@@ -1,6 +1,7 @@
 """Connections are cut between libzmq's own clients and a real cluster, which finds them again."""
 
 from contextlib import contextmanager
+from uuid import uuid4
 
 import msgpack
 import pytest
@@ -38,7 +39,8 @@ def client_of(address, kind, identity):
 
 
 def cut_and_reconnect(proxy, client):
-    with client.get_monitor_socket(zmq.EVENT_HANDSHAKE_SUCCEEDED) as monitor:
+    address = f"inproc://{uuid4()}"  # libzmq frees that of the last monitor some time later
+    with client.get_monitor_socket(zmq.EVENT_HANDSHAKE_SUCCEEDED, address) as monitor:
         proxy.reset()
         assert monitor.poll(PATIENCE_S * 1000)
         client.disable_monitor()
