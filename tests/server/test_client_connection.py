@@ -18,6 +18,7 @@ from balancer.wire.zmtp_frames import Message
 from balancer.wire.zmtp_handshake import Peer
 from balancer.wire.zmtp_heads import FRAMING, encode_command
 from tests.server.dealer import GREETING, READY
+from tests.support.compiled import needs_plain_python
 from tests.support.waiting import wait_until
 
 UNREAD_MAX = 8
@@ -291,6 +292,7 @@ def test_however_few_answers_they_are_no_more_than_so_many_bytes_are_kept(
     assert [ends.ours.queue_reply(ENVELOPE, bytes(600_000)) for _ in range(3)].count(True) in (1, 2)
 
 
+@needs_plain_python
 def test_of_a_client_that_reads_slower_than_it_is_answered_more_is_kept(
     ends: Ends, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -46,6 +46,7 @@ from balancer.server.worker_links import EXIT_GRACE_S
 from balancer.wire import worker_messages
 from tests.server.arrivals import one_by_one
 from tests.server.peers import Peer, StreamPeer, descriptors, peer, peer_process
+from tests.support.compiled import IS_COMPILED
 from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -180,6 +181,8 @@ class Clock:
 
 @pytest.fixture
 def clock(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> Clock:
+    if IS_COMPILED:
+        pytest.skip("a compiled module ignores a replaced clock")
     monkeypatch.setattr(transport, "time", clock := Clock(loop))
     return clock
 

@@ -8,6 +8,7 @@ import pytest
 
 from balancer.worker import stopwatch
 from balancer.worker.stopwatch import Stopwatch
+from tests.support.compiled import needs_plain_python
 
 
 def test_a_wait_of_its_own_accord_counts() -> None:
@@ -18,6 +19,7 @@ def test_a_wait_of_its_own_accord_counts() -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="asks the Linux kernel for waits")
+@needs_plain_python
 def test_work_counts_and_the_time_of_others_does_not(monkeypatch: pytest.MonkeyPatch) -> None:
     usage = SimpleNamespace(ru_nvcsw=7, ru_nivcsw=0)
     clocks = SimpleNamespace(monotonic=lambda: 100.0, thread_time=lambda: 1.0)
