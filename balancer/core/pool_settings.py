@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from balancer.core.limits import Limits
+
 NO_ROUTE = ""
 """The pattern of a pool that also gets the requests without a route."""
 
@@ -31,6 +33,13 @@ class PoolSettings:
     policy: Policy = Policy.RECENT
     overflow: str | None = None
     """The pool whose idle workers take requests while all workers of this one are busy."""
+    on_empty_next_pool: bool | None = None
+    """Whether an empty reply excludes the whole pool. None: as ``Limits`` says."""
+
+    def is_left_after_empty(self, limits: Limits) -> bool:
+        """Return True if no other worker of the pool is asked after an empty reply."""
+        own = self.on_empty_next_pool
+        return limits.on_empty_next_pool if own is None else own
 
 
 NO_SETTINGS: Mapping[str, PoolSettings] = {}
