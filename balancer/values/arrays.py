@@ -32,7 +32,7 @@ _DTYPE = re.compile(
 
 
 def write_array(array: Any) -> tuple[bytes | bytearray, list[Any]]:
-    """Return the packed plain form, and the dtype and shape. Raise Unsendable."""
+    """Return the packed plain form, and its description. Raise Unsendable."""
     dtype = "T" if array.dtype.kind == "T" else array.dtype.str
     if hasattr(array, "mask"):
         raise Unsendable("a masked array; send filled() or tolist()")
@@ -40,18 +40,49 @@ def write_array(array: Any) -> tuple[bytes | bytearray, list[Any]]:
         way = {"f": "astype(float)", "c": "astype(complex)"}.get(array.dtype.kind, "tolist()")
         way = "ravel()" if array.ndim > DIMENSIONS_MAX else way
         raise Unsendable(f"a NumPy value of dtype {array.dtype}; send {way}")
-    array, details = numpy.asarray(array), [dtype, list(array.shape)]
+    name = "numpy_scalar" if isinstance(array, numpy.generic) else "ndarray"
+    array, description = numpy.asarray(array), [name, dtype, list(array.shape)]
     if dtype[1:] in _FORMATS and array.size:
-        return _write_numbers(array), details
-    if array.dtype.kind == "M":
+        return _write_numbers(array), description
+    if array.dtype.kind in "Mm":
         array = array.astype(array.dtype.newbyteorder("="))
-        array = numpy.asarray(numpy.datetime_as_string(array))
-    elif array.dtype.kind == "m":
-        array = array.astype("i8")
+        plain = numpy.datetime_as_string(array) if array.dtype.kind == "M" else array.astype("i8")
+        array = numpy.where(numpy.isnat(array), None, plain)
+    elif dtype == "T" and (options := _text_options(array.dtype)):
+        description.append(options)
+        if not all(isinstance(item, str) for item in array.flat):
+            description[0] = "ndarray_with_missing"  # an older reader would make texts of them
     try:
-        return Packer().pack(array.tolist()), details
+        return Packer().pack(array.tolist()), description
     except (TypeError, ValueError):
         raise Unsendable("an array of text that is not UTF-8; send bytes", ValueError) from None
+
+
+def _text_options(dtype: Any) -> dict[str, Any]:
+    """Return the arguments of a StringDType that are not the default. Raise Unsendable."""
+    options: dict[str, Any] = {} if dtype.coerce else {"coerce": False}
+    if hasattr(dtype, "na_object"):
+        if not _can_mean_missing(dtype.na_object):
+            problem = "an array whose na_object is not None, math.nan or a str"
+            raise Unsendable(f"{problem}; send astype(StringDType(na_object=None))")
+        options["na_object"] = dtype.na_object
+    return options
+
+
+def _can_mean_missing(value: Any) -> bool:
+    if isinstance(value, float):
+        return math.isnan(value)
+    return value is None or isinstance(value, str)
+
+
+def _text_dtype(options: Any, items: list[Any]) -> Any:
+    """Return the StringDType for the options of a peer. Raise ValueError or TypeError."""
+    if options is None:  # an older writer sends missing values, but no options
+        missing = [item for item in items if not isinstance(item, str)]
+        options = {"na_object": missing[0]} if missing else {}
+    if not _can_mean_missing(options.get("na_object")):
+        raise ValueError("the dtype is not supported")
+    return type(numpy.dtype("T"))(**options)
 
 
 def _write_numbers(array: Any) -> bytearray:
@@ -93,14 +124,15 @@ def _check_shape(shape: Any) -> None:
         raise ValueError("the shape is invalid")
 
 
-def read_array(packed: memoryview, dtype: str, shape: list[int]) -> Any:
+def read_array(packed: memoryview, dtype: str, shape: list[int], options: Any = None) -> Any:
     """Return a writable array for a dtype and shape that were checked. Raise ValueError or
     TypeError if the plain form does not match them."""
     if dtype[1:] not in _FORMATS or 0 in shape:
         items = _flatten(decode_payload(packed), shape)
         if any(isinstance(item, list | tuple | dict) for item in items):
             raise ValueError("it does not have its shape")
-        return numpy.array(items, dtype).reshape(shape)
+        whole_dtype = _text_dtype(options, items) if dtype == "T" else dtype
+        return numpy.array(items, whole_dtype).reshape(shape)
     prefix, number = _FORMATS[dtype[1:]]
     if dtype[1] == "c":
         parts = _numbers_in(packed, [*shape, 2], prefix, number)

@@ -63,8 +63,8 @@ class _Reader:
             return self._collect(name, self._read_items(description[1:], depth + 1))
         if name == "object":
             return self._read_object(details[0], details[1], depth + 1)
-        if name in ("ndarray", "numpy_scalar"):
-            return self._read_array(details[0], details[1], name == "numpy_scalar")
+        if name in ("ndarray", "ndarray_with_missing", "numpy_scalar"):
+            return self._read_array(name == "numpy_scalar", *details)
         if name == "object_array":
             return _as_object_array(self.read(details[1], depth + 1), details[0])
         return self.read(None, depth)  # a later version may know more types
@@ -113,7 +113,7 @@ class _Reader:
         except (Exception, SystemExit) as error:
             raise WireError(f"decoding a {name} raised {type(error).__name__}: {error}") from error
 
-    def _read_array(self, dtype: Any, shape: Any, is_scalar: bool) -> Any:
+    def _read_array(self, is_scalar: bool, dtype: Any, shape: Any, options: Any = None) -> Any:
         try:
             from balancer.values.arrays import checked_size_bytes, read_array
         except ImportError:
@@ -121,7 +121,7 @@ class _Reader:
         self._array_bytes_left -= checked_size_bytes(dtype, shape)
         if self._array_bytes_left < 0:
             raise WireError("the array needs far more memory than its payload; send tolist()")
-        array = read_array(self._next_packed(), dtype, shape)
+        array = read_array(self._next_packed(), dtype, shape, options)
         return array[()] if is_scalar else array
 
 

@@ -145,9 +145,9 @@ class _Writer:
             return ["object_array", list(value.shape), self.write(value.tolist(), depth)]
         from balancer.values.arrays import write_array
 
-        packed, details = write_array(value)
+        packed, description = write_array(value)
         self.packed += packed
-        return ["numpy_scalar" if is_scalar else "ndarray", *details]
+        return description
 
 
 def _entry_for(cls: type) -> registry.Registered | None:

@@ -1,0 +1,93 @@
+"""The missing values of an array stay missing, for every kind of reader."""
+
+import math
+from typing import Any
+
+import msgpack
+import numpy
+import pytest
+
+from balancer.values.payloads import pack_value, plain_form, unpack_typed, unpack_value
+from balancer.values.unsendable import Unsendable
+from balancer.wire import typed_payload
+from balancer.wire.encoding import WireError
+
+needs_numpy_2 = pytest.mark.skipif(
+    not hasattr(numpy.dtypes, "StringDType"), reason="StringDType needs NumPy 2"
+)
+
+
+def texts(items: Any, **options: Any) -> Any:
+    return numpy.array(items, numpy.dtypes.StringDType(**options))
+
+
+def type_name(value: Any) -> Any:
+    return msgpack.unpackb(typed_payload.split(pack_value(value))[0])[0]
+
+
+@needs_numpy_2
+@pytest.mark.parametrize("coerce", [True, False])
+@pytest.mark.parametrize("missing", [None, math.nan, numpy.float64("nan"), "n/a", ""])
+def test_texts_keep_their_dtype_and_missing_values(missing: Any, coerce: bool) -> None:
+    for items in [["None", missing], [missing, "nan"]], [missing], missing, ["whole"], []:
+        sent = texts(items, na_object=missing, coerce=coerce)
+        got = unpack_value(pack_value({"column": sent}))["column"]
+        assert (got.dtype, got.shape) == (sent.dtype, sent.shape)
+        assert list(map(str, got.flat)) == list(map(str, sent.flat))
+        assert [isinstance(one, str) for one in got.flat] == [
+            isinstance(one, str) for one in sent.flat
+        ]
+
+
+@needs_numpy_2
+def test_another_missing_value_is_refused_with_the_fix() -> None:
+    sent = texts(["a", Ellipsis], na_object=Ellipsis)
+    with pytest.raises(Unsendable, match=r"send astype\(StringDType\(na_object=None\)\)"):
+        pack_value(sent)
+    fixed = sent.astype(numpy.dtypes.StringDType(na_object=None))
+    assert unpack_value(pack_value(fixed)).tolist() == ["a", None]
+
+
+@needs_numpy_2
+def test_only_an_array_that_an_older_reader_would_change_has_a_name_that_it_lacks() -> None:
+    assert type_name(texts(["a", None], na_object=None)) == "ndarray_with_missing"
+    assert type_name(texts(["a", "b"], na_object=None)) == "ndarray"
+
+
+@needs_numpy_2
+def test_missing_texts_of_an_older_writer_stay_missing() -> None:
+    types = msgpack.packb(["ndarray", "T", [2]])
+    assert unpack_typed(types, msgpack.packb(["a", None])).tolist() == ["a", None]
+    assert math.isnan(unpack_typed(types, msgpack.packb([math.nan, "a"]))[0])
+
+
+@needs_numpy_2
+@pytest.mark.parametrize("options", [7, {"size": 1}, {"na_object": [1]}, {"na_object": 1.5}])
+def test_invalid_options_of_a_peer_are_refused(options: Any) -> None:
+    with pytest.raises(WireError):
+        unpack_typed(msgpack.packb(["ndarray", "T", [1], options]), msgpack.packb(["a"]))
+
+
+@pytest.mark.parametrize(
+    ("dtype", "item"),
+    [
+        ("m8[ns]", 5),
+        (">m8[D]", -2),
+        ("m8", 0),
+        ("M8[D]", "2024-05-17"),
+        (">M8[Y]", "2024"),
+    ],
+)
+def test_not_a_time_is_nil_in_the_plain_form(dtype: str, item: Any) -> None:
+    sent = numpy.array([[item, None]], dtype)
+    assert plain_form(sent) == [[item, None]]
+    assert plain_form(sent[0, 1]) is None
+    got = unpack_value(pack_value(sent))
+    assert (got.dtype, got[0, 0], numpy.isnat(got[0, 1])) == (sent.dtype, sent[0, 0], True)
+    assert numpy.isnat(unpack_value(pack_value(sent[0, 1])))
+
+
+@pytest.mark.parametrize("value", [numpy.ma.masked, numpy.ma.array(["a", 1], object, mask=[0, 1])])
+def test_masked_values_are_refused(value: Any) -> None:
+    with pytest.raises(Unsendable, match="masked"):
+        pack_value([value])
