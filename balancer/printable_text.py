@@ -1,4 +1,7 @@
-"""Escape control characters in text from other processes, for terminals and line-based readers."""
+"""Escape and shorten text from users and other processes, for terminals and line-based readers."""
+
+QUOTE_CHARACTERS_MAX = 100
+MESSAGE_CHARACTERS_MAX = 1000
 
 # Characters that could move the cursor, colour the screen, begin a line or reverse the text.
 _CONTROLS = [*range(0x20), *range(0x7F, 0xA0), 0x2028, 0x2029, *range(0x202A, 0x202F)]
@@ -17,3 +20,16 @@ def printable_line(text: str) -> str:
 def printable_block(text: str) -> str:
     """Return the text with its control characters escaped, except line feed and tab."""
     return text.translate(_ESCAPES_IN_BLOCKS)
+
+
+def excerpt(text: str, characters_max: int = QUOTE_CHARACTERS_MAX) -> str:
+    """Return the text, or only its start and its end if it is too long."""
+    if len(text) <= characters_max:
+        return text
+    half = (characters_max - 1) // 2
+    return f"{text[:half]}…{text[-half:]}"
+
+
+def quoted(value: object) -> str:
+    """Return the repr of a value, short enough for an error message."""
+    return excerpt(repr(value))

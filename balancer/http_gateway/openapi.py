@@ -16,6 +16,7 @@ _ERRORS = {
     "404": "There is no such path.",
     "409": "A request with this Idempotency-Key was accepted before.",
     "413": "The body is too large.",
+    "415": "The body has another Content-Encoding than gzip.",
     "500": "The handler raised an error, or the request killed several workers.",
     "503": "No worker can answer now.",
     "504": "The time of the request is over.",

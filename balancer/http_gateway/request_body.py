@@ -1,6 +1,10 @@
 """Read the body of a request, within limits that hold before it is in memory."""
 
+import asyncio
+import gzip
+import io
 import json
+import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, NoReturn
@@ -8,9 +12,14 @@ from typing import Any, NoReturn
 from starlette.requests import ClientDisconnect, Request
 
 from balancer.http_gateway.json_responses import Refusal
+from balancer.printable_text import quoted
 from balancer.units import format_size_bytes
 
 BINARY = "application/octet-stream"
+UNPACK_STEP_BYTES = 1 << 20
+_CODING_HEADERS = (b"content-encoding", b"transfer-encoding")
+_NO_COMPRESSION = ("", "identity", "chunked", "utf-8", "utf8")
+"""The parser has already joined the chunks. Some clients name their character set as a coding."""
 
 
 class BodyMemory:
@@ -55,7 +64,8 @@ class BodyShare:
 
 
 async def read_payload(request: Request, share: BodyShare) -> Any:
-    """Return the value that the body holds. Raise Refusal if it is too large or not valid JSON."""
+    """Return the value that the body holds. Raise Refusal if it is too large or unreadable."""
+    is_gzip = _is_gzip(request)
     share.grow_to(int(request.headers.get("content-length", 0)))
     body = bytearray()
     has_more = True
@@ -66,6 +76,8 @@ async def read_payload(request: Request, share: BodyShare) -> Any:
         share.grow_to(len(body) + len(message["body"]))  # one in chunks has no Content-Length
         body += message["body"]
         has_more = message["more_body"]
+    if is_gzip:
+        body = await _unpacked(body, share)
     content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if content_type == BINARY:
         return bytes(body)
@@ -77,6 +89,34 @@ async def read_payload(request: Request, share: BodyShare) -> Any:
         raise Refusal(400, "the body is nested too deeply") from None
     except ValueError as error:
         raise Refusal(400, f"the body is not valid JSON: {error}") from None
+
+
+def _is_gzip(request: Request) -> bool:
+    """Return True if the body is compressed with gzip. Raise Refusal for any other coding."""
+    codings = [
+        coding
+        for name, value in request.scope["headers"]
+        if name in _CODING_HEADERS
+        for word in value.decode("latin-1").split(",")
+        if (coding := word.strip().lower()) not in _NO_COMPRESSION
+    ]
+    if codings and codings not in (["gzip"], ["x-gzip"]):
+        error = f"the body is encoded as {quoted(', '.join(codings))}: send it plain, or as gzip"
+        raise Refusal(415, error, headers={"Accept-Encoding": "gzip"})
+    return bool(codings)
+
+
+async def _unpacked(packed: bytearray, share: BodyShare) -> bytearray:
+    """Unpack gzip in steps, so that the limits hold, and in a thread, so that others are served."""
+    body, file = bytearray(), gzip.GzipFile(fileobj=io.BytesIO(packed))
+    try:
+        while piece := await asyncio.to_thread(file.read, UNPACK_STEP_BYTES):
+            share.grow_to(len(body) + len(piece))
+            body += piece
+    except (OSError, EOFError, zlib.error) as error:
+        fix = "compress it with gzip, or send no Content-Encoding"
+        raise Refusal(400, f"the body is not valid gzip ({error}): {fix}") from None
+    return body
 
 
 def _refuse_constant(name: str) -> NoReturn:

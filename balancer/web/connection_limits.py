@@ -5,13 +5,13 @@ The limits keep clients that open many connections, send slowly or read slowly f
 
 import asyncio
 import contextlib
-import re
 import socket
 from collections import deque
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
+import httptools
 import uvicorn
 from starlette.types import ASGIApp
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
@@ -24,7 +24,6 @@ from balancer.web.tls_acceptor import TlsAcceptor
 IDLE_BEFORE_EVICTION_S = 0.5
 """A connection that has waited for its request for less than this is not closed for a newer one."""
 SEND_BUFFER_BYTES = 256 * 1024
-_UPGRADE = re.compile(rb"\r\nUpgrade:", re.IGNORECASE)
 
 
 class Server(uvicorn.Server):
@@ -82,11 +81,13 @@ class LimitedProtocol(HttpToolsProtocol):
     stalled_reader_timeout_s = 5.0
     """A connection is closed if its client reads nothing for this long while data waits for it."""
 
+    parser: "_Parser"
     _request_timer: asyncio.TimerHandle | None = None
     _stalled_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
+        self.parser = _Parser(self)
         self._unanswered: deque[RequestResponseCycle] = deque()
         """The requests whose heads have arrived. Only the first of them is being answered."""
         self._head_bytes: int | None = 0
@@ -108,7 +109,6 @@ class LimitedProtocol(HttpToolsProtocol):
     def data_received(self, data: bytes) -> None:
         if self._head_bytes is not None:
             self._head_bytes += len(data)
-            data = _without_upgrade(data)
         super().data_received(data)
         if self._head_bytes is not None and self._head_bytes > HEAD_BYTES_MAX:
             self.send_400_response("The request head is too long.")
@@ -118,12 +118,17 @@ class LimitedProtocol(HttpToolsProtocol):
             self._start_request_timer()
 
     def on_headers_complete(self) -> None:
+        if self.parser.has_offer():
+            return
         super().on_headers_complete()
+        self.headers = []  # or the fields after a body in chunks would be added to its head
         self._head_bytes = None
         self.cycle.transport = JoinedWrites(self.transport, self.loop)
         self._unanswered.append(self.cycle)
 
     def on_message_complete(self) -> None:
+        if self.parser.has_offer():
+            return
         super().on_message_complete()
         self._head_bytes = 0
 
@@ -200,8 +205,31 @@ class LimitedProtocol(HttpToolsProtocol):
                 timer.cancel()
 
 
-def _without_upgrade(data: bytes) -> bytes:
-    """Hide the offer of another protocol, such as HTTP/2, in the head of a request. The parser
-    would not read the body of that request, even if the offer is ignored."""
-    head, end, body = data.partition(b"\r\n\r\n")
-    return _UPGRADE.sub(b"\r\nIgnored-Upgrade:", head) + end + body
+class _Parser(httptools.HttpRequestParser):
+    """A parser that ignores the offer of another protocol, such as HTTP/2.
+
+    httptools ends a request with such an offer after its head. So a new parser reads the head again
+    without the offer, and then the body.
+    """
+
+    def __init__(self, protocol: LimitedProtocol) -> None:
+        super().__init__(protocol)
+        self.set_dangerous_leniencies(lenient_data_after_close=True)  # as uvicorn does
+        self._protocol = protocol
+
+    def has_offer(self) -> bool:
+        return self.should_upgrade() and self.get_method() != b"CONNECT"
+
+    def feed_data(self, data: Any) -> None:
+        parser, protocol = self, self._protocol
+        while True:
+            try:
+                return httptools.HttpRequestParser.feed_data(parser, data)
+            except httptools.HttpParserUpgrade as upgrade:
+                if not parser.has_offer():
+                    raise
+                version = parser.get_http_version().encode()
+                lines = [b"%b %b HTTP/%b" % (parser.get_method(), protocol.url, version)]
+                lines += [b"%b: %b" % one for one in protocol.headers if one[0] != b"upgrade"]
+                data = b"\r\n".join([*lines, b"", data[upgrade.args[0] :]])
+                parser = protocol.parser = _Parser(protocol)
