@@ -15,11 +15,11 @@ from balancer.command_name import TO_TYPE
 from balancer.config.cluster import Config
 from balancer.control.discovery import hidden_directory_of, other_user_of
 from balancer.control.queries import (
-    IN_ROTATION,
     NotRunning,
     ask,
     running_names,
     wait_until_gone,
+    why_not_ready,
 )
 from balancer.control.status_text import render
 from balancer.printable_text import printable_line
@@ -61,16 +61,14 @@ def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> i
 
 def show_status(name: str, as_json: bool, ask: Ask, *, must_check: bool = False) -> int:
     """Print the cluster's status. ``ask`` raises NotRunning if there is no cluster. With
-    ``must_check``, return FAILED if no worker can get requests or the cluster is stopping."""
+    ``must_check``, return FAILED if the cluster should get no traffic."""
     status = ask(name, "status")
     if as_json:
         del status["op"]
         print(json.dumps(status, indent=2), flush=True)
     else:
         print(render(status), end="", flush=True)
-    can_serve = any(worker["state"] in IN_ROTATION for worker in status["workers"])
-    can_serve &= not status["cluster"]["draining"]
-    return OK if can_serve or not must_check else FAILED
+    return FAILED if must_check and why_not_ready(status) else OK
 
 
 def stop(name: str, ask: Ask, wait_until_gone: WaitUntilGone) -> int:

@@ -188,17 +188,18 @@ def with_reported_routes(
     return tuple(found)
 
 
-def with_names_as_routes(pools: Sequence[Pool], started: Container[str]) -> tuple[Pool, ...]:
-    """Return the pools. If there are several, those without routes also serve the route of their
-    name, so that an HTTP path can choose one.
+def with_any_route(pools: Sequence[Pool], loading: Container[str]) -> tuple[Pool, ...]:
+    """Return the pools. One that is ``loading`` and has no ``routes`` may turn out to serve any
+    route. So a request that no other pool serves waits for it, and does not get a 404."""
+    return tuple(
+        replace(pool, routes=pool.routes or ("*", NO_ROUTE)) if pool.name in loading else pool
+        for pool in pools
+    )
 
-    Of a pool that is not in ``started``, the functions are unknown. It may get any route.
-    """
+
+def with_names_as_routes(pools: Sequence[Pool]) -> tuple[Pool, ...]:
+    """Return the pools. If there are several, those without routes also serve the route of their
+    name, so that an HTTP path can choose one."""
     if len(pools) == 1:
         return (*pools,)
-    named = []
-    for pool in pools:
-        is_known = pool.handler is None or pool.name in started
-        own = (pool.name if is_known else "*", NO_ROUTE)
-        named.append(replace(pool, routes=pool.routes or own))
-    return tuple(named)
+    return tuple(replace(pool, routes=pool.routes or (pool.name, NO_ROUTE)) for pool in pools)

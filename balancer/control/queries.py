@@ -24,7 +24,7 @@ both may be null                              again until ``done`` is true
 import contextlib
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
@@ -36,6 +36,16 @@ IN_ROTATION = ("idle", "busy")
 
 class NotRunning(Exception):
     """Raised if no cluster of that name answers."""
+
+
+def why_not_ready(status: Mapping[str, Any]) -> str:
+    """Return why a cluster with this status should get no traffic, or an empty text."""
+    if status["cluster"]["draining"]:
+        return "the cluster is stopping"
+    if starting := status["cluster"].get("starting_pools"):  # older versions do not report them
+        return f"no worker has been ready yet in: {', '.join(starting)}"
+    can_serve = any(worker["state"] in IN_ROTATION for worker in status["workers"])
+    return "" if can_serve else "0 in rotation"
 
 
 def connect(name: str, timeout_s: float = 5.0) -> socket.socket:

@@ -222,7 +222,7 @@ class Requests:
             if request.deadline >= request.arrived_at + self.limits.deadline_max_s:
                 return f"a worker was busy with it: no call gets more time than {longest}"
             return f"a worker was busy with it: give the call a longer timeout, up to {longest}"
-        if not request.attempts and not self._pools.serving():
+        if not request.attempts and not any(pool.serving for pool in request.pools):
             return "no worker was available: all are starting or busy for long"
         return ""
 

@@ -15,7 +15,7 @@ TEXT_CHARACTERS_MAX = 16 * 1024
 
 _CLUSTER = (
     *("name", "bind", "launcher_pid", "balancer_pid", "balancer_restarts", "started_at"),
-    *("uptime_s", "draining", "dashboard", "balancer_pulse_ms"),
+    *("uptime_s", "draining", "dashboard", "balancer_pulse_ms", "starting_pools"),
 )
 _WORKER = (
     *("name", "pool", "pid", "incarnation", "state", "why", "endpoint", "restarts"),

@@ -10,7 +10,7 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response, Strea
 from starlette.routing import Route, Router
 from starlette.types import ASGIApp
 
-from balancer.control.queries import IN_ROTATION
+from balancer.control.queries import IN_ROTATION, why_not_ready
 from balancer.dashboard.event_stream import TooManyViewers
 from balancer.dashboard.live_state import LiveState
 from balancer.dashboard.metrics import StatusCollector
@@ -59,10 +59,10 @@ class Application:
         status = self._state.history.status
         if status is None:
             return PlainTextResponse("the cluster does not answer\n", 503)
-        if status["cluster"]["draining"]:
-            return PlainTextResponse("the cluster is stopping\n", 503)
+        if trouble := why_not_ready(status):
+            return PlainTextResponse(f"{trouble}\n", 503)
         ready = sum(worker["state"] in IN_ROTATION for worker in status["workers"])
-        return PlainTextResponse(f"{ready} in rotation\n", 200 if ready else 503)
+        return PlainTextResponse(f"{ready} in rotation\n")
 
     async def _status(self, _: Request) -> Response:
         status = self._state.history.status

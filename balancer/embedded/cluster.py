@@ -98,7 +98,9 @@ class Cluster(Client):
         self._stop = weakref.finalize(self, self._launcher.stop)
         try:
             self._launcher.start_cluster()
-            self._launcher.wait_until_ready()
+            # The launcher limits only the start of its own workers.
+            has_limit = "startup_timeout" in options and not any(p.handler for p in config.pools)
+            self._launcher.wait_until_ready(config.startup_timeout_s if has_limit else None)
             super().__init__(self.address, timeout=timeout, key=config.key)
         except BaseException:
             self._launcher.kill()

@@ -56,8 +56,10 @@ class LauncherProcess:
         """Set when a worker is ready or the cluster has ended."""
         self._is_settled = threading.Event()
         """Set when the cluster is ready or has ended."""
-        self._unready_pools = {pool for _, pool, _ in config.worker_slots()}
-        """The pools that have had no worker yet."""
+        self._unready_pools = {pool.name for pool in config.pools if pool.handler}
+        """The pools with a handler that have had no worker yet."""
+        self._is_announced = False
+        """True once the launcher has logged that clients can connect."""
         self._starting = {slot for slot, _, _ in config.worker_slots()}
         """The slots whose first process has been neither ready nor dead."""
         self._log_reader = log_reader
@@ -85,11 +87,15 @@ class LauncherProcess:
         """Have the launcher start the cluster, and return at once."""
         self._lifeline.sendall(json.dumps(self._settings).encode() + b"\n")
 
-    def wait_until_ready(self) -> None:
-        """Wait until all workers have started, and each pool has one. Raise ClusterFailed if the
-        cluster ends before."""
-        self._is_settled.wait()
-        if self._unready_pools:
+    def wait_until_ready(self, timeout_s: float | None = None) -> None:
+        """Wait until clients can connect, all workers have started, and each pool with a handler
+        has one. Raise ClusterFailed if the cluster ends before, or the time is over."""
+        if not self._is_settled.wait(timeout_s):
+            raise ClusterFailed(
+                f"no worker was reached within {timeout_s:g} s: check that one runs at an "
+                "endpoint, or raise startup_timeout"
+            )
+        if self.has_ended:
             raise self.failure()
 
     def wait_for_worker(self, timeout_s: float) -> bool:
@@ -149,6 +155,9 @@ class LauncherProcess:
             self._last_error = record["text"]
         if record.get("event") in ("ready", "died"):
             self._note_start(record["event"], record["worker"])
+        self._is_announced |= bool(record.get("is_ready"))
+        if self._is_announced and not self._starting and not self._unready_pools:
+            self._is_settled.set()
         if not is_read:
             with contextlib.suppress(Exception):  # the program may have closed its stderr
                 _pass_on(record)
@@ -158,8 +167,6 @@ class LauncherProcess:
         if event == "ready":
             self._has_worker.set()
             self._unready_pools.discard(slot.rpartition("-")[0])
-        if not self._starting and not self._unready_pools:
-            self._is_settled.set()
 
 
 def _pass_on(record: dict[str, Any]) -> None:

@@ -26,8 +26,6 @@ class Application:
     def __init__(
         self, clients: ClusterClients, paths: ClusterPaths, documentation: Documentation
     ) -> None:
-        self.is_draining = False
-        """True if the cluster is about to stop and takes no new requests."""
         self._clients = clients
         self._paths = paths
         self._documentation = documentation
@@ -46,12 +44,15 @@ class Application:
     async def _respond(self, request: HttpRequest) -> ASGIApp:
         if request.method != "POST":
             return self._documentation.respond(request)
-        if self.is_draining:
+        if self._paths.is_draining:
             raise _draining()
         options = read_options(
             request, default_timeout_s=self._paths.deadline_s, max_s=self._paths.deadline_max_s
         )
-        route = await self._paths.route_of(request.scope["path"], options["timeout_s"])
+        path = request.scope["path"]
+        if not self._paths.has(path):
+            options["timeout_s"] = await self._paths.wait_for(path, options["timeout_s"])
+        route = path[1:] or None
         with self._memory.share(
             body_max=self._paths.max_body_bytes, total_max=self._paths.queue_limit_bytes
         ) as share:
@@ -62,7 +63,7 @@ class Application:
         if not isinstance(answer, Reply):
             return answer
         if answer.reason == "no_route":
-            raise self._paths.not_found(request.scope["path"])
+            raise self._paths.not_found(path)
         if self._clients.is_closed and _was_refused_unrun(answer):
             raise _draining()  # the balancer had refused it, and no other one has started
         return to_response(answer)

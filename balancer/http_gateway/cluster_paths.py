@@ -10,6 +10,9 @@ from balancer.core.pool_settings import NO_ROUTE
 from balancer.core.routes import closeness
 from balancer.http_gateway.json_responses import Refusal
 
+TIMEOUT_MIN_S = 0.001
+"""The header of a request has whole milliseconds."""
+
 
 @dataclass(frozen=True)
 class Pool:
@@ -17,7 +20,7 @@ class Pool:
     handler: str | None
     routes: Sequence[str]
     is_ready: bool
-    """False until the first worker has started. The routes may not be known before."""
+    """False while the first worker starts. The routes may not be known before."""
 
 
 class ClusterPaths:
@@ -28,6 +31,8 @@ class ClusterPaths:
     """
 
     def __init__(self, cluster: Message) -> None:
+        self.is_draining = False
+        """True if the cluster is about to stop and takes no new requests."""
         self._has_changed = asyncio.Event()
         self.update(cluster)
 
@@ -49,20 +54,23 @@ class ClusterPaths:
                 paths.setdefault(f"/{route}", []).append(pool)
         return paths
 
-    async def route_of(self, path: str, timeout_s: float) -> str | None:
-        """Return the route for a path, or None for a request without one. Raise Refusal if the path
-        does not exist.
+    def drain(self) -> None:
+        """Note that the cluster is about to stop, so that no request waits for a pool."""
+        self.is_draining = True
+        self._has_changed.set()
 
-        While pools start, wait until it is known which routes they serve.
-        """
+    async def wait_for(self, path: str, timeout_s: float) -> float:
+        """Wait until a pool that is starting serves this path, and return the time that is left.
+        Raise Refusal if none does."""
+        clock = asyncio.get_running_loop().time
+        ends_at = clock() + timeout_s
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(ends_at):
+                while not self.has(path) and self._starting() and not self.is_draining:
+                    await self._has_changed.wait()
         if not self.has(path):
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
-                    while not self.has(path) and not all(pool.is_ready for pool in self.pools):
-                        await self._has_changed.wait()
-            if not self.has(path):
-                raise self.not_found(path)
-        return path[1:] or None
+            raise self.refusal(path)
+        return max(ends_at - clock(), TIMEOUT_MIN_S)
 
     def has(self, path: str) -> bool:
         """Return True if a request to this path can be answered."""
@@ -70,6 +78,18 @@ class ClusterPaths:
         return route in self._name_of_only_pool() or any(
             closeness(pool.routes, route) for pool in self.pools
         )
+
+    def refusal(self, path: str) -> Refusal:
+        """Return the error for a path that no pool is known to serve."""
+        if starting := self._starting():
+            names = ", ".join(starting)
+            error = f"still starting: {names}; not all paths are known yet, so try again later"
+            return Refusal(503, error, "no_workers", headers={"Retry-After": "1"})
+        return self.not_found(path)
+
+    def _starting(self) -> list[str]:
+        """Return the pools whose routes are not known yet."""
+        return [pool.name for pool in self.pools if not pool.is_ready and not pool.routes]
 
     def not_found(self, path: str) -> Refusal:
         """Return the error for a path that does not exist."""

@@ -33,7 +33,7 @@ class Documentation:
             return Response(STYLE, media_type="text/css")
         if self._paths.has(path):
             raise Refusal(405, "send a POST with a JSON value", headers={"Allow": "POST"})
-        raise self._paths.not_found(path)
+        raise self._paths.refusal(path)
 
     def _overview(self, request: Request) -> Response:
         url = f"{request.scope['scheme']}://{request.headers.get('host', 'localhost')}"

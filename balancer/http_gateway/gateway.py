@@ -62,7 +62,7 @@ async def serve(
         needs_token=access.tokens is not None,
     )
     application = Application(clients, paths, documentation)
-    application.is_draining = configuration["is_draining"]
+    paths.is_draining = configuration["is_draining"]
     server = Server(
         guarded(application, access, _refuse),
         GatewayProtocol,
@@ -76,7 +76,7 @@ async def serve(
             case {"op": "update", "cluster": cluster}:
                 paths.update(cluster)
             case {"op": "drain"}:
-                application.is_draining = True
+                paths.drain()
             case {"op": "stop"}:
                 clients.close()
                 server.should_exit = True

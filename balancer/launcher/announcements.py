@@ -4,6 +4,7 @@ import os
 
 from balancer.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.event_loop import Alarm
 from balancer.launcher.service_manager import notify_ready, take_notify_address
 
 QUIET_START_S = 2.0
@@ -26,6 +27,11 @@ class Announcements:
             self._missing.add("worker")
         if context.config.clients_need_key:
             self._missing.add("gateway")
+        self._release_alarm = Alarm(context.loop)
+        self._has_failed = False
+        self._served_pools: set[str] = set()
+        """The pools that have had a ready worker."""
+        self._is_start_over = False
 
     def start(self) -> None:
         """Log what the cluster starts. Raise the limit of open files for that, or warn."""
@@ -39,16 +45,37 @@ class Announcements:
         self._log(f"'{config.name}' {doing} (pid {os.getpid()}); Ctrl-C stops it")
         if warning := shortage_warning(raise_descriptor_limit(), workers + endpoints):
             self._log(warning, "warning")
-        self._context.loop.after(QUIET_START_S, self._context.console.release)
+        self._release_alarm.set(QUIET_START_S, self._context.console.release)
 
     def on_ready(self, part: str) -> None:
         """Note that the "balancer", the "gateway" or a "worker" is ready."""
         self._missing.discard(part)
-        if not self._missing and not self.is_ready:
+        if not self._missing and not self.is_ready and not self._has_failed:
             self.is_ready = True
             self._context.console.release()
-            self._log(f"ready on {self._context.config.bind}")
+            text = f"ready on {self._context.config.bind}"
+            self._context.console.write("cluster", text, event="cluster", is_ready=True)
             notify_ready(self.notify_address)
+
+    def on_worker_ready(self, slot: str) -> None:
+        """Note that the balancer has put the worker of this slot into rotation."""
+        self._served_pools.add(slot.rpartition("-")[0])
+        self._is_start_over = not self.starting_pools
+        self.on_ready("worker")
+
+    def on_failure(self) -> None:
+        """Announce nothing more, however long the other processes take to end."""
+        self._has_failed = True
+        self._release_alarm.cancel()
+
+    @property
+    def starting_pools(self) -> list[str]:
+        """The pools with workers of which none has been ready yet. Once there was no such pool, the
+        list stays empty: a pool that is added later must not take a serving cluster out of use."""
+        if self._is_start_over:
+            return []
+        pools = map(self._context.endpoints.apply, self._context.config.pools)
+        return [pool.name for pool in pools if pool.slots and pool.name not in self._served_pools]
 
     def _log(self, text: str, level: str = "info") -> None:
         self._context.console.write("cluster", text, level, event="cluster")

@@ -7,6 +7,7 @@ from typing import Any
 
 from balancer.control.channel import Message, listen
 from balancer.launcher import status
+from balancer.launcher.announcements import Announcements
 from balancer.launcher.balancer_process import BalancerProcess
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.control_connection import BalancerQueries, ControlConnection, Reply
@@ -35,12 +36,14 @@ class ControlServer:
         balancer: BalancerProcess,
         operations: Operations,
         shutdown: Shutdown,
+        announcements: Announcements,
     ) -> None:
         self._loop = context.loop
         self._context = context
         self._supervisor = supervisor
         self._operations = operations
         self._shutdown = shutdown
+        self._announcements = announcements
         self._started_at = datetime.now(UTC)
         self._balancer = balancer
         self._queries = BalancerQueries(self._loop, balancer)
@@ -160,6 +163,7 @@ class ControlServer:
             state = status.assemble(
                 config, self._supervisor, self._balancer, self._started_at, counted
             )
+            state["cluster"]["starting_pools"] = self._announcements.starting_pools
             reply({"op": "status", **state})
 
         self._queries.ask({"op": "status"}, combine)

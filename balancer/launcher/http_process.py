@@ -59,14 +59,14 @@ class HttpProcess(WebProcess):
         """Let the process send its last responses and end, or kill it if that takes too long."""
         self.close()
         self.send({"op": "stop"})
-        self._kill_alarm.set(STOP_GRACE_S, super().stop)
+        self._kill_alarm.set(STOP_GRACE_S if self._was_ever_serving else 0.0, super().stop)
 
     def _cluster(self) -> Message:
         config = self._supervisor.config_with_routes()
-        ready = self._supervisor.started_pools
+        loading = self._supervisor.loading_pools
         pools: list[dict[str, Any]] = []
         for pool, configured in zip(config.pools, self._context.config.pools, strict=True):
-            is_ready = pool.handler is None or pool.name in ready
+            is_ready = pool.name not in loading
             pools.append(
                 {
                     "name": pool.name,

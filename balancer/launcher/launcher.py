@@ -111,7 +111,12 @@ class Launcher:
         self.shutdown = Shutdown(self._context, self._balancer, self._supervisor, self._reload)
         self._operations = Operations(self._context, self._supervisor, self._dask, self.shutdown)
         self._control_server = ControlServer(
-            self._context, self._supervisor, self._balancer, self._operations, self.shutdown
+            self._context,
+            self._supervisor,
+            self._balancer,
+            self._operations,
+            self.shutdown,
+            self._announcements,
         )
         self._curve = CurveProcess(
             self._context, lambda: self._announcements.on_ready("gateway"), self._fail
@@ -139,10 +144,12 @@ class Launcher:
         self._balancer.start()
         self._supervisor.start()
         for helper in self._helpers:
-            helper.start()
+            if not self.shutdown.has_begun:
+                helper.start()
         self._reload.start_watching()
         while not (self.shutdown.has_reached_workers and self._is_empty()):
             self._loop.turn()
+            self._supervisor.follow_loading_pools()
             if self.shutdown.has_begun:
                 self._http.drain()
         for helper in self._helpers:
@@ -188,12 +195,10 @@ class Launcher:
                 self._dask.send(message)
             case {"id": number}:
                 self._control_server.on_answer(number, message)
-            case {"op": op, "slot": _, "incarnation": _}:
+            case {"op": op, "slot": slot, "incarnation": _}:
                 if op == "ready":
-                    self._announcements.on_ready("worker")
+                    self._announcements.on_worker_ready(slot)
                 self._supervisor.on_balancer_message(message)
-                if op == "ready":
-                    self._http.update()
 
     def _send_to_balancer(self, message: Message) -> None:
         self._balancer.send(message)
@@ -262,6 +267,7 @@ class Launcher:
     # --- failure, state and log -------------------------------------------------------------------
 
     def _fail(self, failure: str, exit_code: int) -> None:
+        self._announcements.on_failure()
         self.shutdown.fail(failure, exit_code, was_ready=self._announcements.is_ready)
 
     def _dump_state(self) -> None:

@@ -90,6 +90,8 @@ class WebProcess(HelperProcess):
 
     def _receive(self, message: Message) -> None:
         match message:
+            case {"op": "serving" | "cannot_serve"} if not self._is_wanted:
+                pass  # the cluster has ended while this process was starting
             case {"op": "serving"}:
                 self._ready_since = time.monotonic()
                 if not self._was_ever_serving:

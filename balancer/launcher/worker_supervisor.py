@@ -7,7 +7,13 @@ from dataclasses import replace
 from itertools import count
 
 from balancer.config.cluster import Config, to_json
-from balancer.config.pools import Pool, standby_notes, with_names_as_routes, with_reported_routes
+from balancer.config.pools import (
+    Pool,
+    standby_notes,
+    with_any_route,
+    with_names_as_routes,
+    with_reported_routes,
+)
 from balancer.control.channel import Message
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
 from balancer.launcher.restart_policy import RestartCause
@@ -39,6 +45,7 @@ class WorkerSupervisor:
         context.endpoints.configure(context.config)
         for slot, pool, handler in context.config.worker_slots():
             self._add(slot, pool, handler)
+        self._told_loading = self.loading_pools
 
     def __iter__(self) -> Iterator[WorkerSlot]:
         """Iterate in the order of the configuration. Slots that it no longer names come last."""
@@ -56,11 +63,19 @@ class WorkerSupervisor:
         return {process.pid for slot in self for process in slot.processes}
 
     @property
-    def started_pools(self) -> set[str]:
-        """The pools with a handler whose functions are known, for the HTTP gateway."""
-        if self._context.config.on is not None:
-            return set(self._routes)
-        return {slot.pool for slot in self if slot.was_ever_ready}
+    def loading_pools(self) -> set[str]:
+        """The pools whose functions are not known yet, because their first worker still starts."""
+        config = self._context.config
+        unknown = {pool.name for pool in config.pools if pool.handler} - self._routes.keys()
+        return {name for name in unknown if self._may_start(name)}
+
+    def _may_start(self, pool: str) -> bool:
+        """Return False if no worker of the pool will start without a command or a reload."""
+        slots = [slot for slot in self._slots.values() if slot.pool == pool]
+        return not slots or any(
+            slot.processes.is_any_alive or not (slot.has_failed or slot.is_drained)
+            for slot in slots
+        )
 
     def start(self) -> None:
         for note in standby_notes(self._context.config.pools):
@@ -78,6 +93,9 @@ class WorkerSupervisor:
         for pool in self.config_with_routes().pools:
             former = replace(pool, handler=None, workers=0, endpoints=(), slot_numbers=None)
             self._former_pools[pool.name] = former
+        # A pool that returns after its removal may have other functions.
+        present = {pool.name for pool in self.config_for_balancer().pools}
+        self._routes = {name: self._routes[name] for name in present & self._routes.keys()}
         self._context.config = config
         self._context.endpoints.configure(config)
         self.reconfigure_balancer()
@@ -130,13 +148,18 @@ class WorkerSupervisor:
     def on_routes(self, pool: str, routes: tuple[str, ...]) -> None:
         """Tell the balancer the routes of a new worker's methods, before it connects to the
         worker."""
-        unreported = () if self._context.config.http is None else None
-        if self._routes.get(pool, unreported) != routes:
+        if self._routes.get(pool) != routes:
             self._routes[pool] = routes
+            self.reconfigure_balancer()
+
+    def follow_loading_pools(self) -> None:
+        """Tell the balancer if a pool has given up its start, or has begun it again."""
+        if self.loading_pools != self._told_loading:
             self.reconfigure_balancer()
 
     def reconfigure_balancer(self) -> None:
         """Send the balancer the latest limits, pools and endpoints."""
+        self._told_loading = self.loading_pools
         message = {"op": "reconfigure", "config": to_json(self.config_with_routes())}
         self._context.send_to_balancer(message)
 
@@ -146,9 +169,9 @@ class WorkerSupervisor:
         config = self._context.config
         # Only workers need the variables, which may be large or secret.
         bare = [replace(pool, env=(), worker=()) for pool in config.pools]
-        pools = with_reported_routes(bare, self._routes)
+        pools = with_any_route(with_reported_routes(bare, self._routes), self.loading_pools)
         if config.http is not None:
-            pools = with_names_as_routes(pools, self._routes)
+            pools = with_names_as_routes(pools)
         pools = tuple(map(self._context.endpoints.apply, pools))
         return replace(config, pools=pools, key=self._context.worker_key)
 
