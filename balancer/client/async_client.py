@@ -47,7 +47,8 @@ class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
 
         - ``address``: the address of the cluster, or a list of addresses. If the connection is
           lost, the client uses the next address.
-        - ``timeout``: seconds for each call that sets no timeout of its own.
+        - ``timeout``: seconds for each call that sets no timeout of its own. By default 30, or the
+          cluster's ``deadline`` if that is longer.
         - ``key``: the path of the cluster's key file. All tcp connections are then encrypted.
 
         Raises TypeError or ValueError if an address, the timeout or the key file is invalid.

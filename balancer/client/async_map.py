@@ -132,6 +132,7 @@ class AsyncMap:
     def _read_ended(self) -> None:
         while self._ended:
             call = self._ended.popleft()
+            self._plan.timeout_s = call.timeout_s
             self._plan.ended(self._in_flight.pop(call), call.reply(), monotonic())
 
     async def _wait(self) -> None:

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterator, Mapping
-from heapq import heapify, heappop, heappush
+from heapq import heapify, heappop, heappush, heapreplace
 from typing import Any, Generic
 
 from balancer.client.calls import Call, Owner
@@ -37,6 +37,9 @@ class CallDeadlines(Generic[Owner]):
         """Yield the calls past their deadline. End each call before you ask for the next."""
         while self._heap and self._heap[0][0] <= now:
             call = self._calls.get(self._heap[0][1])
+            if call is not None and call.ends_at > now:  # it was extended
+                heapreplace(self._heap, (call.ends_at, call.id))
+                continue
             if call is not None:
                 yield call
             heappop(self._heap)

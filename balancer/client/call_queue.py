@@ -4,17 +4,22 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable, Iterator
 from typing import Generic
 
-from balancer.client.calls import LOST, Call, Owner, hello_frames
+from balancer.client.calls import DEFAULT_TIMEOUT_S, LOST, Call, DefaultTimeout, Owner, hello_frames
 from balancer.client.dealer import Dealer
 from balancer.client.error_replies import lost_reply, too_large_reply
 from balancer.wire.reply import Reply, Welcome
+
+HELLO_INTERVAL_S = 1.0
+"""Calls without a timeout repeat the hello at most this often, because a reload may change the
+cluster's deadline. They do not wait for the answer."""
 
 
 class CallQueue(Generic[Owner]):
     """A queue of unsent calls.
 
     Calls with ``once`` and large calls are held back until the balancer has answered a hello. That
-    answer contains the id of the cluster's run (``life``) and its ``max_body``.
+    answer contains the id of the cluster's run (``life``) and its ``max_body``. It also contains
+    its ``deadline``, so calls without a timeout wait for the first answer of each connection.
     """
 
     def __init__(self) -> None:
@@ -27,6 +32,7 @@ class CallQueue(Generic[Owner]):
         """Calls that were sent and then cancelled. Their balancer must still be told."""
         self._welcome: Welcome | None = None
         self._is_hello_sent = False
+        self._next_hello_at = 0.0
 
     def __bool__(self) -> bool:
         return bool(self.unsent or self.held)
@@ -38,7 +44,9 @@ class CallQueue(Generic[Owner]):
 
     def add(self, call: Call[Owner]) -> None:
         """Queue a call."""
-        (self.held if call.request.needs_welcome else self.unsent)[call.id] = call
+        request = call.request
+        lacks_deadline = self._welcome is None and type(request.timeout_s) is DefaultTimeout
+        (self.held if lacks_deadline or request.needs_welcome else self.unsent)[call.id] = call
 
     def remove(self, call: Call[Owner]) -> None:
         """Remove a call, if it is queued."""
@@ -51,7 +59,8 @@ class CallQueue(Generic[Owner]):
         unsent: OrderedDict[bytes, Call[Owner]] = OrderedDict()
         for call in calls:
             if call.dealer is None:
-                (held if call.request.needs_welcome else unsent)[call.id] = call
+                lacks_deadline = type(call.request.timeout_s) is DefaultTimeout
+                (held if lacks_deadline or call.request.needs_welcome else unsent)[call.id] = call
         # Assign both at the end, so that no call is lost if a signal handler raises an exception.
         self.held, self.unsent = held, unsent
         self._welcome, self._is_hello_sent = None, False
@@ -59,17 +68,16 @@ class CallQueue(Generic[Owner]):
     def set_welcome(self, welcome: Welcome | None) -> None:
         """Store the balancer's answer to the hello. None means that the answer was lost; the hello
         is then sent again."""
-        self._welcome = welcome
+        self._welcome = welcome or self._welcome
         self._is_hello_sent = welcome is not None
 
-    def release(self, dealer: Dealer) -> Iterator[tuple[Call[Owner], Reply]]:
+    def release(self, dealer: Dealer, now: float) -> Iterator[tuple[Call[Owner], Reply]]:
         """Send the hello if necessary. Once it is answered, move the held calls to ``unsent``.
 
         Yield each call that this balancer must not get, with the reply that ends it.
         """
         if not self._is_hello_sent:
-            self._is_hello_sent = dealer.send(hello_frames())
-            dealer.is_half_sent = False
+            self._is_hello_sent = self._send_hello(dealer, now)
         if self._welcome is None:
             return
         cluster_run_id, max_body = self._welcome.cluster_run_id, self._welcome.max_body
@@ -83,10 +91,21 @@ class CallQueue(Generic[Owner]):
                 self.unsent[call.id] = call
                 self.held.pop(call.id, None)
 
+    def _send_hello(self, dealer: Dealer, now: float) -> bool:
+        self._next_hello_at = now + HELLO_INTERVAL_S
+        is_sent = dealer.send(hello_frames())
+        dealer.is_half_sent = False
+        return is_sent
+
     def send_unsent(self, dealer: Dealer, now: float) -> None:
         """Send unsent calls until the socket has no more room."""
+        needs_deadline = False
         while self.unsent:
             call = next(iter(self.unsent.values()))
+            if type(call.request.timeout_s) is DefaultTimeout and self._welcome is not None:
+                needs_deadline = True
+                if self._welcome.deadline_s > DEFAULT_TIMEOUT_S:
+                    call.extend(self._welcome.deadline_s)
             if now < call.deadline and call.dealer is None:
                 frames, had_run = call.frames(now), call.may_have_run
                 # Set this before the attempt: a message that was interrupted while it was sent may
@@ -99,6 +118,8 @@ class CallQueue(Generic[Owner]):
                         dealer.is_half_sent = False
                     return
             self.unsent.pop(call.id, None)
+        if needs_deadline and now >= self._next_hello_at:
+            self._send_hello(dealer, now)
 
     def send_cancelled(self, dealer: Dealer) -> None:
         """Tell the balancer which calls were cancelled, until the socket has no more room. The

@@ -40,6 +40,13 @@ SECONDS_MAX = 1e9
 Owner = TypeVar("Owner")
 
 
+class DefaultTimeout(float):
+    """Seconds that no caller has chosen. They grow with a cluster's longer ``deadline``."""
+
+
+DEFAULT_TIMEOUT_S = DefaultTimeout(30)
+
+
 class CallOptions(TypedDict, total=False):
     """Options of a call beside ``timeout``, ``once`` and ``id``. None is the default of each."""
 
@@ -140,6 +147,13 @@ class Request:
         """Return the time for each worker in whole milliseconds, at least 1."""
         return None if self.try_timeout_s is None else max(1, int(self.try_timeout_s * 1000))
 
+    def timeout_with(self, deadline_s: float) -> float:
+        """Return the seconds that the request may take in a cluster with this ``deadline``."""
+        if type(self.timeout_s) is not DefaultTimeout or deadline_s <= DEFAULT_TIMEOUT_S:
+            return self.timeout_s
+        # A map may have multiplied the default.
+        return min(self.timeout_s / DEFAULT_TIMEOUT_S * deadline_s, SECONDS_MAX)
+
     @property
     def needs_welcome(self) -> bool:
         """Return True if the request must not be sent before the balancer has answered a hello."""
@@ -178,6 +192,19 @@ class Call(Generic[Owner]):
     """The number of connections that ended while the call was in flight on them."""
     refusal: bytes | None = None
     """The latest refusal by the balancer of a stopping cluster."""
+    extension_s: float = 0.0
+    """How much time the cluster's ``deadline`` has added to the timeout of the request."""
+
+    @property
+    def timeout_s(self) -> float:
+        return self.request.timeout_s + self.extension_s
+
+    def extend(self, deadline_s: float) -> None:
+        """Give the call the time that it has in a cluster with this ``deadline``, if that is
+        more."""
+        more_s = self.request.timeout_with(deadline_s) - self.timeout_s
+        if more_s > 0:
+            self.deadline, self.extension_s = self.deadline + more_s, self.extension_s + more_s
 
     @property
     def is_sent(self) -> bool:
@@ -256,7 +283,7 @@ def read_drain_refusal(answer: bytes) -> Reply | None:
 
 
 def hello_frames() -> list[bytes]:
-    """Return the message that asks a balancer for its ``life`` and ``max_body``."""
+    """Return the message that asks a balancer for its ``life`` and its limits."""
     return [HELLO_ID, b"", *client_request.encode_request(None, hello=True)]
 
 

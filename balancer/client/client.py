@@ -7,6 +7,7 @@ from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Unpack
 
+from balancer.client.calls import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
 from balancer.client.calls import Call, CallOptions, Request, checked_seconds
 from balancer.client.dialer import KeyPath
 from balancer.client.map_window import WINDOW, Plan, storing
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from balancer.client.submitted_calls import CallFuture, SubmittedCalls
 
 DEFAULT_ADDRESS = "tcp://127.0.0.1:5555"
-DEFAULT_TIMEOUT_S = 30.0
 
 
 class Client(NeedsWith, SuggestsNamedCalls):
@@ -50,7 +50,8 @@ class Client(NeedsWith, SuggestsNamedCalls):
 
         - ``address``: the address of the cluster, or a list of addresses. If the connection is
           lost, the client uses the next address.
-        - ``timeout``: seconds for each call that sets no timeout of its own.
+        - ``timeout``: seconds for each call that sets no timeout of its own. By default 30, or the
+          cluster's ``deadline`` if that is longer.
         - ``key``: the path of the cluster's key file. All tcp connections are then encrypted.
 
         Raises TypeError or ValueError if an address, the timeout or the key file is invalid.
@@ -240,6 +241,7 @@ class Client(NeedsWith, SuggestsNamedCalls):
                 if call is None and plan.must_wait(monotonic()):
                     call = self._connection.wait(waiter, plan.wakes_at(monotonic()))
                 if call in in_flight:
+                    plan.timeout_s = call.timeout_s
                     plan.ended(in_flight.pop(call), call.reply(), monotonic())
                 yield from plan.answers()
         finally:

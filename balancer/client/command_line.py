@@ -194,7 +194,8 @@ def _parser(environ: Mapping[str, str]) -> argparse.ArgumentParser:
         metavar="DURATION",
         type=_timeout_s,
         default=DEFAULT_TIMEOUT_S,
-        help=f"timeout of each request (default: {format_duration_s(DEFAULT_TIMEOUT_S)})",
+        help=f"timeout of each request (default: {format_duration_s(DEFAULT_TIMEOUT_S)}, "
+        "or the cluster's deadline if that is longer)",
     )
     parser.add_argument("--route", help="the route of the requests, if the pools have routes")
     add_key_options(parser, environ)

@@ -9,6 +9,7 @@ A call with ``once`` is sent again only to the same run of the same cluster, whi
 and knows whether it may have run. It is therefore sent on no connection before the balancer has
 told its cluster's run id (``life``) in answer to a hello. A large call waits for that answer, too,
 because it contains max_body: a payload far above that limit would end the connection for all calls.
+So does a call without a timeout, which may take the cluster's deadline.
 
 The balancer of a stopping cluster refuses new requests and still answers those it has accepted. Its
 connection is kept for these answers, and a new one is opened for all other calls. The same is done
@@ -153,7 +154,7 @@ class Connection(Generic[Owner]):
             self.generation += 1
         if self._dealer is not None and self._dealer.is_ready and not self._dealer.is_half_sent:
             if self._queue.held:
-                for call, reply in self._queue.release(self._dealer):
+                for call, reply in self._queue.release(self._dealer, now):
                     self._end(call, reply)
             if self._queue.unsent:
                 self._queue.send_unsent(self._dealer, now)

@@ -31,7 +31,7 @@ def cancelled_reply(call: "Call[Any]") -> Reply:
 
 def timed_out_reply(call: "Call[Any]") -> Reply:
     """Return the reply to a call that timed out while a balancer was connected."""
-    text = f"Error 504: Deadline exceeded. No answer within {call.request.timeout_s:g} s."
+    text = f"Error 504: Deadline exceeded. No answer within {call.timeout_s:g} s."
     return Reply(504, error=text, reason="deadline", may_have_run=call.may_have_run)
 
 

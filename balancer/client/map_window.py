@@ -92,8 +92,9 @@ class Plan(Generic[Payload]):
         self._window_max = min(window, WINDOW_ONCE_MAX) if once else window
         self.window = min(WINDOW_AT_START, self._window_max)
         """The number of items that may be in flight now."""
-        self.timeout_s = timeout_s * TIMEOUT_FACTOR_ONCE if once and window > 1 else timeout_s
-        """The timeout of each item that is sent, in seconds."""
+        factor = TIMEOUT_FACTOR_ONCE if once and window > 1 else 1
+        self.timeout_s = type(timeout_s)(timeout_s * factor)  # a default timeout stays one
+        """The timeout of each item, in seconds. The caller raises it if the cluster allows more."""
         self._once = once
         self._is_growing_fast = True
         self._good_answers = 0

@@ -68,7 +68,7 @@ class Hellos:
         elif is_cancellation(frames):
             self.cancelled += _find_cancelled(self._open_requests, hello)
         welcome = reply_encoding.encode_welcome(
-            self._cluster_run_id, hello.header.id, limits.max_body_bytes
+            self._cluster_run_id, hello.header.id, limits.max_body_bytes, limits.deadline_s
         )
         return None, welcome
 

@@ -95,6 +95,8 @@ class Welcome:
     """The id of the cluster run. Empty if the answer has none."""
     max_body: int | None = None
     """In bytes. None if the answer has none."""
+    deadline_s: float = 0.0
+    """The time of a request without a timeout. 0 if the answer has none."""
 
 
 def read_welcome(frame: bytes) -> Welcome:
@@ -106,9 +108,11 @@ def read_welcome(frame: bytes) -> Welcome:
     if not isinstance(body, dict):
         return Welcome()
     cluster_run_id, max_body = body.get("life"), body.get("max_body")
+    deadline_ms = body.get("deadline_ms")
     return Welcome(
         cluster_run_id if isinstance(cluster_run_id, str) else "",
         max_body if type(max_body) is int and max_body > 0 else None,
+        deadline_ms / 1000 if type(deadline_ms) is int else 0.0,
     )
 
 

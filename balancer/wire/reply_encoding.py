@@ -117,17 +117,26 @@ def shorten(answer: bytes) -> bytes:
 
 
 def encode_welcome(
-    cluster_run_id: str, id: ClientRequestId, max_body_bytes: int | None = None
+    cluster_run_id: str,
+    id: ClientRequestId,
+    max_body_bytes: int | None = None,
+    deadline_s: float | None = None,
 ) -> bytes:
     """Encode the answer to a hello, with the id of the cluster run. The client learns the size
-    limit before it sends a larger request."""
+    limit before it sends a larger request, and the deadline for calls without a timeout."""
     body: dict[str, Any] = {"life": cluster_run_id}
     if max_body_bytes is not None:
         body["max_body"] = max_body_bytes
+    if deadline_s is not None:
+        body["deadline_ms"] = int(min(deadline_s, _DEADLINE_MAX_S) * 1000)
     fields: dict[str, Any] = {"status": 200, "body": body}
     if id is not None:
         fields["id"] = id
     return bytes(msgpack.packb(fields))
+
+
+_DEADLINE_MAX_S = 1e9
+"""An integer of msgpack has no room for the milliseconds of much longer times."""
 
 
 def _sticky(sticky: Sticky | None) -> dict[str, str]:

@@ -84,7 +84,7 @@ class FakeBalancer:
         tells of a limit if there is one."""
         self._answers_hello = hello
         self.hellos = 0
-        self._limits = {} if max_body is None else {"max_body": max_body}
+        self.limits = {} if max_body is None else {"max_body": max_body}
         self.cluster_run_id = os.urandom(8).hex() if cluster_run_id is None else cluster_run_id
         self.asked: list[Asked] = []
         self.cancelled: list[Any] = []
@@ -168,7 +168,7 @@ class FakeBalancer:
         if header.hello:
             self.hellos += 1
             if self._answers_hello:
-                welcome = answered({"life": self.cluster_run_id} | self._limits)
+                welcome = answered({"life": self.cluster_run_id} | self.limits)
                 self._router.send_multipart([*envelope, welcome])
             return
         asked = Asked(encoding.decode_payload(payload), header, monotonic())

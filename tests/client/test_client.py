@@ -323,7 +323,7 @@ def test_once_is_given_up_after_as_many_losses_as_others(pool: ThreadPoolExecuto
 def test_once_that_was_never_handed_over_is_sent_to_any_life(pool: ThreadPoolExecutor) -> None:
     with balancing(hello=False) as first, Client(first.address) as client:
         once = pool.submit(client.call, "once", once=True)
-        assert client.call("others do not wait") == "others do not wait"
+        assert client.call("others do not wait", timeout=PATIENCE_S) == "others do not wait"
         first.stop()
         with balancing(port=first.port) as second:
             assert once.result(PATIENCE_S) == "once"

@@ -62,7 +62,7 @@ def test_a_payload_beyond_the_hard_limit_leaves_the_calls_of_others_alone() -> N
 
 
 def test_the_limit_is_asked_for_once_and_only_for_large_payloads() -> None:
-    with balancing(max_body=MAX_BODY) as up, Client(up.address) as client:
+    with balancing(max_body=MAX_BODY) as up, Client(up.address, timeout=60) as client:
         client.call(bytes(60_000))
         assert up.hellos == 0
         for _ in range(3):

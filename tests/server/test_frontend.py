@@ -221,7 +221,11 @@ def test_a_hello_is_answered_with_the_life_and_is_nobodys_event(
     client.send_multipart([b"", msgpack.packb("after")])
     assert loop.frontend.open_requests[loop.arrival().request].payload == msgpack.packb("after")
     loop.frontend.flush()
-    body = {"life": "cafe", "max_body": LIMITS.max_body_bytes}
+    body = {
+        "life": "cafe",
+        "max_body": LIMITS.max_body_bytes,
+        "deadline_ms": LIMITS.deadline_s * 1000,
+    }
     welcome = {"status": 200, "body": body, "id": "x"}
     assert msgpack.unpackb(client.recv_multipart()[-1]) == welcome
 
