@@ -1,7 +1,9 @@
 """Escape and shorten text from users and other processes, for terminals and line-based readers."""
 
 QUOTE_CHARACTERS_MAX = 100
-MESSAGE_CHARACTERS_MAX = 1000
+PATH_CHARACTERS_MAX = 300
+"""Longer than the paths that a message must name in full."""
+MESSAGE_CHARACTERS_MAX = 1500
 
 # Characters that could move the cursor, colour the screen, begin a line or reverse the text.
 _CONTROLS = [*range(0x20), *range(0x7F, 0xA0), 0x2028, 0x2029, *range(0x202A, 0x202F)]
@@ -22,6 +24,13 @@ def printable_block(text: str) -> str:
     return text.translate(_ESCAPES_IN_BLOCKS)
 
 
+def marked_lines(text: str) -> list[str]:
+    """Return the lines of a log message. Each further line begins with "| ", as the output of a
+    worker does, because its text may come from a user."""
+    first, *rest = text.removesuffix("\n").split("\n")  # splitlines would split at more characters
+    return [first, *(f"| {line}" for line in rest)]
+
+
 def excerpt(text: str, characters_max: int = QUOTE_CHARACTERS_MAX) -> str:
     """Return the text, or only its start and its end if it is too long."""
     if len(text) <= characters_max:
@@ -33,3 +42,10 @@ def excerpt(text: str, characters_max: int = QUOTE_CHARACTERS_MAX) -> str:
 def quoted(value: object) -> str:
     """Return the repr of a value, short enough for an error message."""
     return excerpt(repr(value))
+
+
+def short_message(text: str) -> str:
+    """Return an error message as one line of limited length. This is for messages that may repeat
+    their input without ``quoted``, such as those of argparse and tomllib."""
+    words = [excerpt(one) if len(one) > PATH_CHARACTERS_MAX else one for one in text.split(" ")]
+    return excerpt(printable_line(" ".join(words)), MESSAGE_CHARACTERS_MAX)

@@ -13,7 +13,7 @@ from typing import Any
 from balancer.launcher.event_feed import Feed
 from balancer.launcher.log_buffer import LogBuffer
 from balancer.parent_death import own_descriptors
-from balancer.printable_text import printable_block
+from balancer.printable_text import marked_lines, printable_block, printable_line
 
 LINE_CHARACTERS_MAX = 8192
 _WHY_DROPPED = "the buffer was full; print less, or read the log faster"
@@ -45,7 +45,7 @@ class Console:
         self._has_started.wait()
 
     def write(self, source: str, text: str, level: str = "info", **fields: Any) -> None:
-        """Log one line, or several if the text has several."""
+        """Log one line, or several if the text has several. All but the first begin with "| "."""
         if "event" in fields:
             self.publish(source, text, level, **fields)
         line = self._format(source, text, level, fields)
@@ -119,10 +119,8 @@ def _write_all(descriptor: int, data: bytes) -> None:
 
 def _as_text(source: str, text: str, level: str, fields: dict[str, Any]) -> str:
     now = datetime.now().strftime("%H:%M:%S.%f")[:-3]
-    lines = text.removesuffix("\n").split("\n")  # str.splitlines would split at more characters
-    if level == "error":  # further lines are a traceback, whose text comes from user code
-        lines[1:] = [f"| {line}" for line in lines[1:]]
-    return "".join(f"{now} {source:<11} {shortened(line)}\n" for line in lines)
+    head = f"{now} {printable_line(source):<11}"
+    return "".join(f"{head} {shortened(line)}\n" for line in marked_lines(text))
 
 
 _COLOURS = {"warning": "33", "error": "31"}

@@ -18,6 +18,7 @@ from balancer.core.events import (
     TryFailed,
     Why,
 )
+from balancer.printable_text import printable_line
 
 ERROR_CHARACTERS_MAX = 500
 HANDLER_ERROR = "handler_error"
@@ -85,7 +86,7 @@ def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> Lo
         return LogMessage("info", text, fields, is_logged)
     error = shortened(reply.error)
     fields = {**fields, "event": reason, "error": error}
-    return LogMessage("warning", f"{text}: {error}", fields, is_logged)
+    return LogMessage("warning", f"{text}: {printable_line(error)}", fields, is_logged)
 
 
 def reason_of(status: int) -> str:

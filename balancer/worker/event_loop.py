@@ -15,6 +15,7 @@ from functools import cache
 from inspect import isawaitable
 from typing import Any
 
+from balancer.printable_text import printable_line
 from balancer.worker.exception_text import describe
 
 
@@ -138,7 +139,8 @@ async def _cancel_others() -> None:
 
 
 def _log_background_error(error: BaseException) -> None:
-    print(f"a background task raised {describe(error)}; the worker continues", file=sys.stderr)
+    what = printable_line(describe(error))
+    print(f"a background task raised {what}; the worker continues", file=sys.stderr)
 
 
 def _in_thread(call: Callable[[], Any]) -> Any:

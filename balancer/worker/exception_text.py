@@ -1,5 +1,6 @@
 """Format the exceptions of user code, as clients and the log get them."""
 
+import re
 from types import TracebackType
 
 ERROR_CHARS_MAX = 1000
@@ -35,14 +36,28 @@ def format_traceback(error: BaseException) -> str:
 
     frames = _from_user_code(error.__traceback__)
     try:
-        text = "".join(traceback.format_exception(type(error), error, frames)).rstrip()
+        text = _indent_messages(traceback.format_exception(type(error), error, frames)).rstrip()
     except Exception:  # User code again: Python reads attributes that the error may compute.
-        place = "".join(traceback.format_tb(frames))
-        text = f"Traceback (most recent call last):\n{place}{describe(error)}"
+        place = traceback.format_tb(frames)
+        text = _indent_messages(["Traceback (most recent call last):\n", *place, describe(error)])
     if len(text) <= TRACEBACK_CHARS_MAX:
         return text
     half = TRACEBACK_CHARS_MAX // 2
-    return f"{text[:half]}\n[…]\n{text[-half:]}"
+    return f"{text[:half]}\n[…] {text[-half:]}"
+
+
+def _indent_messages(parts: list[str]) -> str:
+    """Join the parts of a traceback. Indent the further lines of each message and its notes: they
+    may repeat a request, which must not pass for a line of the log."""
+    text, is_in_message = "", False
+    for part in parts:
+        if part.startswith("\n") and part.endswith("\n\n"):  # between two exceptions of a chain
+            is_in_message = False
+        elif is_in_message or not part.startswith((" ", "Traceback (")):
+            part = ("    " if is_in_message else "") + re.sub(r"\n(?=.)", "\n    ", part)
+            is_in_message = True
+        text += part
+    return text
 
 
 def comes_from_user_code(error: BaseException) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
+from balancer.printable_text import printable_block, printable_line
 from balancer.values.payloads import unpack_value
 from balancer.values.unsendable import Unsendable
 from balancer.wire import encoding, worker_messages
@@ -230,7 +231,7 @@ def reply_to_unpackable(task: Task, result: Any, error: BaseException) -> list[b
     problem = packing_problem(result, error)
     cause = error.__cause__ if isinstance(error, Unsendable) else error
     place = f"\n{format_traceback(cause)}" if cause and comes_from_user_code(cause) else ""
-    log_problem(task, problem + place)
+    log_problem(task, printable_line(problem) + place)
     return worker_messages.encode_error(500, problem)
 
 
@@ -255,7 +256,7 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
     if _is_bad_request(error):
         return worker_messages.encode_error(400, message_of(error) or describe(error))
     text, trace = describe(error), format_traceback(error)
-    log_problem(task, text if logged and trace in logged else trace)
+    log_problem(task, printable_line(text) if logged and trace in logged else trace)
     if logged is not None:
         logged.add(trace)
     return worker_messages.encode_error(500, text)
@@ -276,6 +277,7 @@ def _let_child_exit(error: BaseException) -> None:
 def log_problem(task: Task, problem: str, others: int = 0) -> None:
     """Log what went wrong with a task, and with this number of others in its batch."""
     others_text = f" and {others} more in its batch" if others else ""
+    problem = printable_block(problem)
     # User code may have closed or replaced stderr. The reply must be sent even then.
     with contextlib.suppress(Exception):
         print(

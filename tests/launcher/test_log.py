@@ -76,7 +76,7 @@ def test_a_line_has_its_time_and_its_source(terminal: Terminal, console: Console
     assert re.fullmatch(r"\d\d:\d\d:\d\d\.\d{3} resize-1    ready after 12 ms\n", text)
 
 
-def test_lines_come_in_order_and_several_in_one_text_are_several(
+def test_lines_come_in_order_and_further_lines_of_a_text_are_marked(
     terminal: Terminal, console: Console
 ) -> None:
     console.write("a", "one\ntwo")
@@ -85,7 +85,7 @@ def test_lines_come_in_order_and_several_in_one_text_are_several(
     text = terminal.wait_until(lambda text: "three" in text)
     assert [line.split()[1:] for line in text.splitlines()] == [
         ["a", "one"],
-        ["a", "two"],
+        ["a", "|", "two"],
         ["b"],
         ["c", "three"],
     ]

@@ -49,3 +49,14 @@ def test_an_error_whose_attributes_raise_still_has_a_traceback() -> None:
     assert text.startswith("Traceback (most recent call last):\n  File ")
     assert 'raise Passing("no such user")\n' in text
     assert "Passing: no such user" in text  # newer Pythons add its module, and a note
+
+
+def test_further_lines_of_a_message_and_notes_are_indented() -> None:
+    error = KeyError("outer")
+    error.__cause__ = ValueError("one\nworker a stops\n\nTraceback (most recent call last):")
+    error.add_note("two\n\nworker b stops")
+    assert [line for line in format_traceback(error).split("\n") if line[:1].strip()] == [
+        "ValueError: one",
+        "The above exception was the direct cause of the following exception:",
+        "KeyError: 'outer'",
+    ]
