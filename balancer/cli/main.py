@@ -48,9 +48,16 @@ def _run(argv: list[str]) -> int:
     arguments = parse_cluster(argv)
     config = load(arguments.flags, arguments.handlers, os.environ)
     if arguments.print_config:
+        _print_as_utf8()
         print(to_toml(config), end="", flush=True)
         return OK
     return _start(config, lambda: load(arguments.flags, arguments.handlers, os.environ))
+
+
+def _print_as_utf8() -> None:
+    """Write UTF-8 in every locale, because the output is a file whose format demands it."""
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
 
 
 def _start(config: Config, read_again: Callable[[], Config]) -> int:
@@ -80,6 +87,7 @@ def _command(word: str, argv: list[str]) -> int:
     if word == "systemd":
         from balancer.cli.systemd_command import print_unit
 
+        _print_as_utf8()
         return print_unit(argv, os.environ)
     if word == "top":
         from balancer.cli.top_command import top

@@ -1,8 +1,10 @@
 """Replies as text or JSON, with control characters escaped to protect the terminal."""
 
 import base64
+import codecs
 import json
 import math
+import sys
 from dataclasses import asdict, replace
 from typing import Any
 
@@ -24,7 +26,9 @@ def json_text(value: Any) -> str:
 
 def _json(value: Any, separators: tuple[str, str]) -> str:
     try:
-        return json.dumps(_plain(value), ensure_ascii=False, separators=separators)
+        # JSON is UTF-8. In any other encoding only its ASCII form is valid.
+        is_unicode = codecs.lookup(sys.stdout.encoding).name.startswith("utf")
+        return json.dumps(_plain(value), ensure_ascii=not is_unicode, separators=separators)
     except RecursionError:
         return '"(nested too deeply to be printed)"'
 

@@ -41,10 +41,14 @@ def json_response(
 
 
 def encode_json(value: Any) -> bytes:
-    """Return the value as JSON without line feeds, and with bytes as base64. Raise one of NOT_JSON
+    """Return the value as JSON without line ends, and with bytes as base64. Raise one of NOT_JSON
     if it has something else that JSON lacks."""
+    text = _ENCODER.encode(value)
+    if not text.isascii():
+        for line_end in "\x85\u2028\u2029":  # clients that use str.splitlines end a piece there
+            text = text.replace(line_end, f"\\u{ord(line_end):04x}")
     try:
-        return _ENCODER.encode(value).encode()
+        return text.encode()
     except UnicodeEncodeError:  # a lone surrogate, which JSON can only escape
         return _ASCII_ENCODER.encode(value).encode()
 
