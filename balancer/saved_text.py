@@ -8,24 +8,32 @@ _LINE_END = re.compile(r"\r\r\n|\r\n|\r|\n")
 _BYTE_ORDER_MARK = "\ufeff"
 _DOS_END_OF_FILE = "\x1a"
 _BYTES_TO_DETECT = 4
+LINE_CHARACTERS_MAX = 128 << 20
 
 
 def read_lines(chunks: Iterable[bytes], encoding: str = "utf-8") -> Iterator[str]:
     """Yield each line without its end as soon as it is complete. Give each to ``check_line``.
 
     ``encoding`` applies unless the first bytes show another one. Raise ValueError if UTF-16 or
-    UTF-32 is damaged.
+    UTF-32 is damaged, or if a line is too long: its end may never come.
     """
     unfinished: list[str] = []
-    follows_return = False
+    follows_return, number, characters = False, 1, 0
     for text in filter(None, _decode(iter(chunks), encoding)):
-        *ends, rest = _LINE_END.split(text.removeprefix("\n") if follows_return else text)
+        text = text.removeprefix("\n") if follows_return else text
+        *ends, rest = _LINE_END.split(text) if "\n" in text or "\r" in text else [text]  # faster
         follows_return = text.endswith("\r")
         for end in ends:
             # Files that were joined with cat have a mark at the start of each.
             yield "".join([*unfinished, end]).lstrip(_BYTE_ORDER_MARK)
             unfinished.clear()
         unfinished.append(rest)
+        number, characters = number + len(ends), len(rest) + (0 if ends else characters)
+        if characters > LINE_CHARACTERS_MAX:
+            raise ValueError(
+                f"line {number} is above {LINE_CHARACTERS_MAX >> 20}MiB; write one request on each "
+                "line, or send it with balancer.Client"
+            )
     if last := "".join(unfinished).lstrip(_BYTE_ORDER_MARK).removesuffix(_DOS_END_OF_FILE):
         yield last
 

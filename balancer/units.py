@@ -2,6 +2,8 @@
 
 import re
 
+from balancer.printable_text import quoted
+
 _NUMBER_AND_UNIT = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,25})?) ?([A-Za-z]*)")
 _UNITS_S = {"": 1, "s": 1, "m": 60, "h": 3600}
 _UNITS_BYTES = {
@@ -25,7 +27,7 @@ def parse_duration_s(text: str) -> float:
             return number / 1000
         if unit in _UNITS_S:
             return number * _UNITS_S[unit]
-    raise ValueError(f"{text!r} is not a duration; write it like 30, 30s, 500ms, 5m or 2h")
+    raise ValueError(f"{quoted(text)} is not a duration; write it like 30, 30s, 500ms, 5m or 2h")
 
 
 def parse_size_bytes(text: str) -> int:
@@ -38,7 +40,7 @@ def parse_size_bytes(text: str) -> int:
         size_bytes = number * unit_bytes
         if size_bytes == int(size_bytes):
             return int(size_bytes)
-    raise ValueError(f"{text!r} is not a size; write it like 1000000, 64 KiB, 16MiB or 1GiB")
+    raise ValueError(f"{quoted(text)} is not a size; write it like 1000000, 64 KiB, 16MiB or 1GiB")
 
 
 def format_duration_s(duration_s: float) -> str:

@@ -1,14 +1,16 @@
 """Create the payload from JSON, a file or a size. It is packed once and used for all requests."""
 
 import json
-from pathlib import Path
+import os
 from typing import Any
 
 from balancer.config.value_types import SIZE
-from balancer.units import parse_size_bytes
+from balancer.printable_text import excerpt, quoted
+from balancer.units import format_size_bytes, parse_size_bytes
 from balancer.wire.client_request import encode_payload
 
 REQUEST_DEFAULT = "hello"
+PIPE_BYTES_MAX = 128 << 20
 
 
 def from_json(text: str) -> bytes:
@@ -16,8 +18,8 @@ def from_json(text: str) -> bytes:
     try:
         value = json.loads(text)
     except (ValueError, RecursionError) as error:
-        quoted = json.dumps(text)
-        raise ValueError(f"{text!r} is not JSON ({error}); a text is written '{quoted}'") from error
+        fix = f"a text is written '{excerpt(json.dumps(text))}'"
+        raise ValueError(f"{quoted(text)} is not JSON ({error}); {fix}") from error
     return _packed(value, text)
 
 
@@ -26,12 +28,11 @@ def from_file_or_size(text: str) -> bytes:
     if _is_size(text):
         return _packed(bytes(SIZE.read(text)), text)
     try:
-        content = Path(text).read_bytes()
+        content = _read(text)
     except (OSError, ValueError) as error:
         why = getattr(error, "strerror", None) or error
-        raise ValueError(f"{text!r} is neither a size like 10KiB nor a readable file: {why}") from (
-            error
-        )
+        problem = f"{quoted(text)} is neither a size like 10KiB nor a readable file: {why}"
+        raise ValueError(problem) from error
     if not text.endswith(".json"):
         return _packed(content, text)
     try:
@@ -42,6 +43,15 @@ def from_file_or_size(text: str) -> bytes:
 
 def default_payload() -> bytes:
     return _packed(REQUEST_DEFAULT, REQUEST_DEFAULT)
+
+
+def _read(path: str) -> bytes:
+    """Return the content of a file. A pipe or a device has a limit, because it may never end."""
+    with open(path, "rb") as file:
+        content = file.read(-1 if os.path.isfile(path) else PIPE_BYTES_MAX)
+        if file.read(1):
+            raise ValueError(f"it is above {format_size_bytes(PIPE_BYTES_MAX)}; use a regular file")
+    return content
 
 
 def _is_size(text: str) -> bool:
@@ -56,4 +66,4 @@ def _packed(value: Any, text: str) -> bytes:
     try:
         return encode_payload(value)
     except (TypeError, ValueError, OverflowError) as error:
-        raise ValueError(f"msgpack cannot carry {text!r}: {error}") from error
+        raise ValueError(f"msgpack cannot carry {quoted(text)}: {error}") from error

@@ -14,7 +14,7 @@ from balancer.config.option_record import Option
 from balancer.config.options import OPTIONS
 from balancer.config.pools import POOL_KEYS
 from balancer.config.value_types import SWITCH
-from balancer.printable_text import printable_line
+from balancer.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, short_message
 
 VERSION = "0.1.0"
 OK, FAILED, BAD_CONFIGURATION, INTERRUPTED = 0, 1, 2, 130
@@ -76,7 +76,7 @@ class Done(Exception):
 
 def fail(text: str, code: int) -> int:
     """Print an error in one line and return ``code``."""
-    print(f"{PROGRAM}: error: {printable_line(text)}", file=sys.stderr)
+    print(f"{PROGRAM}: error: {short_message(text)}", file=sys.stderr)
     return code
 
 
@@ -173,7 +173,7 @@ class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         stray = re.fullmatch("unrecognized arguments: ([^-]\\S*)", message)
         hint = f"; did you mean --name {stray[1]}?" if stray else ""
-        raise ConfigError(f"{message}{hint} (see {PROGRAM} --help)")
+        raise ConfigError(f"{excerpt(message, PATH_CHARACTERS_MAX)}{hint} (see {PROGRAM} --help)")
 
 
 class _HelpFormatter(argparse.RawDescriptionHelpFormatter):
@@ -197,7 +197,7 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
             hint = "; write --bind tcp://HOST:PORT for ZeroMQ clients, or --http HOST:PORT"
         elif name.startswith(("health", "ready", "metrics")):
             hint = "; --dashboard HOST:PORT serves /healthz, /readyz and /metrics"
-        raise ConfigError(f"unknown option {flag!r}{hint} (see {PROGRAM} --help)")
+        raise ConfigError(f"unknown option {quoted(flag)}{hint} (see {PROGRAM} --help)")
 
 
 def _refuse_stray_word(word: str) -> None:
@@ -207,7 +207,7 @@ def _refuse_stray_word(word: str) -> None:
         # A first letter is rarely mistyped, and 'atop' must not become 'stop'.
         hint = _nearest(word, [command for command in COMMANDS if command[:1] == word[:1]])
         raise ConfigError(
-            f"{word!r} is neither a command nor a handler (module:attribute)"
+            f"{quoted(word)} is neither a command nor a handler (module:attribute)"
             f"{_equivalent(word) or hint or ', for example workers.demo:server1'}"
         )
 

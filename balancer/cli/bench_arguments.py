@@ -10,6 +10,7 @@ from balancer.bench.schedule import CONCURRENCY_DEFAULT, Plan
 from balancer.cli.arguments import parse_command
 from balancer.config.checked_values import ConfigError
 from balancer.config.value_types import ADDRESS, COUNT, DURATION, duration
+from balancer.printable_text import quoted
 
 RATE_MAX_PER_S = 1_000_000.0
 KILL_EVERY_MIN_S = 0.1
@@ -112,7 +113,7 @@ def _read_rate(text: str) -> float:
         rate_per_s = math.nan
     if not 0 < rate_per_s <= RATE_MAX_PER_S:
         raise ValueError(
-            f"{text!r} is not a rate; write requests per second, like 100 or 0.5, "
+            f"{quoted(text)} is not a rate; write requests per second, like 100 or 0.5, "
             f"at most {RATE_MAX_PER_S:.0f}"
         )
     return rate_per_s

@@ -7,6 +7,7 @@ from typing import Any
 
 from balancer.config.cluster import load_name_and_directory
 from balancer.control.discovery import look_first_in
+from balancer.printable_text import quoted
 
 
 def select_cluster(flags: Mapping[str, str], environ: Mapping[str, str]) -> str:
@@ -29,7 +30,7 @@ def add_json(parser: argparse.ArgumentParser) -> None:
 
 def count(text: str) -> int:
     if not text.isdecimal() or int(text) > 1_000_000:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number of them: write it like 4")
+        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number of them: write it like 4")
     return int(text)
 
 

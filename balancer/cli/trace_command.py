@@ -8,7 +8,7 @@ from balancer.cli.arguments import FAILED, OK, fail
 from balancer.cli.events_command import time_of_day
 from balancer.cli.shared_options import add_json, add_last, print_json
 from balancer.control.queries import ask
-from balancer.printable_text import printable_line
+from balancer.printable_text import printable_line, quoted
 
 LAST_TRACES = 20
 TRACES_MAX = 100
@@ -36,7 +36,7 @@ def show_traces(name: str, words: Mapping[str, Any], as_json: bool) -> int:
     elif traces:
         print("\n".join(line for trace in traces for line in format_trace(trace)), flush=True)
     if not traces and "request" in words:
-        return fail(f"no request {words['request']!r} among the latest: see 'trace'", FAILED)
+        return fail(f"no request {quoted(words['request'])} among the latest: see 'trace'", FAILED)
     return OK
 
 

@@ -3,6 +3,8 @@
 import random
 from collections.abc import Sequence
 
+from balancer.printable_text import quoted
+
 TIMEOUT_S = 2.5
 """A connection without a handshake after this time is closed, whatever its monitor reports."""
 PAUSE_MIN_S = 0.02
@@ -75,7 +77,7 @@ def _as_list(address: str | Sequence[str]) -> list[str]:
     if isinstance(address, str):
         return [address]
     if not isinstance(address, Sequence) or not all(isinstance(one, str) for one in address):
-        raise TypeError(f"cannot connect to {address!r}: {HINT}")
+        raise TypeError(f"cannot connect to {quoted(address)}: {HINT}")
     if not address:
         raise ValueError(f"no address to connect to: {HINT}")
     return list(address)

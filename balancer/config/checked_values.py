@@ -3,10 +3,14 @@
 from typing import Any
 
 from balancer.config.value_types import SWITCH, ValueType
+from balancer.printable_text import quoted, short_message
 
 
 class ConfigError(ValueError):
     """The configuration cannot work. The text is one line that says the fix."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(short_message(text))
 
 
 def read_value(kind: ValueType, value: object, source: str) -> Any:
@@ -20,7 +24,8 @@ def read_value(kind: ValueType, value: object, source: str) -> Any:
     try:
         return kind.read(str(value))
     except ValueError as error:
-        raise ConfigError(f"{source}: {error}") from error
+        problem = str(error).replace(repr(str(value)), quoted(str(value)))
+        raise ConfigError(f"{source}: {problem}") from None
 
 
 def read_all(kind: ValueType, values: object, source: str) -> tuple[Any, ...]:

@@ -9,7 +9,11 @@ from balancer.config.misspelt_names import check_keys, check_variables
 from balancer.config.options import OPTIONS
 from balancer.config.pools import POOL_KEYS, read_pool
 from balancer.config.value_types import HANDLER
+from balancer.printable_text import PATH_CHARACTERS_MAX, excerpt
 from balancer.saved_text import check_line, lookalike_hint, read_lines
+from balancer.units import format_size_bytes
+
+FILE_BYTES_MAX = 4 << 20
 
 
 class File(NamedTuple):
@@ -75,11 +79,17 @@ def _parse_file(path: str) -> dict[str, Any]:
 def _read_lines(path: str) -> list[str]:
     try:
         with open(path, "rb") as file:
-            lines = list(read_lines([file.read()]))
+            data = file.read(FILE_BYTES_MAX + 1)
+        if len(data) > FILE_BYTES_MAX:
+            limit = format_size_bytes(FILE_BYTES_MAX)
+            raise ValueError(f"it is above {limit}; give the path of the configuration file")
+        lines = list(read_lines([data]))
         for number, line in enumerate(lines, 1):
             check_line(line, number)
     except OSError as error:
-        raise ConfigError(f"cannot read {path}: {error.strerror}") from error
+        raise ConfigError(
+            f"cannot read {excerpt(path, PATH_CHARACTERS_MAX)}: {error.strerror}"
+        ) from error
     except ValueError as error:
         raise ConfigError(f"{path} is not TOML: {error}") from error
     return lines

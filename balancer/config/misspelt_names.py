@@ -6,6 +6,7 @@ from typing import Any
 from balancer.config.checked_values import ConfigError
 from balancer.config.option_record import VARIABLE_PREFIX
 from balancer.config.options import OPTIONS
+from balancer.printable_text import quoted
 
 _VARIABLES = {option.variable for option in OPTIONS} | {"CLUSTER_HANDLERS"}
 _ALMOST = 0.8
@@ -21,7 +22,7 @@ def check_keys(source: str, table: Mapping[str, Any], known: Sequence[str]) -> N
             hint = (
                 f"the nearest is {nearest[0]!r}" if nearest else f"write one of {', '.join(known)}"
             )
-            raise ConfigError(f"{source}: unknown option {key!r}; {hint}")
+            raise ConfigError(f"{source}: unknown option {quoted(key)}; {hint}")
 
 
 def check_variables(environ: Mapping[str, str]) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from balancer.config.checked_values import ConfigError
 from balancer.config.misspelt_names import check_keys
+from balancer.printable_text import quoted
 
 Variables = tuple[tuple[str, str], ...]
 """The names and values of environment variables."""
@@ -37,7 +38,9 @@ def read_workers(tables: object, source: str) -> tuple[Variables, ...]:
 
 def _read_variable(name: object, value: object, source: str) -> tuple[str, str]:
     if not isinstance(name, str) or not re.fullmatch(r"[A-Za-z0-9_.-]+", name):
-        raise ConfigError(f"{source}: {name!r} is not a name; write the characters A-Z a-z 0-9 _")
+        raise ConfigError(
+            f"{source}: {quoted(name)} is not a name; write the characters A-Z a-z 0-9 _"
+        )
     if name == "WORKER_NUMBER":
         raise ConfigError(f"{source}: the cluster sets WORKER_NUMBER; choose another name")
     if isinstance(value, list | tuple):

@@ -5,6 +5,7 @@ from typing import Any
 from starlette.requests import Request
 
 from balancer.http_gateway.json_responses import Refusal
+from balancer.printable_text import quoted
 from balancer.units import parse_duration_s
 
 PRIORITIES = {"0": 0, "1": 1, "2": 2}
@@ -64,7 +65,7 @@ def _seconds(headers: RawHeaders, name: str, max_s: float) -> float | None:
     except ValueError:
         seconds = 0.0
     if not seconds > 0:
-        raise Refusal(400, f"{name}: {text!r} is not a duration; write it like 5s or 500ms")
+        raise Refusal(400, f"{name}: {quoted(text)} is not a duration; write it like 5s or 500ms")
     return min(seconds, max_s)
 
 
@@ -73,5 +74,6 @@ def _choice(headers: RawHeaders, name: str, choices: dict[str, Any]) -> Any:
     if text is None:
         return None
     if text not in choices:
-        raise Refusal(400, f"{name}: {text!r} is not a choice; write {' or '.join(choices)}")
+        fix = f"write {' or '.join(choices)}"
+        raise Refusal(400, f"{name}: {quoted(text)} is not a choice; {fix}")
     return choices[text]

@@ -4,6 +4,8 @@ import os
 import ssl
 from contextlib import suppress
 
+FILE_BYTES_MAX = 1 << 20
+
 
 class Certificate:
     """A certificate chain and its private key, in PEM files that may change."""
@@ -15,6 +17,8 @@ class Certificate:
             if not os.path.isfile(path) or not os.access(path, os.R_OK):
                 shown = "PEM text" if "-----BEGIN" in path else path  # it may be the private key
                 raise ValueError(f"cannot read {shown}: give {flag} the path of a PEM file")
+            if os.path.getsize(path) > FILE_BYTES_MAX:
+                raise ValueError(f"{path} is too large: give {flag} the path of a PEM file")
         self._version = self._read_version()
         self.context = self._load()
 

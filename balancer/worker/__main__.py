@@ -24,6 +24,7 @@ import zmq
 
 from balancer import parent_death
 from balancer.memory_allocator import keep_freed_memory
+from balancer.printable_text import quoted
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_UNKNOWN_HANDLER
 from balancer.worker.handler import Handler, load
@@ -258,7 +259,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--launcher-pid", type=int, metavar="P", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.bind is not None and (problem := _address_problem(options.bind, options.key)):
-        parser.error(f"argument --bind: {options.bind!r} {problem}")
+        parser.error(f"argument --bind: {quoted(options.bind)} {problem}")
     return options
 
 
