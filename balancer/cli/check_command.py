@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, OK
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
-from balancer.printable_text import printable_block, printable_line
+from balancer.printable_text import printable_block, printable_line, short_message
 
 if TYPE_CHECKING:
     from balancer.launcher.handler_check import CheckResult
@@ -22,7 +22,7 @@ def check_handlers(config: Config) -> int:
     lines |= {pool.name: _static_line(pool) for pool in config.pools if not pool.handler}
     width = max(map(len, lines))
     for name, line in lines.items():
-        print(printable_line(f"{name:<{width}}  {line}"), flush=True)
+        print(short_message(f"{name:<{width}}  {line}"), flush=True)
     # Two handlers of one module fail with the same traceback.
     for trace in dict.fromkeys(result.traceback for result in results if result.traceback):
         print(printable_block(trace), file=sys.stderr)

@@ -8,6 +8,7 @@ from typing import Any, ClassVar, Generic, TypedDict, TypeVar
 
 from balancer.client.error_replies import lost_reply
 from balancer.client.reconnect_policy import losses_max
+from balancer.printable_text import quoted
 from balancer.values.payloads import pack_value, unpack_typed
 from balancer.values.unsendable import Unsendable
 from balancer.wire import client_request, encoding
@@ -113,9 +114,9 @@ class Request:
             try_timeout = checked_seconds("try_timeout", try_timeout)
         for name, text in (("route", route), ("key", key)):
             if text is not None and not isinstance(text, str):
-                raise TypeError(f"{name} must be a str, not {text!r}")
+                raise TypeError(f"{name} must be a str, not {quoted(text)}")
         if priority is not None and (type(priority) is not int or priority not in PRIORITIES):
-            raise ValueError(f"priority must be 0 (served first), 1 or 2, not {priority!r}")
+            raise ValueError(f"priority must be 0 (served first), 1 or 2, not {quoted(priority)}")
         try:
             packed = pack_value(payload)
         except Unsendable as error:
@@ -291,7 +292,7 @@ def checked_seconds(name: str, value: Any) -> float:
     """Return the value of a timeout, at most SECONDS_MAX. Infinity means forever. Raise TypeError
     or ValueError if it is not a positive number of seconds."""
     if isinstance(value, bool) or not isinstance(value, int | float):
-        raise TypeError(f"{name} must be a number of seconds, not {value!r}")
+        raise TypeError(f"{name} must be a number of seconds, not {quoted(value)}")
     if not value > 0:
         raise ValueError(f"{name} must be a positive number of seconds, not {value}")
     return min(value, SECONDS_MAX)

@@ -10,12 +10,12 @@ import sys
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NoReturn
 
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, Client
 from balancer.client.key_arguments import add_key_options
 from balancer.client.reply_text import body_text, json_text, reply_details, reply_json
-from balancer.printable_text import printable_block
+from balancer.printable_text import excerpt, printable_block, printable_line, quoted, short_message
 from balancer.saved_text import check_line, lookalike_hint, read_lines
 from balancer.units import format_duration_s, parse_duration_s
 from balancer.wire.reply import Reply
@@ -48,7 +48,8 @@ class Style:
         except (ValueError, RecursionError) as error:
             at = getattr(error, "pos", len(text))
             hint = lookalike_hint(text[at : at + 1]) or "; write each value on one line"
-            raise ValueError(f"{printable_block(text)} is not JSON: {error}{hint}") from error
+            shown = printable_line(excerpt(text))
+            raise ValueError(f"{shown} is not JSON: {error}{hint}") from error
 
     def answer(self, reply: Reply) -> str:
         """Return the text to print for a reply: its body, or its error if it has none."""
@@ -67,7 +68,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options, unknown = parser.parse_known_args(arguments)
     if unknown:
         fix = "select the cluster with --connect ADDRESS, and write the requests last"
-        parser.error(f"unrecognized arguments: {' '.join(unknown)}; {fix}")
+        parser.error(f"unrecognized arguments: {excerpt(' '.join(unknown))}; {fix}")
     style = Style(options.json, options.verbose, options.route, options.session_key)
     _accept_any_text()
     try:
@@ -172,8 +173,13 @@ def _message_if_slow() -> Iterator[None]:
 # --- arguments ----------------------------------------------------------------------------------
 
 
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        super().error(short_message(message))
+
+
 def _parser(environ: Mapping[str, str]) -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = _Parser(
         prog="python -m balancer.client",
         description="Send requests to a running cluster and print the replies.",
         epilog="Without a REQUEST, each line of the standard input is sent as one request. "
@@ -215,7 +221,7 @@ def _timeout_s(text: str) -> float:
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
     if timeout_s <= 0:
-        raise argparse.ArgumentTypeError(f"the timeout must be longer than 0, not {text!r}")
+        raise argparse.ArgumentTypeError(f"the timeout must be longer than 0, not {quoted(text)}")
     return timeout_s
 
 

@@ -9,6 +9,7 @@ from balancer.client.dealer import Dealer
 from balancer.client.error_replies import describe_refusals
 from balancer.client.reconnect_policy import HINT, ReconnectPolicy
 from balancer.client.sockets import Sockets
+from balancer.printable_text import PATH_CHARACTERS_MAX, excerpt
 
 KeyPath = str | os.PathLike[str] | None
 KEY_CHECK_INTERVAL_S = 1.0
@@ -44,8 +45,9 @@ class Dialer:
             return self._open(self.policy.next_address(now))
         except zmq.ZMQError as error:
             self.sockets.end()
-            names = " or ".join(self.policy.addresses)
-            raise ValueError(f"cannot connect to {names} ({error.strerror}): {HINT}") from error
+            names = excerpt(" or ".join(self.policy.addresses), PATH_CHARACTERS_MAX)
+            why = excerpt(str(error.strerror))  # it repeats the address
+            raise ValueError(f"cannot connect to {names} ({why}): {HINT}") from error
 
     def open_next(self, now: float) -> Dealer | None:
         """Start to connect again. Return None if that must be tried later."""

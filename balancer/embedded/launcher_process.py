@@ -17,6 +17,7 @@ from typing import IO, Any, Protocol
 from balancer.config.cluster import Config, to_json
 from balancer.errors import ClusterFailed
 from balancer.launcher.child_process import python
+from balancer.printable_text import marked_lines, printable_block
 
 LOG = logging.getLogger("balancer")
 KILL_GRACE_S = 5.0
@@ -175,6 +176,7 @@ def _pass_on(record: dict[str, Any]) -> None:
     if record.get("output"):
         print(text.removeprefix("| "), file=sys.stderr)
     else:
+        text = printable_block("\n".join(marked_lines(text)))
         LOG.log(getattr(logging, record["level"].upper()), "%s: %s", source, text)
 
 

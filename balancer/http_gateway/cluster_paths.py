@@ -9,6 +9,7 @@ from balancer.control.channel import Message
 from balancer.core.pool_settings import NO_ROUTE
 from balancer.core.routes import closeness
 from balancer.http_gateway.json_responses import Refusal
+from balancer.printable_text import excerpt
 
 TIMEOUT_MIN_S = 0.001
 """The header of a request has whole milliseconds."""
@@ -94,7 +95,7 @@ class ClusterPaths:
     def not_found(self, path: str) -> Refusal:
         """Return the error for a path that does not exist."""
         paths = [*self.all()]
-        error = f"there is no {path}; this cluster has {', '.join(paths)}"
+        error = f"there is no {excerpt(path)}; this cluster has {', '.join(paths)}"
         if path.startswith(("/health", "/ready", "/live", "/metrics")):
             error += "; /healthz, /readyz and /metrics are at the address of --dashboard"
         return Refusal(404, error, "no_route", paths=paths)

@@ -6,6 +6,7 @@ import stat
 from collections.abc import Callable
 
 from balancer.command_name import TO_TYPE
+from balancer.printable_text import PATH_CHARACTERS_MAX, excerpt
 
 FORMAT = "curve1"
 SECRETS_MAX = 2
@@ -87,8 +88,9 @@ def _read_text(path: str) -> str:
             raise KeyFileError(
                 f"cannot read the key file ({error.strerror}): give its path, not its content"
             ) from None
+        shown = excerpt(path, PATH_CHARACTERS_MAX)
         raise KeyFileError(
-            f"cannot read the key file {path} ({error.strerror}): copy the file of the cluster "
+            f"cannot read the key file {shown} ({error.strerror}): copy the file of the cluster "
             f"there, or create one with '{KEY_COMMAND}'"
         ) from None
     if mode & (stat.S_IRWXO | stat.S_IWGRP):  # Kubernetes lets a group read its secrets

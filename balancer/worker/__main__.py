@@ -19,12 +19,13 @@ import signal
 import sys
 import time
 from contextlib import closing
+from typing import NoReturn
 
 import zmq
 
 from balancer import parent_death
 from balancer.memory_allocator import keep_freed_memory
-from balancer.printable_text import quoted
+from balancer.printable_text import quoted, short_message
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_UNKNOWN_HANDLER
 from balancer.worker.handler import Handler, load
@@ -231,8 +232,13 @@ def _tie_to_launcher(fd: int | None, pid: int | None) -> None:
         parent_death.watch(fd)
 
 
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        super().error(short_message(message))
+
+
 def _parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(
+    parser = _Parser(
         prog="python -m workers", description="Serve one handler on a REP socket until SIGTERM."
     )
     parser.add_argument("handler", metavar="module:attribute", help="for example workers.demo:echo")

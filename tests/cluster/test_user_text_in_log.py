@@ -6,6 +6,7 @@ import re
 import pytest
 
 import balancer
+from balancer.embedded.launcher_process import _pass_on
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 
 pytestmark = pytest.mark.system
@@ -49,3 +50,8 @@ def test_the_log_of_a_program_gets_no_line_of_a_client(
     lines = [line for line in (caplog.text + capfd.readouterr().err).splitlines() if FORGED in line]
     assert len(lines) >= len(TEXTS)
     assert all(line.isprintable() and not line.startswith(FORGED) for line in lines)
+
+
+def test_a_record_of_several_lines_is_marked_for_logging(caplog: pytest.LogCaptureFixture) -> None:
+    _pass_on({"source": "a-1", "level": "error", "text": f"cannot start:\n{FORGED}\r"})
+    assert caplog.messages == [f"a-1: cannot start:\n| {FORGED}\\u000d"]

@@ -9,13 +9,16 @@ from pathlib import Path
 
 import pytest
 
+from balancer import Client
 from balancer.cli.main import main
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import load
 from balancer.keys.certificate import Certificate
 from balancer.printable_text import MESSAGE_CHARACTERS_MAX, excerpt
 from balancer.saved_text import read_lines
+from tests.client.test_command_arguments import run as run_client
 from tests.client.test_command_line import ROOT
+from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S
 
 LONG = "long word " * 9000
@@ -127,3 +130,31 @@ def test_a_huge_file_is_no_certificate(tmp_path: Path) -> None:
     os.truncate(file, 1 << 26)
     with pytest.raises(ValueError, match="too large: give --tls-cert"):
         Certificate(str(file), str(file))
+
+
+@pytest.mark.parametrize(
+    ("arguments", "stdin", "cause"),
+    [
+        (["--json"], f'{{"a": "{LONG}"', "is not JSON: Expecting ',' delimiter"),
+        (["--json", LONG], "", "is not JSON"),
+        (["--timeout", LONG], "", "is not a duration"),
+        (["--timeout", "0" + " " * 9000], "", "must be longer than 0"),
+        (["--connect", LONG], "", "cannot connect to"),
+        (["--key-file", LONG], "", "cannot read the key file"),
+        ([f"--{WORD}"], "", "unrecognized arguments"),
+        ([f"--json={WORD}"], "", "ignored explicit argument"),
+    ],
+    ids=range(8),
+)
+def test_a_long_text_for_the_client(arguments: list[str], stdin: str, cause: str) -> None:
+    status, _, errors = run_client("--connect", free_address(), *arguments, stdin=stdin)
+    assert status != 0
+    assert cause in errors
+    assert len(errors.splitlines()[-1]) < 600
+
+
+@pytest.mark.parametrize("option", ["route", "key", "priority", "timeout", "try_timeout"])
+def test_a_long_option_of_a_call(option: str) -> None:
+    with Client(free_address()) as client, pytest.raises((TypeError, ValueError)) as raised:
+        client.send(1, **{option: [LONG]})
+    assert len(str(raised.value)) < 200
