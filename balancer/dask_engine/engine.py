@@ -11,6 +11,7 @@ from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.placed_worker import PlacedWorker
 from balancer.dask_engine.placement import Placement
 from balancer.dask_engine.project_code import pack
+from balancer.dask_engine.restart import Restart, RestartFailed
 from balancer.dask_engine.scheduler_watch import SchedulerWatch
 from balancer.launcher.context import BAD_CONFIGURATION
 
@@ -27,6 +28,7 @@ class Engine:
         self._settings = settings
         self._workers: dict[int, PlacedWorker] = {}
         self._pools: dict[str, Placement] = {}
+        self._restarts: list[Restart] = []
         self._watch = SchedulerWatch(
             settings["config"]["on"],
             Path(settings["key"]).read_text(),
@@ -61,7 +63,22 @@ class Engine:
                     pool.update()
             addresses = {name: pool.addresses(number) for name, pool in self._pools.items()}
             self._launcher.send("placed", addresses=addresses, round=number)
+            self._restarts = [one for one in self._restarts if not self._report_if_over(one)]
             await asyncio.sleep(ROUND_S)
+
+    def _report_if_over(self, restart: Restart) -> bool:
+        """Return True, and tell the launcher, if the restart is complete or has failed."""
+        pools = self._pools.values()
+        try:
+            if not restart.is_complete(pools, self._workers.values(), self._watch.hosts):
+                return False
+        except RestartFailed as error:
+            self._launcher.log(f"the restart has failed: {error}", "error")
+            self._launcher.send("restarted", waiter=restart.waiter, error=str(error))
+        else:
+            self._launcher.log(f"the restart of {restart.name or 'all workers'} is complete")
+            self._launcher.send("restarted", waiter=restart.waiter, error="")
+        return True
 
     async def _obey(self, command: Message) -> None:
         match command:
@@ -71,8 +88,15 @@ class Engine:
                     self._pools[worker.pool].on_use(worker, in_use, number)
             case {"op": "scale", "config": config}:
                 self._scale(from_json(config))
-            case {"op": "reload"}:
-                await self._load(command)
+            case {"op": "reload", "waiter": waiter}:
+                if error := await self._load(command):
+                    self._launcher.send("restarted", waiter=waiter, error=error)
+                else:
+                    self._restarts.append(Restart(None, waiter, self._startup_timeout_s))
+            case {"op": "restart", "worker": name, "waiter": waiter}:
+                pool, _, number = name.rpartition("-")
+                self._pools[pool].restart(int(number))
+                self._restarts.append(Restart(name, waiter, self._startup_timeout_s))
             case {"worker": name}:
                 pool, _, number = name.rpartition("-")
                 if found := self._pools[pool].current.get(int(number)):
@@ -82,22 +106,25 @@ class Engine:
                     if worker.address == address:
                         _change(worker, command)
 
-    async def _load(self, settings: Message) -> None:
-        """Pack the code, and have all pools use it."""
-        config = from_json(settings["config"])
+    async def _load(self, settings: Message) -> str:
+        """Pack the code, and have all pools use it. Return the error, or an empty text."""
+        config, trouble = from_json(settings["config"]), ""
+        self._startup_timeout_s = config.startup_timeout_s
         try:
             version = await asyncio.to_thread(pack, config, settings["project"])
         except (OSError, ValueError) as error:
             if not self._pools:
                 self._launcher.fail(f"cannot ship the code: {error}", BAD_CONFIGURATION)
-                return
-            self._launcher.log(f"cannot ship the code, the old code stays: {error}", "error")
+                return str(error)
+            trouble = f"cannot ship the code, the old code stays: {error}"
+            self._launcher.log(trouble, "error")
         else:
             shared = (version, self._watch.hosts, self._workers, self._launcher)
             for pool in config.pools:
                 new = Placement(pool.name, *shared, had_workers=settings["had_workers"])
                 self._pools.setdefault(pool.name, new).use(version)
         self._scale(config)
+        return trouble
 
     def _scale(self, config: Config) -> None:
         for pool in config.pools:
@@ -115,7 +142,7 @@ class Engine:
 def _change(worker: PlacedWorker, command: Message) -> None:
     """Do to one worker what a user or the balancer asks for."""
     match command:
-        case {"op": "restart" | "replace"}:
+        case {"op": "replace"}:
             worker.needs_successor = True
         case {"op": "kill"}:
             worker.send("kill", reason="killed by hand")

@@ -23,6 +23,7 @@ class PlacedWorker:
     id: int = field(default_factory=lambda: next(_ids))
     address: str = ""
     """Empty until it is ready."""
+    started_at: float = field(default_factory=time.monotonic)
     seen_at: float = field(default_factory=time.monotonic)
     """When it was started, got ready, or was last in use by the balancer."""
     is_in_use: bool = False

@@ -33,11 +33,13 @@ class Placement:
         had_workers: bool,
     ) -> None:
         """``hosts`` and ``workers`` (by id) are shared by all pools."""
+        self.name = pool
         self.size = 0
         self.current: dict[int, PlacedWorker] = {}
         """The ready worker of each slot number."""
+        self.failures: dict[int, tuple[float, str]] = {}
+        """By slot number: the start and the error of the latest worker that had no host left."""
         self._starting: dict[int, PlacedWorker] = {}
-        self._pool = pool
         self._hosts = hosts
         self._workers = workers
         self._launcher = launcher
@@ -52,6 +54,13 @@ class Placement:
         self._version = version
         self._failed_at.clear()
         self._logged_errors.clear()
+
+    def restart(self, number: int) -> None:
+        """Replace the worker of this slot, and also one that is starting there."""
+        for slots in (self.current, self._starting):
+            if number in slots:
+                slots[number].needs_successor = True
+        self._failed_at.clear()
 
     def addresses(self, round_number: int) -> list[str]:
         """Return the address of each slot for the balancer; empty where no worker is ready."""
@@ -121,7 +130,7 @@ class Placement:
     def _start(self, number: int) -> None:
         host = self._best_host(self._load(without=number))
         if host is not None:
-            worker = PlacedWorker(self._pool, number, host, self._version)
+            worker = PlacedWorker(self.name, number, host, self._version)
             self._starting[number] = self._workers[worker.id] = worker
             host.ship(self._version, {one.version.id for one in self._workers.values()})
             worker.start()
@@ -135,8 +144,8 @@ class Placement:
             worker.seen_at = now
         elif self.current.get(worker.number) is worker:
             if now - worker.seen_at > UNREACHED_MAX_S:
-                self._failed_at[worker.host] = now
                 reason = f"the balancer cannot reach {worker.address}: frozen, or behind a firewall"
+                self._record_failure(worker, reason)
                 worker.send("kill", reason=reason)
         elif worker not in self._starting.values() and worker.listed_in_round < round_number:
             worker.stop()
@@ -163,7 +172,7 @@ class Placement:
         self._failed_at.pop(worker.host, None)
         if self._proven is not self._version:
             self._proven = worker.version
-        self._launcher.send("routes", pool=self._pool, routes=report.get("routes", "").split())
+        self._launcher.send("routes", pool=self.name, routes=report.get("routes", "").split())
         text = f"ready after {took_ms:.0f} ms (pid {report['pid']}) at {worker.address}"
         self._log(worker, text, "info", "ready")
 
@@ -180,16 +189,23 @@ class Placement:
 
     def _on_failed_start(self, worker: PlacedWorker, error: str) -> None:
         """Give a version up that has failed on every host and never worked."""
-        self._failed_at[worker.host] = time.monotonic()
-        if self._proven is self._version or not all(one in self._failed_at for one in self._hosts):
+        if not self._record_failure(worker, error) or self._proven is self._version:
             return
         if self._proven is None:
             exit_code = BAD_CONFIGURATION if worker.has_unknown_handler else POOL_FAILED
-            text = f"no worker of pool '{self._pool}' could start on Dask: {error}"
+            text = f"no worker of pool '{self.name}' could start on Dask: {error}"
             self._launcher.fail(text, exit_code)
         else:
-            self._launcher.log(f"pool '{self._pool}' keeps its old code: {error}", "error")
+            self._launcher.log(f"pool '{self.name}' keeps its old code: {error}", "error")
             self.use(self._proven)
+
+    def _record_failure(self, worker: PlacedWorker, error: str) -> bool:
+        """Pause the worker's host. Return True if all hosts have failed."""
+        self._failed_at[worker.host] = time.monotonic()
+        have_all_failed = all(host in self._failed_at for host in self._hosts)
+        if have_all_failed:
+            self.failures[worker.number] = worker.started_at, error
+        return have_all_failed
 
     def _log_once(self, worker: PlacedWorker, error: str) -> None:
         text = f"cannot start on Dask worker {worker.host.address}:\n{error}"

@@ -2,10 +2,12 @@
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from distributed import Client
+from distributed.scheduler import NoValidWorkerError, NoWorkerError
 
 from balancer.control.channel import Message
 from balancer.dask_engine.host import Host
@@ -15,6 +17,8 @@ from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
 TIMEOUT_S = 5.0
 POLL_S = 0.5
 RETRY_S = 5.0
+_KEEP_AWAKE = "failover_cluster_is_running"
+"""The name of a task in Dask's dashboard, and of the resource that it waits for."""
 
 
 class SchedulerWatch:
@@ -43,7 +47,8 @@ class SchedulerWatch:
         self._is_closed = False
 
     async def run(self) -> None:
-        """Follow the scheduler. The workers go on while it does not answer."""
+        """Follow the scheduler. The workers go on while it is frozen or out of reach from here.
+        If it ends, Dask closes its workers, and ours end with them."""
         while True:
             try:
                 await self._follow()
@@ -67,12 +72,37 @@ class SchedulerWatch:
         try:
             await asyncio.wait_for(client, 2 * TIMEOUT_S)
             self._had_scheduler = True
-            while True:
-                self._connect(client, await asyncio.wait_for(client.nthreads(), TIMEOUT_S))
-                await asyncio.sleep(POLL_S)
+            keeping_awake = asyncio.create_task(self._keep_awake(client))
+            try:
+                while True:
+                    self._connect(client, await asyncio.wait_for(client.nthreads(), TIMEOUT_S))
+                    await asyncio.sleep(POLL_S)
+            finally:
+                keeping_awake.cancel()
         finally:
             with contextlib.suppress(Exception):
                 await asyncio.wait_for(client.close(), POLL_S)
+
+    async def _keep_awake(self, client: Any) -> None:
+        """Keep one task waiting for a resource that no Dask worker has. A scheduler with a waiting
+        task is not idle, and it forgets the task when this client disconnects."""
+        try:
+            while True:
+                key = f"{_KEEP_AWAKE}-{os.urandom(16).hex()}"
+                task = client.submit(int, key=key, resources={_KEEP_AWAKE: 1})
+                while not task.done():
+                    await asyncio.sleep(POLL_S)
+                # Dask cancels the task at a restart, and fails it after its no-workers-timeout.
+                if task.status == "error":
+                    with contextlib.suppress(NoValidWorkerError, NoWorkerError):
+                        await task
+                await asyncio.sleep(POLL_S)
+        except Exception as error:  # it may come from the scheduler
+            self._launcher.log(
+                f"the scheduler takes no task from here ({_describe(error)}), so an idle timeout "
+                "would end it: install its version of Dask on this machine",
+                "warning",
+            )
 
     def _connect(self, client: Any, threads: Mapping[str, int]) -> None:
         text = f"the scheduler has {len(threads)} Dask worker{'s' * (len(threads) != 1)}"

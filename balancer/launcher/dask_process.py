@@ -36,6 +36,8 @@ class DaskProcess(HelperProcess):
         self._supervisor = supervisor
         self._fail = fail
         self._had_workers = False
+        self._restart_errors: dict[float, str | None] = {}
+        """The result for each command that waits for a restart; None while it is under way."""
         self._kill_alarm = Alarm(context.loop)
         if self._is_wanted:
             create_key_file(str(context.worker_key))
@@ -45,6 +47,7 @@ class DaskProcess(HelperProcess):
         if self._is_wanted:
             super().start()
             self._kill_alarm.cancel()
+            self._restart_errors.clear()  # the new process is asked again
             self._send_config("start")
 
     def scale(self, config: Config) -> None:
@@ -53,11 +56,26 @@ class DaskProcess(HelperProcess):
         self._supervisor.reconfigure_balancer()
         self._send_config("scale")
 
-    def reload(self, config: Config) -> None:
+    def reload(self, config: Config, waiter: float | None = None) -> None:
         """Ship the code again, and replace the workers, one at a time in each pool."""
         self._context.config = config
         self._supervisor.reconfigure_balancer()
-        self._send_config("reload")
+        self._send_config("reload", waiter)
+
+    def restart(self, worker: str | None, waiter: float | None = None) -> None:
+        """Replace one worker, with the code that was shipped last, or all, with new code."""
+        if worker is None:
+            self.reload(self._context.config, waiter)
+        else:
+            self.send({"op": "restart", "worker": worker, "waiter": waiter})
+
+    def poll_restart(self, worker: str | None, waiter: float) -> str | None:
+        """Begin a restart at the first call of a waiter. Return None while it is under way, then
+        its error or an empty text."""
+        if waiter not in self._restart_errors:
+            self._restart_errors[waiter] = None
+            self.restart(worker, waiter)
+        return None if self._restart_errors[waiter] is None else self._restart_errors.pop(waiter)
 
     def send(self, message: Message) -> None:
         """Send a message to the process, or drop it if there is none."""
@@ -70,7 +88,7 @@ class DaskProcess(HelperProcess):
         self.send({"op": "stop"})
         self._kill_alarm.set(self._context.config.stop_grace_s + STOP_MARGIN_S, super().stop)
 
-    def _send_config(self, op: str) -> None:
+    def _send_config(self, op: str, waiter: float | None = None) -> None:
         release = self._context.release()
         self.send(
             {
@@ -79,6 +97,7 @@ class DaskProcess(HelperProcess):
                 "key": self._context.worker_key,
                 "project": release.directory if release else os.curdir,
                 "had_workers": self._had_workers,
+                "waiter": waiter,
             }
         )
 
@@ -92,6 +111,8 @@ class DaskProcess(HelperProcess):
                     self._had_workers |= any(map(any, addresses.values()))
                     self._supervisor.reconfigure_balancer()
                 self._context.send_to_balancer({"op": "in_use", "round": number})
+            case {"op": "restarted", "waiter": float(waiter), "error": error}:
+                self._restart_errors[waiter] = error
             case {"op": "routes", "pool": pool, "routes": routes}:
                 self._supervisor.on_routes(pool, tuple(routes))
             case {"op": "log", "source": source, "text": text, "level": level}:

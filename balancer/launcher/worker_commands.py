@@ -95,6 +95,11 @@ class Operations:
     def restart_older(self, worker: str | None, since: float) -> bool:
         """Restart the workers without a process that started after ``since``. Return True when
         no older process is left. Refuse to go on if a new one could not start."""
+        if self._context.config.on is not None:
+            self._check_on_engine(worker)
+            if error := self._dask.poll_restart(worker, since):
+                raise CommandRefused(error)
+            return error is not None
         slots = self._slots_to_restart(worker)
         outdated = [slot for slot in slots if not slot.processes.serves_since(since)]
         for slot in outdated:
@@ -107,34 +112,30 @@ class Operations:
 
     def _slots_to_restart(self, worker: str | None) -> list[WorkerSlot]:
         self._refuse_at_the_end()
-        if self._context.config.on is not None:
-            raise CommandRefused("--wait does not work with --on: omit it, and read 'events'")
         named = list(self._supervisor) if worker is None else [self._slot(worker)]
         if slots := [slot for slot in named if not slot.is_drained and not slot.is_retired]:
             return slots
         raise CommandRefused(_ALL_DRAINED if named else _ONLY_ENDPOINTS)
 
     def _restart_on_engine(self, worker: str | None) -> CommandResult:
-        config = self._context.config
+        self._check_on_engine(worker)
+        self._dask.restart(worker)
         if worker is not None:
-            self._send_to_engine("restart", worker)
             return CommandResult(f"{worker} is replaced once its successor is ready")
-        self._refuse_at_the_end()
-        self._dask.reload(config)
-        number = sum(pool.workers for pool in config.pools)
+        number = sum(pool.workers for pool in self._context.config.pools)
         return CommandResult(f"{_workers(number)} to be replaced, one at a time in each pool")
 
-    def _send_to_engine(self, op: str, worker: str) -> None:
+    def _check_on_engine(self, worker: str | None) -> None:
         self._refuse_at_the_end()
         known = [slot for pool in self._context.config.pools for slot in pool.slots]
-        if worker not in known:
+        if worker is not None and worker not in known:
             raise CommandRefused(f"there is no worker '{worker}' here, but {', '.join(known)}")
-        self._dask.send({"op": op, "worker": worker})
 
     def kill(self, worker: str) -> CommandResult:
         """Kill the worker's process, as ``kill -9`` would."""
         if self._context.config.on is not None:
-            self._send_to_engine("kill", worker)
+            self._check_on_engine(worker)
+            self._dask.send({"op": "kill", "worker": worker})
             return CommandResult(f"{worker} is killed")
         slot = self._slot(worker)
         # The current process comes first. A drained worker may have one that has not finished.

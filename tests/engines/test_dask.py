@@ -1,5 +1,6 @@
 """``--on`` with a real Dask scheduler and one Dask worker, on loopback."""
 
+import os
 import shutil
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -7,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from balancer.dask_engine.project_code import CODE_BYTES_MAX
 from balancer.keys.key_file import create_key_file, read_secrets
 from tests.cluster import jobs
 from tests.engines.dask_commands import runs_handler, scheduler_command, worker_command
@@ -21,12 +23,12 @@ pytestmark = pytest.mark.system
 
 
 @contextmanager
-def dask_cluster(folder, *worker_options):
+def dask_cluster(folder, *worker_options, **options):
     port, log = free_port(), folder / "log"
     worker = [*worker_command("127.0.0.1", f"127.0.0.1:{port}", folder), *worker_options]
     with log.open("w") as output, ExitStack() as stack:
         for command in (scheduler_command("127.0.0.1", port), worker):
-            process = stack.enter_context(running(command, cwd=folder, stderr=output))
+            process = stack.enter_context(running(command, cwd=folder, stderr=output, **options))
         wait_until(lambda: "Registered to" in log.read_text())
         yield SimpleNamespace(on=f"dask://127.0.0.1:{port}", folder=folder, pid=process.pid)
 
@@ -98,7 +100,9 @@ def test_restart_ships_new_code_and_workers_return_with_the_last_good_code(dask,
     cluster = Cluster("jobs:work", "--on", dask.on, "-w", "1", cwd=project)
     with cluster, asker(cluster.address) as client:
         (project / "jobs.py").write_text("import no_such_package")
-        command_here("restart", "--name", cluster.name)
+        failed = command_here("restart", "--wait", "--name", cluster.name)
+        assert failed.returncode == 1
+        assert "work-1 starts on no Dask worker (ModuleNotFoundError" in failed.stderr
         cluster.wait_for_log("keeps its old code")
         client.ask({"do": "spin"}, try_timeout_ms=200, once=True)
         cluster.wait_for_log("hung in request")
@@ -106,7 +110,61 @@ def test_restart_ships_new_code_and_workers_return_with_the_last_good_code(dask,
         assert client.ask({}, timeout_ms=300_000).status == 200
         (project / "jobs.py").write_text("def work(request): return 'new'")
         command_here("restart", "--name", cluster.name)
-        wait_until(lambda: client.ask({}, timeout_ms=300_000).body == "new")
+        cluster.wait_for_log("the restart of all workers is complete")
+        assert client.ask({}, timeout_ms=300_000).body == "new"
+
+
+def test_restart_waits_until_the_old_workers_have_ended(dask, project):
+    with Cluster("jobs:work", "--on", dask.on, "-w", "2", cwd=project) as cluster:
+        cluster.wait_for_workers(2)
+        for worker, kept in [([], 0), (["work-2"], 1)]:
+            old = processes(dask)
+            assert (
+                command_here("restart", *worker, "--wait", "--name", cluster.name).returncode == 0
+            )
+            assert (len(processes(dask)), len(old & processes(dask))) == (2, kept)
+        unknown = command_here("restart", "work-3", "--wait", "--name", cluster.name)
+        assert "there is no worker 'work-3'" in unknown.stderr
+
+
+def test_restart_fails_if_the_code_is_not_shipped_or_good_code_starts_no_more(dask, project):
+    (project / "model").touch()
+    (project / "jobs.py").write_text(f"open({str(project / 'model')!r}); work = lambda _: 1")
+    with Cluster("jobs:work", "--on", dask.on, "-w", "1", cwd=project) as cluster:
+        old = processes(dask)
+        (project / "model").unlink()
+        with (project / "large.py").open("w") as large:
+            large.truncate(CODE_BYTES_MAX + 1)
+        for worker, cause in [([], "cannot ship the code"), (["work-1"], "FileNotFoundError")]:
+            failed = command_here("restart", *worker, "--wait", "--name", cluster.name)
+            assert failed.returncode == 1
+            assert cause in failed.stderr
+        assert old <= processes(dask)
+
+
+def test_the_scheduler_is_not_idle_while_the_cluster_runs(project):
+    import distributed  # The quick tier collects this file without it.
+
+    # Dask fails a waiting task after this time.
+    env = {**os.environ, "DASK_DISTRIBUTED__SCHEDULER__NO_WORKERS_TIMEOUT": "1s"}
+    with (
+        dask_cluster(project, env=env) as dask,
+        distributed.Client(dask.on.replace("dask", "tcp")) as observer,
+    ):
+
+        def waiting():
+            return observer.run_on_scheduler(
+                lambda dask_scheduler: {task.key for task in dask_scheduler.unrunnable}
+            )
+
+        def is_idle():
+            return observer.sync(observer.scheduler.check_idle) is not None
+
+        wait_until(is_idle)
+        with Cluster("jobs:work", "--on", dask.on, "-w", "1", cwd=project):
+            first = wait_until(waiting)
+            wait_until(lambda: not is_idle() and waiting() - first)
+        wait_until(is_idle)
 
 
 def test_the_own_key_stays_here_and_a_killed_launcher_leaves_nothing(dask, project):
