@@ -7,10 +7,11 @@ import argparse
 import json
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from balancer import parent_death
 from balancer.control.channel import Message, encode_message
+from balancer.launcher.dns_answers import KnownAddresses
 
 INTERVAL_S = 1.0
 
@@ -28,11 +29,16 @@ def look_up(name: str) -> Message:
     return {"addresses": [f"tcp://{one}:{port}" for one in sorted(hosts)]}
 
 
-def follow(name: str, must_stop: threading.Event, report: Callable[[Message], None]) -> None:
-    """Report the first result of the name, and each that differs from the one before."""
-    previous = None
+def follow(
+    name: str, found: Iterable[str], must_stop: threading.Event, report: Callable[[Message], None]
+) -> None:
+    """Report the first result of the name, and each that differs from the one before. ``found``
+    has the addresses that an earlier process has reported."""
+    previous, known = None, KnownAddresses(found)
     while not must_stop.is_set():
         result = look_up(name)
+        if "addresses" in result:
+            result = {"addresses": known.update(result["addresses"])}
         if result != previous:
             report({"op": "result", "name": name, **result})
         previous = result
@@ -49,12 +55,13 @@ def serve(launcher: socket.socket) -> None:
             launcher.sendall(encode_message(message))
 
     for line in launcher.makefile("rb"):
-        names = set(json.loads(line)["names"])
+        names = json.loads(line)["names"]
         for name in stops.keys() - names:
             stops.pop(name).set()
-        for name in names - stops.keys():
+        for name in names.keys() - stops.keys():
             stops[name] = threading.Event()
-            threading.Thread(target=follow, args=(name, stops[name], report), daemon=True).start()
+            arguments = (name, names[name], stops[name], report)
+            threading.Thread(target=follow, args=arguments, daemon=True).start()
 
 
 def main() -> None:

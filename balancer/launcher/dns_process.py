@@ -27,7 +27,8 @@ class DnsProcess(HelperProcess):
         if is_absent and self._is_wanted and self._lists.dns_names:
             super().start()
         if self._channel is not None:
-            self._channel.send({"op": "follow", "names": self._lists.dns_names})
+            names = {name: self._lists.found.get(name, []) for name in self._lists.dns_names}
+            self._channel.send({"op": "follow", "names": names})
 
     def _receive(self, message: Message) -> None:
         self._ready_since = self._ready_since or time.monotonic()

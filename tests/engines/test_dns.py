@@ -1,7 +1,10 @@
 """``dns://`` endpoints, on a host without a route out that has a hosts file of its own."""
 
+import os
+import signal
 import socket
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -10,6 +13,7 @@ from tests.engines.test_endpoints import EMPTY_POOL, set_endpoints, slots
 from tests.hosts.network import Network, why_unavailable
 from tests.support.clients import asker
 from tests.support.cluster import Cluster
+from tests.support.processes import process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
@@ -61,6 +65,19 @@ def test_a_pool_follows_its_name_and_outlasts_a_failed_look_up(host, tmp_path):
         cluster.wait_for_workers(1)
         with asker(cluster.address) as client:
             assert client.ask({}).worker == "jobs-2"
+
+
+def test_addresses_outlast_other_answers_and_a_new_process_for_look_ups(host, tmp_path):
+    with cluster_on(host, tmp_path, ["dns://jobs.test:6001"], "--key", "key") as cluster:
+        (tmp_path / "hosts").write_text("127.0.0.2 jobs.test\n")
+        cluster.wait_for_log("has 1 address")
+        (tmp_path / "hosts").write_text("127.0.0.3 jobs.test\n")
+        cluster.wait_for_log("has 2 addresses")
+        for pid in process_tree(cluster.launcher.pid):
+            if b"dns_lookups" in Path(f"/proc/{pid}/cmdline").read_bytes():
+                os.kill(pid, signal.SIGKILL)
+        (tmp_path / "hosts").write_text("127.0.0.4 jobs.test\n")
+        cluster.wait_for_log("has 3 addresses")
 
 
 def test_a_silent_resolver_delays_neither_commands_nor_other_names(host, tmp_path):

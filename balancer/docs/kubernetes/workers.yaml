@@ -24,7 +24,7 @@ spec:
     metadata:
       labels: {app: jobs-worker}
     spec:
-      terminationGracePeriodSeconds: 70  # longer than preStop plus the deadline of a request
+      terminationGracePeriodSeconds: 80  # longer than preStop plus the deadline of a request
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -51,7 +51,7 @@ spec:
             # The worker serves until DNS caches have dropped its address. SIGTERM comes after that.
             preStop:
               exec:
-                command: [sleep, "35"]
+                command: [sleep, "45"]
           resources:
             requests: {cpu: "1", memory: 256Mi}
           securityContext:
