@@ -50,9 +50,11 @@ def _instructions(config: Config, is_for_user: bool) -> list[str]:
     unit = "failover-cluster" + ("" if config.name == Config().name else f"-{config.name}")
     folder = "~/.config/systemd/user" if is_for_user else "/etc/systemd/system"
     systemctl = "systemctl --user" if is_for_user else "systemctl"
+    lingering = "#   loginctl enable-linger  # or it stops at logout, and does not start at boot"
     return [
         f"# Save as {folder}/{unit}.service, then:",
         f"#   {systemctl} daemon-reload && {systemctl} enable --now {unit}",
+        *([lingering] if is_for_user else []),
     ]
 
 

@@ -45,7 +45,7 @@ class Handshake:
                 worker.setblocking(False)
                 if worker.connect_ex(path):
                     continue  # the worker has ended, or has not read this secret yet
-                if self._is_accepted_by(worker):
+                if self._is_accepted_by(worker, path):
                     return socket.socket(fileno=worker.detach())
                 refusals += 1
         if not paths or refusals < len(paths):
@@ -67,12 +67,9 @@ class Handshake:
                 raise
         self._send_up_to(GREETING)
 
-    def _is_accepted_by(self, worker: socket.socket) -> bool:
+    def _is_accepted_by(self, worker: socket.socket, path: str) -> bool:
         """Copy the handshake in both directions. Return False if the socket has another secret."""
-        # After the worker's first bytes, a disconnect means a refusal and not that it has ended.
-        self._wait(worker)
-        if not (answer := _read(worker)):
-            raise ConnectionResetError
+        answer = self._read_first_bytes(worker)
         worker.sendall(self._received)
         while b"READY" not in (names := command_names(answer)):
             if b"ERROR" in names:
@@ -82,11 +79,25 @@ class Handshake:
             elif data := _read(worker):
                 answer += data
                 self._send_up_to(answer)
-            elif names:
-                raise WireError(INVALID)
-            else:  # libzmq disconnects if it cannot decrypt the HELLO
-                return False
+            else:
+                self._check_still_listens(path)
+                if names:
+                    raise WireError(INVALID)
+                return False  # libzmq disconnects if it cannot decrypt the HELLO
         return True
+
+    def _check_still_listens(self, path: str) -> None:
+        """Raise OSError if the worker has disconnected because it ends, and not as a refusal."""
+        with socket.socket(socket.AF_UNIX) as worker:
+            worker.setblocking(False)
+            worker.connect(path)
+            self._read_first_bytes(worker)
+
+    def _read_first_bytes(self, worker: socket.socket) -> bytes:
+        self._wait(worker)
+        if not (data := _read(worker)):
+            raise ConnectionResetError
+        return data
 
     def _wait(self, *sockets: socket.socket) -> socket.socket:
         """Return one of the sockets as soon as it is readable."""

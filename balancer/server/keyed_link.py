@@ -21,8 +21,7 @@ KEY_CHECK_S = 0.25
 KEY_REMOVED = "the key of its connection was removed from the key file"
 SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
 NO_HANDSHAKE = (
-    "it does not complete the handshake: it is starting, is busy with an earlier request, "
-    "or is another program with another key"
+    "it does not complete the handshake: it is starting, stopping or busy with an earlier request"
 )
 
 

@@ -92,8 +92,9 @@ def test_the_unit_follows_the_options_and_the_shell(tmp_path):
     assert "hidden" not in unit
 
 
-def test_a_unit_for_one_user_names_no_user(tmp_path):
-    settings = settings_of(unit_in(tmp_path, "--user", "jobs:resize"))
+def test_a_unit_for_one_user_names_lingering_and_no_user(tmp_path):
+    settings = settings_of(unit := unit_in(tmp_path, "--user", "jobs:resize"))
+    assert "loginctl enable-linger" in unit
     assert (settings.get("User"), settings["WantedBy"]) == (None, "default.target")
     assert settings["ExecStart"].endswith("run_cluster.py jobs:resize")
 

@@ -10,12 +10,13 @@ import pytest
 
 from balancer.remote_worker import handshake
 from balancer.remote_worker.connections import Connections
-from balancer.wire.curve_handshake import GREETING, INVALID, OPENING_BYTES
+from balancer.wire.curve_handshake import GREETING, INVALID, OPENING_BYTES, WRONG_KEY
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp_heads import encode_command
 from tests.support.waiting import PATIENCE_S
 
 OPENING = (GREETING + b"\x04\xc8\x05HELLO").ljust(OPENING_BYTES, b"\0")
+WELCOME = encode_command(b"WELCOME", bytes(160))
 
 
 def test_a_peer_that_left_before_it_was_accepted_is_closed_and_not_logged():
@@ -29,13 +30,30 @@ def test_a_peer_that_left_before_it_was_accepted_is_closed_and_not_logged():
     assert lines == []
 
 
-def test_a_disconnect_after_the_welcome_is_not_blamed_on_the_key(tmp_path, monkeypatch):
-    def welcome_and_leave():
+@pytest.mark.parametrize(
+    ("answer", "has_ended", "error", "text"),
+    [
+        (WELCOME, False, WireError, INVALID),
+        (b"", False, WireError, WRONG_KEY),
+        (WELCOME, True, OSError, None),
+        (b"", True, OSError, None),
+    ],
+    ids=["refused late", "refused", "ended late", "ended"],
+)
+def test_a_disconnect_is_blamed_on_the_peer_only_if_the_worker_still_listens(
+    tmp_path, monkeypatch, answer, has_ended, error, text
+):
+    def answer_and_leave():
         with worker.accept()[0] as connection, connection.makefile("rb") as stream:
             connection.settimeout(PATIENCE_S)
             connection.sendall(GREETING)
             assert stream.read(OPENING_BYTES) == OPENING
-            connection.sendall(encode_command(b"WELCOME", bytes(160)))
+            connection.sendall(answer)
+            if has_ended:
+                worker.close()
+                return
+        with worker.accept()[0] as connection:
+            connection.sendall(GREETING)
 
     monkeypatch.setattr(handshake, "TIMEOUT_S", PATIENCE_S)
     monkeypatch.chdir(tmp_path)  # the path of a Unix socket must be short
@@ -43,8 +61,8 @@ def test_a_disconnect_after_the_welcome_is_not_blamed_on_the_key(tmp_path, monke
     worker = socket.create_server("worker", family=socket.AF_UNIX)
     with ours, peer, worker, ThreadPoolExecutor(1) as pool:
         worker.settimeout(PATIENCE_S)
-        welcomed = pool.submit(welcome_and_leave)
+        answered = pool.submit(answer_and_leave)
         peer.sendall(OPENING)
-        with pytest.raises(WireError, match=INVALID):
+        with pytest.raises(error, match=text):
             handshake.Handshake(ours).complete(["worker"])
-        welcomed.result()
+        answered.result()

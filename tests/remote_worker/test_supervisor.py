@@ -10,7 +10,7 @@ import pytest
 from tests.chaos.processes import children_of
 from tests.curve_gateway.conftest import LONG_LIMITS
 from tests.keys.files import write_keys
-from tests.remote_worker.running import SECRET, Worker, linked, wait_for_links
+from tests.remote_worker.running import SECRET, Worker, cluster_for, linked, wait_for_links
 from tests.support.processes import PROJECT, is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -56,6 +56,20 @@ def test_a_killed_worker_returns_and_sigterm_lets_its_request_finish(tmp_path):
         (tmp_path / "go").touch()
         assert call.result() == "finished"
         assert worker.process.wait(PATIENCE_S) == 0
+
+
+def test_a_worker_that_is_stopping_is_not_suspected_of_another_key(tmp_path):
+    with linked(tmp_path, *LONG_LIMITS) as (worker, cluster):
+        cluster.client.submit(str(tmp_path / "go"), route="wait_for", once=True)
+        wait_until((tmp_path / "go.begun").exists)
+        worker.process.terminate()
+        worker.wait_for_log("stops")
+        (tmp_path / "second").mkdir()
+        with cluster_for(tmp_path / "second", worker.address) as second:
+            line = second.wait_for_log("cannot be used")
+        (tmp_path / "go").touch()
+        assert "stopping" in line
+        assert "key" not in line
 
 
 def test_the_worker_ends_with_its_supervisor(tmp_path):
