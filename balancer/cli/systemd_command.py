@@ -14,6 +14,7 @@ from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, load
 from balancer.config.options import OPTIONS
 from balancer.control.discovery import user_name
+from balancer.printable_text import quoted
 
 START_MARGIN_S = 15
 _VARIABLES = (*(option.variable for option in OPTIONS), "CLUSTER_HANDLERS", "PYTHONPATH")
@@ -118,7 +119,7 @@ def _working_directory(environ: Mapping[str, str]) -> str:
 
 def _escaped(text: str) -> str:
     if not text.isprintable():
-        raise ConfigError(f"a unit file cannot hold {text!r}: use printable characters only")
+        raise ConfigError(f"a unit file cannot hold {quoted(text)}: use printable characters only")
     return text.replace("%", "%%")
 
 

@@ -16,6 +16,7 @@ from balancer.launcher.rolling_restart import describe_failed_restart
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.worker_slot import WorkerSlot
 from balancer.launcher.worker_supervisor import WorkerSupervisor
+from balancer.printable_text import quoted
 
 _ONLY_ENDPOINTS = "there are only endpoints here: restart each worker where it was started"
 _ALL_DRAINED = "a drained worker is not restarted: 'ready WORKER' brings it back"
@@ -129,7 +130,9 @@ class Operations:
         self._refuse_at_the_end()
         known = [slot for pool in self._context.config.pools for slot in pool.slots]
         if worker is not None and worker not in known:
-            raise CommandRefused(f"there is no worker '{worker}' here, but {', '.join(known)}")
+            raise CommandRefused(
+                f"there is no worker {quoted(worker)} here, but {', '.join(known)}"
+            )
 
     def kill(self, worker: str) -> CommandResult:
         """Kill the worker's process, as ``kill -9`` would."""
@@ -181,7 +184,7 @@ class Operations:
         if pool_name not in lists.entries:
             known = ", ".join(lists.entries)
             fix = f", but {known}" if known else ": configure a [[pool]] with endpoints = []"
-            raise CommandRefused(f"there is no pool '{pool_name}' of endpoints here{fix}")
+            raise CommandRefused(f"there is no pool {quoted(pool_name)} of endpoints here{fix}")
         entries = self._read_endpoints(pool_name, texts)
         before, after = set(lists.entries[pool_name]), set(entries)
         if before == after:
@@ -219,12 +222,13 @@ class Operations:
         if name in known:
             raise CommandRefused(f"{name} is an endpoint: stop it where it was started")
         others = f", but {', '.join(known)}" if known else ""
-        raise CommandRefused(f"there is no worker '{name}' here{others}")
+        raise CommandRefused(f"there is no worker {quoted(name)} here{others}")
 
     def _pool(self, name: str) -> Pool:
         pools = {pool.name: pool for pool in self._context.config.pools}
         if name not in pools:
-            raise CommandRefused(f"there is no pool '{name}' of ours here, but {', '.join(pools)}")
+            known = ", ".join(pools)
+            raise CommandRefused(f"there is no pool {quoted(name)} of ours here, but {known}")
         if not pools[name].handler:
             raise CommandRefused(
                 f"{name} is a pool of endpoints: start or stop workers on their machines, "

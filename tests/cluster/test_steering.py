@@ -11,6 +11,7 @@ import pytest
 
 from balancer import Client
 from balancer.control.queries import ask
+from balancer.printable_text import quoted
 from tests.chaos.processes import children_of
 from tests.support.clients import Record, asker
 from tests.support.cluster import Cluster, command_here
@@ -332,6 +333,7 @@ def test_who_is_brought_back_runs_what_is_configured_by_now(tmp_path):
 IMPOSSIBLE = {
     ("drain", "work-9"): "there is no worker 'work-9' here, but work-1, work-2",
     ("kill", "nobody"): "there is no worker 'nobody' here, but work-1, work-2",
+    ("scale", "a b" * 900, "2"): f"there is no pool {quoted('a b' * 900)} of ours here, but work",
     ("scale", "fast", "2"): "there is no pool 'fast' of ours here, but work",
     ("scale", "work", "0"): "0 workers are not possible: 1 to 4096 are",
     ("scale", "work", "5000"): "5000 workers are not possible: 1 to 4096 are",

@@ -116,6 +116,7 @@ def test_an_unknown_path_names_those_that_exist(api: Gateway) -> None:
         assert answer.status == 404
         assert {"/echo", "/fail"} < set(answer.json["paths"])
         assert "/echo" in answer.json["error"]
+    assert len(api.post("/" + "x" * 5000, 1).json["error"]) < 500
     assert api.get("/echo").status == 405
     assert api.get("/echo").headers["allow"] == "POST"
 
