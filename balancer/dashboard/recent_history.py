@@ -79,10 +79,11 @@ class RecentHistory:
         self._replayed = frozenset(self._keys)
 
     def record_event(self, record: Mapping[str, Any]) -> Message | None:
-        """Store the event. Return its public fields, or None if it is known already."""
+        """Store the event. Return its public fields, or None if it is known already or only repeats
+        another one for a further request of a batch."""
         event = public_event(record)
         key = (str(event.get("time")), str(event.get("source")), str(event.get("text")))
-        if key in self._replayed:
+        if key in self._replayed or record.get("is_repeat"):
             return None
         self._keys.append(key)
         self.feed.append(event)

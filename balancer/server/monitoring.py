@@ -6,6 +6,7 @@ as much.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from balancer.core.dispatcher import Dispatcher
@@ -19,6 +20,7 @@ from balancer.core.events import (
     Forward,
     ForwardBatch,
     Hedge,
+    PieceArrived,
     PieceAsked,
     Readmitted,
     Refuse,
@@ -33,28 +35,44 @@ from balancer.core.events import (
     StreamArrived,
     TryFailed,
     Why,
+    WorkerId,
 )
 from balancer.core.worker_states import State
 from balancer.server import log_messages
 from balancer.server.log_filter import UNLOGGED_REFUSALS, Throttle, has_trouble
 from balancer.server.log_messages import LogMessage
 from balancer.server.statistics import Answered, Counters
+from balancer.server.stream_requests import StreamRequests
 from balancer.server.traces import AttemptTrace, RequestTrace, TraceHistory, continued
 
 UNCOUNTED_MAX = 256
 NAMES_MAX = 3
 """At most this many of a worker's requests are listed by id."""
+_OF_WHOLE_BATCH = {Why.DIED, Why.TIMEOUT, Why.UNDELIVERED}
+"""Failures that hit all requests of a worker at once."""
 
 
 class Monitoring:
-    def __init__(self, request_name: Callable[[int], str], *, has_access_log: bool = False) -> None:
-        """Observe requests. With ``has_access_log``, every completed request is logged."""
+    def __init__(
+        self,
+        request_name: Callable[[int], str],
+        *,
+        has_access_log: bool = False,
+        find_worker: Callable[[WorkerId], object] = lambda worker: worker,
+    ) -> None:
+        """Observe requests. With ``has_access_log``, every completed request is logged.
+        ``find_worker`` returns None for a worker that the core has lost."""
         self.is_watched = False
         """Events have subscribers, which also get messages that are not logged."""
         self.has_access_log = has_access_log
         self._request_name = request_name
         self._failed: dict[RequestId, tuple[AttemptTrace, ...]] = {}
         """The failed attempts of open requests."""
+        self._last_failure: tuple[WorkerId, Why, float] | None = None
+        self._followers: set[RequestId] = set()
+        """Open requests whose latest attempt failed with a batch in which they were not first."""
+        self._streams = StreamRequests(find_worker)
+        self._open_streams = self._streams.by_worker
         self._uncounted: list[Answered] = []
         self._counters = Counters()
         self._traces = TraceHistory(request_name)
@@ -69,6 +87,8 @@ class Monitoring:
             self._counters.requests += 1
         elif type(event) is not ReplyArrived:
             self._count_event(event)
+        if self._open_streams or type(event) is PieceArrived or type(event) is PieceAsked:
+            actions = self._streams.join(now, event, actions)
         messages: list[LogMessage] = []
         uncounted = self._uncounted
         for number, action in enumerate(actions):
@@ -96,7 +116,7 @@ class Monitoring:
         match event:
             case RequestsArrived(arrivals):
                 self._counters.requests += len(arrivals)
-            case RequestUnreadable() | StreamArrived() | PieceAsked():
+            case RequestUnreadable() | StreamArrived():
                 self._counters.requests += 1
             case SlotAdded(slot, pool):
                 self._counters.add(slot, pool)
@@ -145,16 +165,19 @@ class Monitoring:
             case Hedge():
                 self._record_hedge(now, action)
             case TryFailed():
-                self._record_failed_try(now, action)
+                is_follower = self._record_failed_try(now, action)
                 is_logged = action.why is not Why.EMPTY
                 if is_logged or self.is_watched:
                     name = self._request_name(action.request)
-                    yield log_messages.failed_try(name, action, following, is_logged=is_logged)
+                    message = log_messages.failed_try(name, action, following, is_logged=is_logged)
+                    yield _as_repeat(message) if is_follower else message
             case Answer():
+                is_follower = action.request in self._followers and action.reply.status == 200
                 self._record_reply(now, action)
                 is_logged = has_trouble(action) or self.has_access_log
                 if is_logged or self.is_watched:
-                    yield self._reply_message(now, action, is_logged=is_logged)
+                    message = self._reply_message(now, action, is_logged=is_logged)
+                    yield _as_repeat(message) if is_follower else message
             case Refuse():
                 self._record_refusal(now, action)
                 is_logged = action.reason not in UNLOGGED_REFUSALS or self.has_access_log
@@ -175,7 +198,7 @@ class Monitoring:
                 totals["late_replies"] += 1
             case Forget(request, _, is_cancelled):
                 totals["clients_gone"] += 1
-                tries = self._failed.pop(request, ())
+                tries = self._take_failed(request)
                 state = "cancelled" if is_cancelled else "gone"
                 self._traces.keep(RequestTrace(request, state, action.arrived_at, now, tries))
                 if self.has_access_log:
@@ -195,17 +218,31 @@ class Monitoring:
         reason, error = log_messages.reason_of(status), log_messages.shortened(action.reply.error)
         ended = "error" if reason else "answer"
         last = AttemptTrace(slot, action.attempts, action.started_at, now, ended)
-        tries = continued(self._failed.pop(request, ()), last)
+        tries = continued(self._take_failed(request), last)
         end = status, reason, error, action.sticky, action.route
         trace = RequestTrace(request, "answered", action.arrived_at, now, tries, *end)
         self._traces.keep(trace, is_troubled=bool(reason) or has_trouble(action))
 
-    def _record_failed_try(self, now: float, action: TryFailed) -> None:
+    def _take_failed(self, request: RequestId) -> tuple[AttemptTrace, ...]:
+        """Return the failed attempts of a request that ends, and forget them."""
+        self._followers.discard(request)
+        return self._failed.pop(request, ())
+
+    def _record_failed_try(self, now: float, action: TryFailed) -> bool:
+        """Return True if the same failure has been recorded for another request of the batch."""
+        failure = action.worker, action.why, now
+        is_follower = failure == self._last_failure and action.why in _OF_WHOLE_BATCH
+        self._last_failure = failure
+        if is_follower:
+            self._followers.add(action.request)
+        else:
+            self._followers.discard(action.request)
         self._count()
-        self._counters.count_failed_try(action, now)
+        self._counters.count_failed_try(action, now, is_follower=is_follower)
         slot, started_at = action.worker.slot, now - action.took_s
         failed = AttemptTrace(slot, action.attempt, started_at, now, action.why.value)
         self._failed[action.request] = continued(self._failed.get(action.request, ()), failed)
+        return is_follower
 
     def _record_hedge(self, now: float, action: Hedge) -> None:
         self._count()
@@ -217,7 +254,7 @@ class Monitoring:
     def _record_refusal(self, now: float, action: Refuse) -> None:
         status, reason = STATUS[action.reason], action.reason.value
         self._counters.count_refusal(status, reason, now - action.arrived_at)
-        request, tries = action.request, self._failed.pop(action.request, ())
+        request, tries = action.request, self._take_failed(action.request)
         self._traces.keep(
             RequestTrace(request, "refused", action.arrived_at, now, tries, status, reason)
         )
@@ -238,7 +275,7 @@ class Monitoring:
             "queue": {"length": len(queue), "bytes": queue.size_bytes},
             "totals": {
                 **totals,
-                "open": dispatcher.open_requests,
+                "open": dispatcher.open_requests + self._streams.count_awaiting_clients(),
                 "retry_budget": {"spent": spent, "allowed": allowed},
             },
             "draining": dispatcher.is_draining,
@@ -251,10 +288,12 @@ class Monitoring:
             return {}
         held, alarm, state = member.held, member.alarm, member.state.value
         if held is not None:
+            stream = self._open_streams.get(member.worker)
+            started_at = held.started_at if stream is None else stream.first.started_at
             return {
                 "state": "busy" if member.state is State.LAST_RESORT else state,
                 "request": self.names(held.requests),
-                "request_age_ms": log_messages.ms(now - held.started_at),
+                "request_age_ms": log_messages.ms(now - started_at),
                 "overdue_s": round(now - held.expires_at, 1),
             }
         if member.state is State.EJECTED and alarm is not None:
@@ -264,7 +303,7 @@ class Monitoring:
     def names(self, requests: Sequence[RequestId]) -> str | None:
         """List a worker's requests by id. Of a batch, list the first few and the number of the
         others."""
-        names = [self._request_name(request) for request in requests[:NAMES_MAX]]
+        names = [self._request_name(self._streams.id_of(one)) for one in requests[:NAMES_MAX]]
         if len(requests) > NAMES_MAX:
             names.append(f"{len(requests) - NAMES_MAX} more")
         return ", ".join(names) or None
@@ -285,6 +324,14 @@ class Monitoring:
         return [to_json(trace, pools_for(trace.route), now, date_s) for trace in found]
 
     def _open_trace(self, dispatcher: Dispatcher, name: str) -> Iterator[RequestTrace]:
+        for stream in self._open_streams.values():
+            first = stream.first
+            if self._request_name(first.request) == name:
+                piece = AttemptTrace(
+                    first.worker.slot, first.attempts, first.started_at, None, "running"
+                )
+                attempts = (*self._failed.get(first.request, ()), piece)
+                yield RequestTrace(first.request, "open", first.arrived_at, None, attempts)
         for request in dispatcher.requests():
             if self._request_name(request.id) == name:
                 tries = [*self._failed.get(request.id, ())]
@@ -298,3 +345,8 @@ class Monitoring:
                     and member.state is not State.OVERDUE
                 )
                 yield RequestTrace(request.id, "open", request.arrived_at, None, (*tries, *running))
+
+
+def _as_repeat(message: LogMessage) -> LogMessage:
+    """Mark a message that says of one more request of a batch what was said of the first."""
+    return replace(message, fields={**message.fields, "is_repeat": True})

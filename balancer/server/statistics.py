@@ -127,8 +127,7 @@ class Counters:
         self._settle_if_many(len(answers))
 
     def count_answer(self, answer: Answer, ended_at: float) -> None:
-        """Count a reply that followed failed attempts, that reports an error, or that is a piece or
-        the end of a stream. These two count as status 200."""
+        """Count a reply that followed failed attempts, reports an error, or is for a key."""
         worker, status = self.worker(answer.worker.slot), answer.reply.status
         worker.took.record(ended_at - answer.started_at)
         worker.pool.latency.record(ended_at - answer.arrived_at)
@@ -142,9 +141,12 @@ class Counters:
             worker.pool.errors += 1
         self._settle_if_many(1)
 
-    def count_failed_try(self, failed: TryFailed, ended_at: float) -> None:
+    def count_failed_try(self, failed: TryFailed, ended_at: float, *, is_follower: bool) -> None:
+        """Count a failed attempt. ``is_follower`` is True for the requests of a batch but the
+        first. The pool counts attempts, and the worker counts each death once."""
         worker, why = self.worker(failed.worker.slot), failed.why.value
-        worker.failures[why] += 1
+        if not (is_follower and failed.why is Why.DIED):
+            worker.failures[why] += 1
         worker.pool.failures[why] += 1
         started_at = ended_at - failed.took_s
         worker.record_busy(started_at, ended_at)

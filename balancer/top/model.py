@@ -116,6 +116,8 @@ class Model:
         match message:
             case {"op": "status", "workers": _}:
                 self._on_status(now, message)
+            case {"op": "event", "is_repeat": True}:
+                pass  # the first request of the batch stands for the others
             case {"op": "event"}:
                 self.events.append(message)
             case {"error": error}:

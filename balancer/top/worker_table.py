@@ -25,7 +25,6 @@ from balancer.top.styled_text import (
 Worker = Mapping[str, Any]
 
 BETWEEN = 2
-NAME_MAX = 24
 FAILURES = ("empty", "timeout", "died", "garbled")
 STYLES = {
     "idle": "green",
@@ -135,7 +134,7 @@ def columns(workers: Sequence[Worker], width: int) -> list[Column]:
     The reason, if shown, is the last column and gets the remaining width.
     """
     longest = max((Text(escaped(worker["name"])).cell_len for worker in workers), default=0)
-    name = Column("WORKER", min(max(6, longest), NAME_MAX), lambda one: Text(escaped(one["name"])))
+    name = Column("WORKER", max(6, longest), lambda one: Text(escaped(one["name"])))
     fitting = [name]
     for layout in _LAYOUTS:
         if _width_of([name, *layout]) <= width:

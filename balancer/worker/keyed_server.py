@@ -22,7 +22,7 @@ from balancer.wire.worker_supervision import KEY_REMOVED_REPLY, continues_stream
 from balancer.worker import fork_guard
 from balancer.worker.handler import Handler
 from balancer.worker.inbox import Poll
-from balancer.worker.recycling import RecycleLimits
+from balancer.worker.recycling import RecycleLimits, requests_in
 from balancer.worker.responses import answer
 from balancer.worker.router_socket import RouterSocket
 from balancer.worker.stop_signal import StopSignal
@@ -78,10 +78,11 @@ class KeyedServer:
             has_more = False
             for secret, rep in self._sockets.items():
                 if (frames := rep.receive()) is not None:
+                    requests = requests_in(frames, has_stream=self._handler.stream is not None)
                     rep.send(self._answer(frames, secret))
                     has_more |= rep.has_message()
                     if limits is not None and frames != PING:
-                        limits.record_requests(max(1, len(frames) - 1))
+                        limits.record_requests(requests)
             for descriptor, _ in self._poll.poll(0 if has_more else KEY_CHECK_MS):
                 if descriptor in callbacks:
                     callbacks[descriptor]()

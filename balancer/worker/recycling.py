@@ -3,7 +3,10 @@
 import os
 import random
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+
+from balancer.wire.encoding import Blob
+from balancer.wire.worker_supervision import continues_stream
 
 MAX_REQUESTS_SPREAD = 0.2
 """A process may serve up to this share fewer than ``max_requests`` requests, so that not all are
@@ -28,7 +31,7 @@ class RecycleLimits:
         self._is_reported = False
 
     def record_requests(self, count: int) -> None:
-        """Count answered requests and check the limits."""
+        """Count requests and check the limits."""
         if self._is_reported:
             return
         self._served += count
@@ -45,6 +48,11 @@ class RecycleLimits:
             mebibytes, limit_mib = rss / (1 << 20), self._max_rss_bytes / (1 << 20)
             return f"{mebibytes:.1f} MiB of memory are above max_rss ({limit_mib:.1f} MiB)"
         return ""
+
+
+def requests_in(frames: Sequence[Blob], *, has_stream: bool) -> int:
+    """Return how many requests begin with this message. A stream counts once, at its start."""
+    return 0 if has_stream and continues_stream(frames) else max(1, len(frames) - 1)
 
 
 def rss_bytes() -> int:

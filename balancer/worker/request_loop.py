@@ -25,7 +25,7 @@ from balancer.wire.stream_frames import pack_one
 from balancer.worker import fork_guard
 from balancer.worker.handler import Current, Handler, current_request
 from balancer.worker.inbox import Inbox
-from balancer.worker.recycling import RecycleLimits
+from balancer.worker.recycling import RecycleLimits, requests_in
 from balancer.worker.responses import (
     TEXTS,
     answer,
@@ -52,7 +52,7 @@ def serve(
             frames = inbox.assemble(message) if isinstance(message, bytes) else message
             if frames is None:
                 continue
-            requests = max(1, len(frames) - 1)
+            requests = requests_in(frames, has_stream=handler.stream is not None)
             reply = answer(frames, handler, max_body_bytes)
         if not fork_guard.is_original[0]:
             os._exit(0)  # the handler returned in a child that it forked

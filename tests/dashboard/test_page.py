@@ -3,6 +3,7 @@
 import re
 import threading
 from collections.abc import Callable, Iterator
+from copy import deepcopy
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -216,6 +217,22 @@ def test_a_cluster_that_does_not_answer_is_said_and_comes_back(
     cluster.start()
     wait_until(lambda: page.text("#trouble") == "", what="the end of the trouble")
     page.wait_for_text("#cluster-state", "running")
+
+
+def test_a_long_name_is_shown_whole_and_one_death_is_one(page: Browser, cluster: FakeCluster):
+    name, before = "sentence_embeddings_multilingual-12", deepcopy(cluster.status)
+
+    def add_one_that_died_with_a_batch(status: dict) -> None:
+        status["workers"].append({**before["workers"][0], "name": name, "died": 1})
+        for pool in status["pools"]:
+            pool["tries"]["died"] = 16
+
+    cluster.change(add_one_that_died_with_a_batch)
+    page.wait_for_text('[aria-label="Pool slow"] .pool-head', " 1 died")
+    label = page.find(f"{tile(name)} .name")
+    assert label.get_property("scrollWidth") <= label.get_property("clientWidth")
+    cluster.change(lambda status: status.update(before))
+    wait_until(lambda: page.count(".tile") == 4, what="four tiles")
 
 
 def test_a_phone_scrolls_one_way_only(page: Browser, cluster: FakeCluster) -> None:

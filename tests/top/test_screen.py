@@ -311,3 +311,15 @@ def test_the_latency_is_that_of_the_last_second() -> None:
     answer(later, {0.25: 100})
     model.on_message(NOW, later)
     assert "rate 100/s   p50 250ms   p99 250ms" in shown(model)
+
+
+def test_a_long_name_is_shown_whole() -> None:
+    name = "sentence_embeddings_multilingual-12"
+    assert f"▸ {name}  idle" in shown(model_of(worker(name)))
+
+
+def test_the_other_requests_of_a_failed_batch_have_no_lines() -> None:
+    model = model_of(*five_workers())
+    model.on_message(NOW, {"op": "event", **event("the first")})
+    model.on_message(NOW, {"op": "event", **event("the second", is_repeat=True)})
+    assert ("the first" in shown(model), "the second" in shown(model)) == (True, False)

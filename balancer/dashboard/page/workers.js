@@ -73,7 +73,7 @@ function drawPool(part, workers, facts, onOpen) {
   const serving = workers.filter(isInRotation).length;
   const busy = workers.filter((worker) => worker.state === "busy").length;
   const words = [`${serving} of ${facts?.workers ?? workers.length} in rotation`, `${busy} busy`];
-  if (facts) words.push(...answersOf(facts), ...failuresIn(facts.tries));
+  if (facts) words.push(...answersOf(facts), ...failuresIn(facts.tries, workers));
   setText(part.summary, words.join(" · "));
   workers.forEach((worker, place) => {
     const tile = tileOf(worker, onOpen);
@@ -94,10 +94,12 @@ function answersOf(facts) {
   return words;
 }
 
-function failuresIn(tries) {
+function failuresIn(tries, workers) {
+  // `tries` has every request of a batch, but a worker dies only once.
+  const failures = { ...tries, died: workers.reduce((sum, worker) => sum + worker.died, 0) };
   return ["timeout", "died", "garbled"]
-    .filter((end) => tries[end])
-    .map((end) => `${count(tries[end])} ${end}`);
+    .filter((end) => failures[end])
+    .map((end) => `${count(failures[end])} ${end}`);
 }
 
 function tileOf(worker, onOpen) {

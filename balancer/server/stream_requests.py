@@ -1,0 +1,161 @@
+"""Show each stream to the monitoring as one request.
+
+For the core each piece is a request of its own. For users a stream is one request: it has the id of
+the first one, and it ends when the stream does.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from balancer.core.events import (
+    END_STATUS,
+    PIECE_STATUS,
+    Action,
+    Answer,
+    ClientGone,
+    CloseStream,
+    Continue,
+    Event,
+    Forget,
+    Outcome,
+    PieceAsked,
+    Reason,
+    Refuse,
+    RequestId,
+    SlotRemoved,
+    StreamClosed,
+    TryFailed,
+    Why,
+    WorkerConnected,
+    WorkerId,
+    WorkerLost,
+    WorkerReply,
+)
+
+_COMPLETE = WorkerReply(Outcome.ANSWER, 200)
+
+
+class OpenStream:
+    """A stream with at least one piece."""
+
+    def __init__(self, first: Answer) -> None:
+        self.first = first
+        """The first piece. It has the id, the times and the attempts of the whole stream."""
+        self.latest = first.request
+        """The core's request for the latest piece."""
+        self.awaits_client = True
+        """False while the worker is busy with a piece."""
+        self.tried = first.tried
+
+    def failure(self, why: Why, now: float, *, is_overdue: bool = False) -> TryFailed:
+        """Return the failure of the attempt that began the stream."""
+        first = self.first
+        took_s = now - first.started_at
+        return TryFailed(
+            first.worker, first.request, first.attempts, why, took_s, first.arrived_at, is_overdue
+        )
+
+    def refusal(self, reason: Reason) -> Refuse:
+        first = self.first
+        return Refuse(
+            first.request, reason, first.attempts, self.tried, True, arrived_at=first.arrived_at
+        )
+
+
+class StreamRequests:
+    """The open streams, as they follow from the core's events and actions."""
+
+    def __init__(self, find_worker: Callable[[WorkerId], object]) -> None:
+        """``find_worker`` returns None for a worker that the core has lost."""
+        self._find_worker = find_worker
+        self.by_worker: dict[WorkerId, OpenStream] = {}
+        self._by_latest: dict[RequestId, OpenStream] = {}
+
+    def id_of(self, request: RequestId) -> RequestId:
+        """Return the id by which users know this request of the core."""
+        stream = self._by_latest.get(request)
+        return request if stream is None else stream.first.request
+
+    def count_awaiting_clients(self) -> int:
+        """Return how many streams have no open request in the core."""
+        return sum(stream.awaits_client for stream in self.by_worker.values())
+
+    def join(self, now: float, event: Event | None, actions: Sequence[Action]) -> list[Action]:
+        """Return the actions without those for single pieces, and with one end for each stream."""
+        joined: list[Action] = []
+        if isinstance(event, WorkerLost | WorkerConnected | SlotRemoved):
+            joined += self._end_lost(now, event)
+        for action in actions:
+            seen = self._as_seen(now, event, action)
+            if seen is not None:
+                joined.append(seen)
+        return joined
+
+    def _as_seen(self, now: float, event: Event | None, action: Action) -> Action | None:
+        if isinstance(action, Answer):
+            return self._on_answer(action)
+        if isinstance(action, Continue):
+            self._on_asked(action.forward.worker, action.forward.request)
+            return None
+        if isinstance(action, CloseStream):
+            return self._on_closed(action.worker, event)
+        if not isinstance(action, TryFailed | Refuse | Forget):
+            return action
+        stream = self._by_latest.get(action.request)
+        if stream is None:
+            # A piece is refused if its stream has ended, and that end has been counted.
+            is_piece = isinstance(event, PieceAsked) and event.arrival.request == action.request
+            return None if is_piece else action
+        if isinstance(action, TryFailed):
+            return stream.failure(action.why, now, is_overdue=action.is_overdue)
+        self._remove(stream)
+        if isinstance(action, Forget):
+            return Forget(stream.first.request, stream.first.arrived_at, action.is_cancelled)
+        stream.tried += action.tried
+        return stream.refusal(action.reason)
+
+    def _on_answer(self, answer: Answer) -> Answer | None:
+        stream, status = self._by_latest.get(answer.request), answer.reply.status
+        reply = _COMPLETE if status == END_STATUS else answer.reply
+        if stream is None:
+            if status != PIECE_STATUS:
+                return answer if reply is answer.reply else replace(answer, reply=reply)
+            stream = OpenStream(replace(answer, reply=_COMPLETE))  # the piece may be large
+            self.by_worker[answer.worker] = self._by_latest[answer.request] = stream
+            return None
+        stream.tried += answer.tried
+        if status == PIECE_STATUS:
+            stream.awaits_client = True
+            return None
+        self._remove(stream)
+        return replace(stream.first, reply=reply, tried=stream.tried)
+
+    def _on_asked(self, worker: WorkerId, request: RequestId) -> None:
+        stream = self.by_worker[worker]
+        del self._by_latest[stream.latest]
+        self._by_latest[request] = stream
+        stream.latest, stream.awaits_client = request, False
+
+    def _on_closed(self, worker: WorkerId, event: Event | None) -> Action | None:
+        """End a stream whose client has left, has closed it, or has not read on in time."""
+        stream = self.by_worker.get(worker)
+        if stream is None:
+            return None
+        self._remove(stream)
+        if not isinstance(event, StreamClosed | ClientGone):
+            return stream.refusal(Reason.STREAM_OVER)
+        is_cancelled = isinstance(event, StreamClosed)
+        return Forget(stream.first.request, stream.first.arrived_at, is_cancelled)
+
+    def _end_lost(self, now: float, event: Event) -> Iterator[Action]:
+        """End the streams whose workers are lost between two pieces. The core has no action for
+        that, because it has no open request of them."""
+        for worker, stream in list(self.by_worker.items()):
+            is_reported = isinstance(event, WorkerLost) and event.worker == worker
+            if stream.awaits_client and (is_reported or self._find_worker(worker) is None):
+                self._remove(stream)
+                yield stream.failure(Why.DIED, now)
+                yield stream.refusal(Reason.STREAM_OVER)
+
+    def _remove(self, stream: OpenStream) -> None:
+        del self.by_worker[stream.first.worker], self._by_latest[stream.latest]
