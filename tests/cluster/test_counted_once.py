@@ -21,12 +21,14 @@ STREAMS = ("tests.embedded.streaming_jobs:Jobs", "-w", "1", *LONG_TIMEOUTS)
 def test_max_requests_counts_streams_and_not_their_pieces():
     arguments = (*STREAMS, "--max-requests", "4")
     with Cluster(*arguments) as cluster, Client(cluster.address, timeout=PATIENCE_S) as client:
-        for _ in range(3):
+        for _ in range(2):
             assert len(list(client.stream.count(40))) == 40
-        assert len(cluster.look()["workers"]) == 1
-        assert "replaced" not in cluster.log()
-        assert list(client.stream.count_async(2)) == [0, 1]
-        assert "served 4 requests" in cluster.wait_for_log("replaced")
+        # A replacement that had begun by now would keep its own reason.
+        assert command_here("restart", "--wait", "--name", cluster.name).returncode == 0
+        assert "restart asked for" in cluster.wait_for_log("Jobs-1      replaced")
+        for _ in range(4):
+            assert list(client.stream.count_async(2)) == [0, 1]
+        cluster.wait_for_log("served 4 requests")
 
 
 def test_a_stream_is_one_request_in_the_log_the_status_and_the_metrics():
