@@ -3,8 +3,9 @@
 Clients import ``Client`` and ``AsyncClient``. ``Cluster`` and ``Executor`` start a cluster from
 Python. A call of an Executor fails with ``WorkerDied`` or ``CallTimedOut`` if its worker fails.
 Handlers import ``Decline`` to say *not mine*, ``Retry`` to say *not now*, ``BadRequest`` to say
-*your request is wrong*, and ``current``, which returns the ``Current`` request. ``task`` marks
-functions that clients call by their names. ``register_type`` lets objects of a class be sent.
+*your request is wrong*, and ``current``, which returns the ``Current`` request. ``replace_worker``
+asks for a new process. ``task`` marks functions that clients call by their names.
+``register_type`` lets objects of a class be sent.
 A failed call of a client raises a subclass of ``ClusterError``.
 """
 
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
         Unavailable,
     )
     from balancer.values.registry import register_type
-    from balancer.worker.handler import BadRequest, Current, Decline, Retry, current
+    from balancer.worker.handler import BadRequest, Current, Decline, Retry, current, replace_worker
     from balancer.worker.task import task
 
 __all__ = [
@@ -56,6 +57,7 @@ __all__ = [
     "WorkerDied",
     "current",
     "register_type",
+    "replace_worker",
     "task",
 ]
 
@@ -90,7 +92,7 @@ def __getattr__(name: str) -> Any:
         from balancer.worker.task import task
 
         return task
-    if name not in ("BadRequest", "Current", "Decline", "Retry", "current"):
+    if name not in ("BadRequest", "Current", "Decline", "Retry", "current", "replace_worker"):
         from balancer import errors
 
         return getattr(errors, name)

@@ -36,6 +36,7 @@ class Config:
     on: str | None = None
     """The engine that runs the workers; None if they run on this machine."""
     limits: Limits = field(default_factory=Limits)
+    on_empty: str = "next_worker"
     startup_timeout_s: float = 120.0
     drain_timeout_s: float = 25.0
     stop_grace_s: float = 3.0
@@ -70,6 +71,10 @@ class Config:
         """How long to wait for the cluster's end. Callers add a margin, which covers the default
         ``stop_grace``."""
         return self.drain_timeout_s + max(0.0, self.stop_grace_s - Config().stop_grace_s)
+
+    def pools_keeping_empty(self) -> set[str]:
+        """Return the names of the pools for which None and empty texts are results."""
+        return {pool.name for pool in self.pools if (pool.on_empty or self.on_empty) == "answer"}
 
     def worker_slots(self) -> list[tuple[str, str, str]]:
         """Return the name, pool and handler of every slot for a worker process on this machine."""
@@ -186,7 +191,7 @@ def _limits(settings: Mapping[str, Any]) -> Limits:
         chosen.setdefault("try_timeout_s", max(deadline_s / 3, DURATION_MIN_S))
     try_timeout_s = chosen.get("try_timeout_s", default.try_timeout_s)
     chosen.setdefault("hang_kill_after_s", max(try_timeout_s / 5, DURATION_MIN_S))
-    return Limits(**chosen)
+    return Limits(**chosen, on_empty_next_pool=settings.get("on_empty") == "next_pool")
 
 
 def _check_times(limits: Limits) -> None:

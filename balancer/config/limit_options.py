@@ -1,4 +1,4 @@
-"""The options that set the limits of requests, which are the fields of ``Limits``."""
+"""The options that set the limits of requests, most of which are the fields of ``Limits``."""
 
 from balancer.config.option_record import BATCHES, BOUNDS, FAILOVER, TIME, Option
 from balancer.config.option_record import limit_option as _limit
@@ -16,6 +16,8 @@ from balancer.config.value_types import (
     or_word,
 )
 from balancer.core.limits import HEDGE_P95
+
+ON_EMPTY = choice({word: word for word in ("next_worker", "next_pool", "answer")})
 
 LIMIT_OPTIONS: tuple[Option, ...] = (
     _limit(
@@ -111,12 +113,14 @@ LIMIT_OPTIONS: tuple[Option, ...] = (
         "retry_budget",
         "retries after timeouts and repeated deaths, as a share of first attempts",
     ),
-    _limit(
-        "on_empty",
-        choice({"next_worker": False, "next_pool": True}),
-        FAILOVER,
-        "on_empty_next_pool",
-        "where a request goes after an empty reply: any other worker, or other pools only",
+    Option(
+        name="on_empty",
+        kind=ON_EMPTY,
+        group=FAILOVER,
+        help="if a handler returns None or an empty text: ask any other worker, ask other pools "
+        "only, or take it as the result",
+        field="on_empty",
+        default="next_worker",
     ),
     _limit(
         "batch_max",

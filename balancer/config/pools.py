@@ -7,6 +7,7 @@ from typing import Any
 from balancer.config.addresses import is_dns_name
 from balancer.config.checked_values import ConfigError, read_all, read_value
 from balancer.config.joined_pools import join_by_name
+from balancer.config.limit_options import ON_EMPTY
 from balancer.config.misspelt_names import check_keys
 from balancer.config.options import OPTIONS
 from balancer.config.value_types import (
@@ -35,6 +36,7 @@ _VALUE_TYPES = {
     "weight": WEIGHT,
     "policy": choice({policy.value: policy for policy in Policy}),
     "overflow": NAME,
+    "on_empty": ON_EMPTY,
 }
 POOL_KEYS = (*_VALUE_TYPES, "env", "worker")
 """The keys of a ``[[pool]]`` table."""
@@ -56,6 +58,8 @@ class Pool:
     weight: int | None = None
     policy: Policy = Policy.RECENT
     overflow: str | None = None
+    on_empty: str | None = None
+    """None: as the cluster's option says."""
     env: Variables = ()
     """The environment variables of all its workers."""
     worker: tuple[Variables, ...] = ()
@@ -83,7 +87,11 @@ class Pool:
     def settings(self) -> PoolSettings:
         """How the pool takes part in the choice of a worker."""
         return PoolSettings(
-            routes=self.routes, weight=self.weight, policy=self.policy, overflow=self.overflow
+            routes=self.routes,
+            weight=self.weight,
+            policy=self.policy,
+            overflow=self.overflow,
+            on_empty_next_pool=None if self.on_empty is None else self.on_empty == "next_pool",
         )
 
 

@@ -38,6 +38,8 @@ def to_toml(config: Config) -> str:
             lines.append(f"policy = {quote(pool.policy)}")
         if pool.overflow is not None:
             lines.append(f"overflow = {quote(pool.overflow)}")
+        if pool.on_empty is not None:
+            lines.append(f"on_empty = {quote(pool.on_empty)}")
         if pool.env:
             lines.append(env_line(pool.env))
         for variables in pool.worker:

@@ -38,6 +38,14 @@ _NIL = WorkerReply(Outcome.ANSWER, 200, b"\xc0")
 _TRYING, _ANSWERED = Phase.TRYING, Signal.ANSWERED
 
 
+def explain_empty_result(worker: str) -> str:
+    """Return the hint for a request that has failed because its handler returned nothing."""
+    return (
+        f"{worker} returned None or an empty text, which means 'not mine, ask the next'; if it is "
+        "a result, set --on-empty answer (on_empty='answer'), or return it in a list or a dict"
+    )
+
+
 class Requests:
     """The open requests. What to do for them is appended to ``actions``, in order."""
 
@@ -184,11 +192,7 @@ class Requests:
         if request.is_final:
             detail = "marked once: not sent to another worker"
         elif request.returned_nothing:
-            detail = (
-                f"{request.returned_nothing[-1]} returned None or an empty text, "
-                "which means 'not mine, ask the next'; if it is a result, "
-                "return it in a list or a dict"
-            )
+            detail = explain_empty_result(request.returned_nothing[-1])
         elif request.tried and request.tried[-1].why is Why.TIMEOUT:
             detail = f"it took {request.tried[-1].worker} longer than try_timeout"
         elif died := [one.worker for one in request.tried if one.why is Why.DIED]:

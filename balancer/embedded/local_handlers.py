@@ -1,5 +1,6 @@
 """Call handlers in the caller's own process, so that a debugger stops in them."""
 
+import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from copy import copy
@@ -15,6 +16,7 @@ from balancer.config.pools import with_reported_routes
 from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater, WorkerReply
 from balancer.core.later_retries import FIRST_DELAY_S
 from balancer.core.pool import Pools
+from balancer.core.requests import explain_empty_result
 from balancer.core.routes import Routes
 from balancer.embedded.handler_names import share_script
 from balancer.values.payloads import unpack_typed
@@ -22,7 +24,7 @@ from balancer.wire import reply_encoding, worker_messages
 from balancer.wire.reply import Reply, decode_reply
 from balancer.wire.streamed_payload import StreamedPayload
 from balancer.wire.worker_reply import decode_worker_reply
-from balancer.worker.handler import Handler, load
+from balancer.worker.handler import Handler, current_request, load
 from balancer.worker.responses import answer
 
 
@@ -58,6 +60,8 @@ class LocalHandlers:
         self._routes = Routes(Pools(settings, settings).order)
         self.has_routes = bool(self._routes.patterns)
         self._max_body_bytes = config.limits.max_body_bytes
+        self._deadline_s = config.limits.deadline_s
+        self._pools_keeping_empty = config.pools_keeping_empty()
 
     def send(self, request: Request) -> Reply:
         """Return the reply of the first handler that does not decline the request."""
@@ -73,8 +77,9 @@ class LocalHandlers:
                 yield reply.body
                 if steps.is_over or handler is None:
                     return
-                expires_at = time.monotonic() + request.timeout_s
-                question = worker_messages.encode_next("local", request.timeout_s, expires_at)
+                timeout_s = request.timeout_with(self._deadline_s)
+                expires_at = time.monotonic() + timeout_s
+                question = worker_messages.encode_next("local", timeout_s, expires_at)
                 reply = self._to_reply(self._ask(question, handler), reply.worker)
         finally:
             if handler is not None:
@@ -82,12 +87,12 @@ class LocalHandlers:
 
     def _send(self, request: Request, payload: bytes) -> tuple[Reply, Handler | None]:
         """Return the reply, and the handler if one has answered."""
-        reply = None
+        reply, hint = None, ""
         pools = self._routes.assign(request.route)
         for pool in pools:
             # A copy for each request, because each has one stream, and these may be nested.
             name, handler = pool.name, copy(self._handlers[pool.name])
-            found = self._try(request, payload, handler)
+            found = self._try(request, payload, handler, name in self._pools_keeping_empty)
             if found.outcome is Outcome.ANSWER:
                 return self._to_reply(found, name), handler
             if found.outcome is Outcome.RETRY:
@@ -96,17 +101,27 @@ class LocalHandlers:
                 return decode_reply(reply_encoding.encode_refusal(refusal, None)), None
             if found.outcome is Outcome.DONE:
                 reply = reply or self._to_reply(_NIL, name)
-        refusal = Refuse(RequestId(0), Reason.EXHAUSTED if pools else Reason.NO_ROUTE)
+            if found.outcome is Outcome.NOTHING:
+                hint = explain_empty_result(name)
+        refusal = Refuse(RequestId(0), Reason.EXHAUSTED if pools else Reason.NO_ROUTE, detail=hint)
         return reply or decode_reply(reply_encoding.encode_refusal(refusal, None)), None
 
-    def _try(self, request: Request, payload: bytes, handler: Handler) -> WorkerReply:
+    def _try(
+        self, request: Request, payload: bytes, handler: Handler, keeps_empty: bool
+    ) -> WorkerReply:
         """Return the handler's reply. If it asks for a later attempt, wait for that, unless the
         time of the request would be over."""
-        expires_at = time.monotonic() + request.timeout_s
+        expires_at = time.monotonic() + request.timeout_with(self._deadline_s)
         for attempt in count(1):
             remaining_s = expires_at - time.monotonic()
             task = worker_messages.encode_task(
-                "local", attempt, remaining_s, expires_at, payload, route=request.route
+                "local",
+                attempt,
+                remaining_s,
+                expires_at,
+                payload,
+                route=request.route,
+                keeps_empty=keeps_empty,
             )
             found = self._ask(task, handler)
             if not isinstance(found, RetryLater):
@@ -138,6 +153,9 @@ class LocalHandlers:
 
     def _ask(self, task: Sequence[Any], handler: Handler) -> WorkerReply:
         frames = answer(task, handler, self._max_body_bytes)
+        if current_request.spoilt_because is not None:
+            current_request.spoilt_because = None
+            print("replace_worker() has no effect with workers=0", file=sys.stderr)
         return decode_worker_reply(frames, self._max_body_bytes, is_trusted=True)
 
     def _to_reply(self, found: WorkerReply, name: str) -> Reply:

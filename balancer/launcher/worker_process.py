@@ -67,6 +67,8 @@ class WorkerProcess:
         self.is_stopping = False
         self.recycle_reason = ""
         """Why the process asks to be recycled; empty if it does not."""
+        self.is_spoilt = False
+        """True if its handler has asked to be replaced. The process then ends by itself."""
         self.boot_error = ""
         self.kill_reason = ""
         self.restart_cause = RestartCause.SIGNAL
@@ -137,13 +139,17 @@ class WorkerProcess:
 
     def on_in_rotation(self) -> None:
         """Handle the balancer's report that the worker has answered over its link."""
-        self._alarm.cancel()
+        if not self.is_spoilt:  # else the alarm limits its end
+            self._alarm.cancel()
         self.was_ever_in_rotation = True
         self._in_rotation_at = time.monotonic()
 
     def _on_report(self, report: Report | None) -> None:
         if report is None:
             self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
+        elif report["event"] == "worn" and "ends" in report:
+            self.is_spoilt, self.recycle_reason = True, report["why"]
+            self._alarm.set(self._context.config.stop_grace_s, lambda: self.kill(report["why"]))
         elif report["event"] == "worn":
             delay_s = SIGTERM_TO_ALL_S if "signal" in report else 0.0
             self._context.loop.after(delay_s, lambda: self._request_recycling(report["why"]))
@@ -216,7 +222,7 @@ class WorkerProcess:
         self.is_linked = False
         if not self.is_alive:
             self._settle()
-        elif not self.kill_reason and not self.is_stopping:
+        elif not self.kill_reason and not self.is_stopping and not self.is_spoilt:
             self._links_lost = 1 if lasted_s >= LINK_LONG_ENOUGH_S else self._links_lost + 1
             self._alarm.set(LOST_LINK_GRACE_S, self._on_still_alive)
 
@@ -260,6 +266,8 @@ class WorkerProcess:
         if not self.kill_reason:
             self.restart_cause = self._cause_of_exit()
         self._reports.finish()  # the last report may say why the worker could not start
+        if self.is_spoilt:
+            self.kill_reason, self.restart_cause = self.recycle_reason, RestartCause.RECYCLED
         self._context.directory.discard(self.endpoint)
         if self.incarnation:
             self._send("exited", cause=self.cause)

@@ -82,13 +82,13 @@ class WorkerSlot:
             self.death_record.record_start_error(str(error))
             self.log.write(f"{error}; {self._restart()}", "warning", event="died")
 
-    def _restart(self) -> str:
+    def _restart(self, *, is_asked_for: bool = False) -> str:
         """Start another process now or later, or give the slot up. Return what is done, as text."""
         cause = self.death_record.last_death
         if self.processes.successor is not None:
             self.why = cause
             return "its successor is on its way"
-        if not self._context.config.restart:
+        if not self._context.config.restart and not is_asked_for:
             self._give_up(f"{cause}; restart is off")
             return f"not restarted (--no-restart): 'ready {self.name}' starts a new process"
         delay_s = self.death_record.delay_s()
@@ -281,7 +281,7 @@ class WorkerSlot:
         if self._is_stopping:
             return
         self.death_record.record_death(process)
-        next_step = self._restart()
+        next_step = self._restart(is_asked_for=process.is_spoilt)
         if self.death_record.stack:
             self.log.publish_stack(self.death_record.stack, process.held_request)
         # The error of a handler that cannot start is in the log already. How its first process

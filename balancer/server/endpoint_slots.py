@@ -11,7 +11,8 @@ class EndpointSlots:
 
     The core refuses requests for a pool without slots. A pool whose list can change therefore has
     a placeholder while none of its workers is connected: a slot that never gets a worker. Requests
-    wait for it as for a worker that is starting.
+    wait for it as for a worker that is starting. So has a pool whose worker is restarted by its
+    supervisor, because the handler has asked for that.
     """
 
     def __init__(self, transport: Transport) -> None:
@@ -24,11 +25,16 @@ class EndpointSlots:
         self._pools_with_placeholder: set[str] = set()
         self._ready: dict[WorkerId, str] = {}
         """The address of each worker that has got ready and is still connected."""
+        self._restarting: dict[str, WorkerId] = {}
+        """By slot: the worker that has asked to be replaced, until the next one is ready."""
+        self._restart_timeout_s = 0.0
 
     def follow(self, config: Config) -> None:
         """Connect to new addresses. Let the workers at removed ones finish their requests."""
         before, endpoints = self.addresses, self._transport.links.endpoints
         self.addresses, self._pools = {}, {}
+        # Only a worker with a key has a supervisor.
+        self._restart_timeout_s = config.startup_timeout_s if config.key else 0.0
         # Add new workers first. If a pool had no worker in between, its waiting requests would be
         # refused.
         for pool in config.pools:
@@ -61,7 +67,22 @@ class EndpointSlots:
         link = self._transport.links.open.get(worker)
         if link is not None and worker.slot in self.addresses:
             self._ready[worker] = link.address
+            self._restarting.pop(worker.slot, None)
             self._update_placeholders()
+
+    def await_restart(self, worker: WorkerId) -> None:
+        """Let requests wait for the next process of this worker, at most for startup_timeout. Call
+        this before ``on_gone``."""
+
+        def give_up() -> None:
+            if self._restarting.get(worker.slot) == worker:
+                del self._restarting[worker.slot]
+                self._update_placeholders()
+
+        is_static = worker.slot in self._pools and self._pools[worker.slot].handler is None
+        if is_static and worker in self._ready and self._restart_timeout_s:
+            self._restarting[worker.slot] = worker
+            self._transport.after(self._restart_timeout_s, give_up)
 
     def on_gone(self, worker: WorkerId) -> None:
         """Forget a worker that was lost, killed or released."""
@@ -70,7 +91,8 @@ class EndpointSlots:
 
     def _update_placeholders(self) -> None:
         served = {self._pools[one.slot].name for one in self._ready if one.slot in self._pools}
-        before, wanted = self._pools_with_placeholder, self._changing_pools - served
+        restarting = {self._pools[slot].name for slot in self._restarting if slot in self._pools}
+        before, wanted = self._pools_with_placeholder, (self._changing_pools | restarting) - served
         self._pools_with_placeholder = wanted
         for pool in sorted(wanted - before):
             self._transport.emit(SlotAdded(f"{pool}-0", pool))

@@ -85,10 +85,6 @@ class KeyedLink(Link):
             secret=secret,
         )
 
-    @property
-    def is_key_removed(self) -> bool:
-        return self._loss_cause == KEY_REMOVED
-
     def send_request(
         self, name: str, attempt: Forward, payload: Blob, route: str | None = None
     ) -> bool:

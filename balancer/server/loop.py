@@ -34,6 +34,7 @@ from balancer.server.listener import CannotBind, descriptors_for_clients
 from balancer.server.log_messages import LogMessage
 from balancer.server.monitoring import Monitoring
 from balancer.server.transport import Transport
+from balancer.server.worker_link import ASKED_FOR_REPLACEMENT
 
 SOCKETS_MAX = 64 + 2 * 3 * WORKERS_MAX
 """Most ZeroMQ sockets at a time. Each worker needs three: a REQ, its monitor, and the other end of
@@ -80,6 +81,7 @@ class Server:
             on_full=self._log_full,
         )
         self._transport.links.endpoints.configure(config.key, config.limits)
+        self._transport.links.keep_empty_in(config.pools_keeping_empty())
         settings = {pool.name: pool.settings for pool in config.pools}
         self._dispatcher = Dispatcher(config.limits, list(settings), settings)
         self._monitoring = Monitoring(
@@ -163,6 +165,8 @@ class Server:
         held = member.held if member is not None else None
         names = self._monitoring.names(held.requests) if held is not None else None
         self._send_worker_event("lost", event.worker, cause=event.cause, request=names)
+        if event.cause == ASKED_FOR_REPLACEMENT:
+            self._endpoints.await_restart(event.worker)
         self._endpoints.on_gone(event.worker)
         slot, is_new = event.worker.slot, self._transport.links.endpoints.record_problem(event)
         if member is not None and slot in self._endpoints.addresses:
@@ -275,6 +279,7 @@ class Server:
         self._monitoring.has_access_log = config.access_log
         self._transport.links.endpoints.configure(config.key, config.limits)
         self._transport.frontend.limits = config.limits
+        self._transport.links.keep_empty_in(config.pools_keeping_empty())
         settings = {pool.name: pool.settings for pool in config.pools}
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))
         self._endpoints.follow(config)

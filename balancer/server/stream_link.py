@@ -12,7 +12,7 @@ import zmq
 from balancer.core.events import Event, Forward, Outcome, ReplyArrived, WorkerId, WorkerReply
 from balancer.server.worker_link import Link
 from balancer.unix_stream import Stream, connect
-from balancer.wire.binary_task import pack_message
+from balancer.wire.binary_task import KEEPS_EMPTY, pack_message
 from balancer.wire.encoding import LARGE_BYTES, Blob
 from balancer.wire.stream_frames import frame_of
 from balancer.zmq_socket import has_message
@@ -88,7 +88,7 @@ class StreamLink(Link):
             attempt.attempt,
             attempt.remaining_s,
             attempt.expires_at,
-            attempt.wants_time,
+            int(attempt.wants_time) | KEEPS_EMPTY if self.keeps_empty else attempt.wants_time,
             payload,
         )
         is_sent = stream.offer_message(message)

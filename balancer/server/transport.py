@@ -82,13 +82,13 @@ class Transport:
         self.frontend = Frontend(
             limits,
             self.selector,
-            self._after,
+            self.after,
             cluster_run_id,
             connections_max=connections_max,
             on_full=on_full,
         )
         self.links = Links(
-            self._context, limits.max_body_bytes, self.selector, self.emit, self._after
+            self._context, limits.max_body_bytes, self.selector, self.emit, self.after
         )
         self._numbers = count(1)
         self._events: list[Event] = []
@@ -290,7 +290,7 @@ class Transport:
 
     # --- delayed calls and closing ----------------------------------------------------------------
 
-    def _after(self, delay_s: float, what: Callable[[], None]) -> None:
+    def after(self, delay_s: float, what: Callable[[], None]) -> None:
         heapq.heappush(self._later, (time.monotonic() + delay_s, next(self._numbers), what))
 
     def close(self) -> None:

@@ -24,7 +24,7 @@ from balancer.core.events import (
 )
 from balancer.server import worker_socket
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import pack_tasks
+from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
 from balancer.wire.encoding import Blob
 from balancer.wire.task_timeouts import TaskTimeouts, read_task_timeouts
 from balancer.wire.worker_handshake import CURRENT, Capabilities
@@ -33,12 +33,14 @@ from balancer.wire.worker_reply import (
     decode_pong,
     decode_took_s,
     decode_worker_reply,
+    is_marked_as_last,
 )
 from balancer.zmq_socket import Part, ZmqSocket, has_message
 
 _NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
 _DECLINED = attrgetter("declined")
 
+ASKED_FOR_REPLACEMENT = "its handler asked to be replaced"
 _EXTRA_FRAMES = 2
 """A header, and one frame more to detect a message with too many."""
 
@@ -66,6 +68,8 @@ class Link:
         self.worker = worker
         self.address = self.numeric_address = endpoint
         """If the address was configured with a host name, ``Links`` puts that into the first."""
+        self.keeps_empty = False
+        """True if None and empty texts are results in the worker's pool."""
         self._is_ours = is_ours
         self._must_ping = must_ping
         self._beside_older = beside_older
@@ -89,6 +93,11 @@ class Link:
         )
         self._messages = ZmqSocket(self._socket)
 
+    @property
+    def loss_cause(self) -> str | None:
+        """Why the link is lost, or None."""
+        return self._loss_cause
+
     def filenos(self) -> list[int]:
         """Return the monitor's descriptor first, then those that replies arrive on."""
         return [self._monitor.fileno(), int(self._socket.fileno())]
@@ -107,6 +116,7 @@ class Link:
                 attempt.wants_time,
                 route,
                 attempt.declined,
+                self.keeps_empty,
             )
         )
 
@@ -122,14 +132,17 @@ class Link:
         has_declined = any(map(_DECLINED, attempts))
         if self._is_ours and not routes and not has_declined:
             # The usual case, without Python code for each request.
-            frames = [pack_tasks(names, map(_NUMBERS, attempts)), *payloads]
+            flags = KEEPS_EMPTY * self.keeps_empty
+            frames = [pack_tasks(names, map(_NUMBERS, attempts), flags), *payloads]
         else:
             headers = [
                 (name, one.attempt, one.remaining_s, one.expires_at if self._is_ours else None)
                 for name, one in zip(names, attempts, strict=True)
             ]
             declined = [*map(_DECLINED, attempts)] if has_declined else []
-            frames = worker_messages.encode_batch(headers, payloads, routes, declined)
+            frames = worker_messages.encode_batch(
+                headers, payloads, routes, declined, self.keeps_empty
+            )
         return self.send(frames, len(payloads))
 
     def ask_next(self, name: str, attempt: Forward) -> bool:
@@ -179,8 +192,12 @@ class Link:
 
     def _to_event(self, frames: Sequence[Part]) -> Event | None:
         """Return the event for a complete reply. Return None if it is an invalid one to a ping,
-        which loses the worker."""
+        or leaves a batch unanswered. Both lose the worker."""
         expected, self._expected_replies = self._expected_replies, 0
+        if is_marked_as_last(frames):
+            self._lose(ASKED_FOR_REPLACEMENT)
+            if expected > 1 and len(frames) == 2:
+                return None
         if self._is_pinging:
             self._is_pinging = False
             if len(frames[-1]):

@@ -20,7 +20,7 @@ from balancer.core.events import (
 from balancer.server.keyed_link import KEY_REMOVED, KeyedLink
 from balancer.server.static_workers import Endpoint, Endpoints
 from balancer.server.stream_link import StreamLink
-from balancer.server.worker_link import Link
+from balancer.server.worker_link import ASKED_FOR_REPLACEMENT, Link
 from balancer.wire.encoding import Blob
 from balancer.wire.task_timeouts import TaskTimeouts
 from balancer.wire.worker_handshake import CURRENT, Capabilities
@@ -49,6 +49,7 @@ class Links:
         self.endpoints = Endpoints(self._dial_endpoint, self._is_linked, selector, emit, after)
         self.task_timeouts: dict[str, TaskTimeouts] = {}
         """By slot: the limits of its latest lost worker, if that had any."""
+        self._pools_keeping_empty: set[str] = set()
         self._context = context
         self._max_body_bytes = max_body_bytes
         self._selector = selector
@@ -59,6 +60,16 @@ class Links:
         self.needs_check: dict[Link, None] = {}
         """Links that may have more events than a reply, which no descriptor will report. Used as an
         ordered set."""
+
+    def keep_empty_in(self, pools: set[str]) -> None:
+        """Have the workers of these pools, and of no others, send None and empty texts as
+        results."""
+        self._pools_keeping_empty = pools
+        for link in self.open.values():
+            self._configure(link)
+
+    def _configure(self, link: Link) -> None:
+        link.keeps_empty = link.worker.slot.rpartition("-")[0] in self._pools_keeping_empty
 
     # --- events -----------------------------------------------------------------------------------
 
@@ -147,8 +158,9 @@ class Links:
     def _report_undelivered(self, worker: WorkerId, link: Link | None) -> None:
         """Report that a task certainly did not reach the worker. ``link`` is None if there is no
         link."""
-        is_key_removed = isinstance(link, KeyedLink) and link.is_key_removed
-        cause = KEY_REMOVED if is_key_removed else "it had already disconnected"
+        cause = link.loss_cause if link is not None else None
+        if cause is None or cause not in (KEY_REMOVED, ASKED_FOR_REPLACEMENT):
+            cause = "it had already disconnected"
         self._emit(WorkerLost(worker, cause, undelivered=True))
         if link is not None:
             self.needs_check[link] = None
@@ -189,6 +201,7 @@ class Links:
             self._after(NO_DESCRIPTORS_PAUSE_S, lambda: self._open(new_link, address))
             return
         link.address = address
+        self._configure(link)
         self.open[link.worker] = link
         monitor, *replies = link.filenos()
         for descriptor in replies:

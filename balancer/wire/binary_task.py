@@ -14,7 +14,8 @@ from balancer.wire.encoding import Blob, WireError
 
 FIXED = b"\xc1"
 """First byte of a fixed header. No msgpack value begins with it."""
-_WANTS_TIME = 1
+WANTS_TIME, KEEPS_EMPTY = 1, 2
+"""The flags of a fixed header."""
 _HEAD, _ENTRY, _LONE = Struct("<cB"), Struct("<Idd"), Struct("<cBIdd")
 _HEAD_BYTES, _ENTRY_BYTES, FIXED_BYTES = _HEAD.size, _ENTRY.size, _LONE.size
 _pack_entry, _pack_lone, _unpack_lone = _ENTRY.pack, _LONE.pack, _LONE.unpack_from
@@ -42,13 +43,13 @@ class Task(NamedTuple):
     """What to do with a stream, if the task is for one."""
     declined: int = 0
     """How many earlier attempts did no work."""
+    keeps_empty: bool = False
+    """True if None and empty texts are results."""
 
 
-def pack_task(
-    id: str, attempt: int, remaining_s: float, expires_at: float, wants_time: bool
-) -> bytes:
+def pack_task(id: str, attempt: int, remaining_s: float, expires_at: float, flags: int) -> bytes:
     """Return the header of a single task."""
-    return _pack_lone(FIXED, wants_time, attempt, remaining_s, expires_at) + id.encode()
+    return _pack_lone(FIXED, flags, attempt, remaining_s, expires_at) + id.encode()
 
 
 def unpack_task(frames: Sequence[Blob]) -> Task | None:
@@ -69,10 +70,11 @@ def unpack_task(frames: Sequence[Blob]) -> Task | None:
         remaining_s,
         expires_at,
         False,
-        flags == _WANTS_TIME,
+        flags & WANTS_TIME != 0,
         None,
         None,
         0,
+        flags & KEEPS_EMPTY != 0,
     )
     return tuple.__new__(Task, fields)  # half the time of Task(…), which runs Python code
 
@@ -86,7 +88,7 @@ def task_of(message: bytes) -> Task:
 
 
 def pack_message(
-    id: str, attempt: int, remaining_s: float, expires_at: float, wants_time: bool, payload: bytes
+    id: str, attempt: int, remaining_s: float, expires_at: float, flags: int, payload: bytes
 ) -> bytes:
     """Return a single task as a complete message for the Unix stream."""
     name = id.encode()
@@ -97,7 +99,7 @@ def pack_message(
                 FIXED_BYTES + len(name),
                 len(payload),
                 FIXED,
-                wants_time,
+                flags,
                 attempt,
                 remaining_s,
                 expires_at,
@@ -108,10 +110,10 @@ def pack_message(
     )
 
 
-def pack_tasks(ids: Iterable[str], numbers: Iterable[tuple[Any, ...]]) -> bytes:
+def pack_tasks(ids: Iterable[str], numbers: Iterable[tuple[Any, ...]], flags: int = 0) -> bytes:
     """Return the header of a batch. ``numbers`` has attempt, remaining_s and expires_at of each."""
     packed = starmap(_pack_entry, numbers)
-    return b"".join((_HEAD.pack(FIXED, 0), *packed, _ID_SEPARATOR.join(ids).encode()))
+    return b"".join((_HEAD.pack(FIXED, flags), *packed, _ID_SEPARATOR.join(ids).encode()))
 
 
 def unpack_tasks(header: bytes, payloads: Sequence[Blob]) -> list[Task]:
@@ -121,9 +123,11 @@ def unpack_tasks(header: bytes, payloads: Sequence[Blob]) -> list[Task]:
     if len(header) < names_at or len(ids) != len(payloads):
         raise WireError(f"a fixed header that is not of {len(payloads)} tasks")
     entries: Iterable[tuple[int, float, float]] = _ENTRY.iter_unpack(header[_HEAD_BYTES:names_at])
+    keeps = header[1] & KEEPS_EMPTY != 0
     return [
         tuple.__new__(
-            Task, (payload, id, attempt, remaining_s, expires_at, False, False, None, None, 0)
+            Task,
+            (payload, id, attempt, remaining_s, expires_at, False, False, None, None, 0, keeps),
         )
         for payload, id, (attempt, remaining_s, expires_at) in zip(
             payloads, ids, entries, strict=True

@@ -10,7 +10,15 @@ from typing import Any
 
 import msgpack
 
-from balancer.wire.binary_task import FIXED, Task, pack_task, pack_tasks, unpack_task, unpack_tasks
+from balancer.wire.binary_task import (
+    FIXED,
+    KEEPS_EMPTY,
+    Task,
+    pack_task,
+    pack_tasks,
+    unpack_task,
+    unpack_tasks,
+)
 from balancer.wire.encoding import LARGE_BYTES, Blob, WireError, to_duration_s
 from balancer.wire.size_limits import (
     BATCH_ENTRY_BYTES_MAX,
@@ -63,13 +71,15 @@ def encode_task(
     wants_time: bool = False,
     route: str | None = None,
     declined: int = 0,
+    keeps_empty: bool = False,
 ) -> list[Any]:
     """Encode a single task. Pass ``expires_at`` only for our own workers on this machine, which
     share the balancer's clock. They get the fixed binary header, which has no room for a route and
     for ``declined``, the number of earlier attempts that did no work."""
     is_streamed = type(payload) is StreamedPayload
     if expires_at is not None and route is None and not declined and not is_streamed:
-        return [pack_task(id, attempt, remaining_s, expires_at, wants_time), payload]
+        flags = int(wants_time) | KEEPS_EMPTY * keeps_empty
+        return [pack_task(id, attempt, remaining_s, expires_at, flags), payload]
     header: dict[str, Any] = {"id": id, "attempt": attempt}
     header["remaining_ms"] = int(remaining_s * 1000)
     if expires_at is not None:
@@ -78,6 +88,8 @@ def encode_task(
         header["route"] = route
     if declined:
         header["declined"] = declined
+    if keeps_empty:
+        header["on_empty"] = "answer"
     if is_streamed:
         header["stream"] = BEGIN
     elif wants_time:
@@ -106,13 +118,15 @@ def encode_batch(
     payloads: Sequence[Blob],
     routes: Sequence[str | None] = (),
     declined: Sequence[int] = (),
+    keeps_empty: bool = False,
 ) -> list[Any]:
     """Encode two or more tasks as one message. Each header has the first four arguments of
     ``encode_task``. Either all of them have an ``expires_at`` or none. ``routes`` is empty if no
     request has a route, and ``declined`` if no earlier attempt did no work."""
     if headers[0][3] is not None and not routes and not declined:
         ids = [header[0] for header in headers]
-        return [pack_tasks(ids, [header[1:] for header in headers]), *payloads]
+        numbers = [header[1:] for header in headers]
+        return [pack_tasks(ids, numbers, KEEPS_EMPTY * keeps_empty), *payloads]
     entries = [
         (id, attempt, int(remaining_s * 1000), expires_at)
         for id, attempt, remaining_s, expires_at in headers
@@ -122,6 +136,8 @@ def encode_batch(
         fields["routes"] = routes
     if declined:
         fields["declined"] = declined
+    if keeps_empty:
+        fields["on_empty"] = "answer"
     if headers[0][3] is None:
         parts = [split(payload) for payload in payloads]
         if any(part[0] is not None for part in parts):
@@ -155,6 +171,7 @@ def decode_task(frames: Sequence[Blob]) -> Task:
         get("route"),
         get("stream"),
         get("declined") or 0,
+        get("on_empty") == "answer",
     )
 
 
@@ -172,7 +189,9 @@ def decode_batch(frames: Sequence[Blob]) -> list[Task]:
     declined = _for_each(fields.get("declined", [0] * count), count)
     if "types" in fields:
         payloads = list(map(join, _for_each(fields["types"], count), payloads))
-    return [_read_entry(*parts) for parts in zip(entries, payloads, routes, declined, strict=True)]
+    keeps_empty = fields.get("on_empty") == "answer"
+    each = zip(entries, payloads, routes, declined, strict=True)
+    return [_read_entry(*parts, keeps_empty) for parts in each]
 
 
 def _for_each(entries: Any, count: int) -> list[Any]:
@@ -181,11 +200,20 @@ def _for_each(entries: Any, count: int) -> list[Any]:
     return entries
 
 
-def _read_entry(entry: Any, payload: Blob, route: Any, declined: Any) -> Task:
+def _read_entry(entry: Any, payload: Blob, route: Any, declined: Any, keeps_empty: bool) -> Task:
     if type(entry) is not list or len(entry) != 4:
         raise WireError("a batch entry must be an array of 4")
     id, attempt, remaining_ms, expires_at = entry
-    return _task(payload, id, attempt, remaining_ms, expires_at, route=route, declined=declined)
+    return _task(
+        payload,
+        id,
+        attempt,
+        remaining_ms,
+        expires_at,
+        route=route,
+        declined=declined,
+        keeps_empty=keeps_empty,
+    )
 
 
 def _task(
@@ -199,6 +227,7 @@ def _task(
     route: Any = None,
     stream: Any = None,
     declined: Any = 0,
+    keeps_empty: bool = False,
 ) -> Task:
     """Check and create a task. Checking all fields here is cheap; one call for each field would
     cost more than the unpacking."""
@@ -226,6 +255,7 @@ def _task(
         route,
         stream,
         declined,
+        keeps_empty,
     )
 
 
@@ -290,6 +320,14 @@ def _shortened(entry: dict[str, Any]) -> dict[str, Any]:
 
 _STR_BYTES = 2
 """By how many bytes the head of a string of that size is longer than that of an empty string."""
+
+
+def mark_as_last(reply: list[bytes]) -> list[bytes]:
+    """Return the reply with a mark which says that this process takes no further task. A balancer
+    that does not know the mark reads the same reply."""
+    if len(reply) == 1:
+        return [_pack_header({"took_us": None, "last": True}), reply[0]]
+    return [msgpack.packb({**msgpack.unpackb(reply[0]), "last": True}), *reply[1:]]
 
 
 def add_task_timeouts(pong: bytes, timeouts_s: dict[str, float]) -> bytes:

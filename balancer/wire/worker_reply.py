@@ -89,6 +89,17 @@ def decode_took_s(frames: Sequence[Blob]) -> float | None:
         return None
 
 
+def is_marked_as_last(frames: Sequence[Blob]) -> bool:
+    """Return True if the worker says with this reply that it takes no further task."""
+    header = frames[0]
+    if len(frames) == 1 or (isinstance(header, bytes) and b"last" not in header):
+        return False
+    try:
+        return decode_map(header, batch_header_bytes_max(len(frames) - 1)).get("last") is True
+    except WireError:
+        return False
+
+
 def _took_s(fields: Mapping[str, Any]) -> float | None:
     took_us = fields.get("took_us")
     return took_us / 1e6 if type(took_us) is int and 0 < took_us < _TOOK_MAX_US else None

@@ -2,7 +2,8 @@
 
 With ``--check`` in place of ``--bind`` it only imports the handler. Exit codes: 0 stopped by
 a signal or checked, 2 no such handler or bad arguments, 3 the handler or its socket could not be
-set up. With ``--key`` the process becomes a supervisor, which starts this program again.
+set up, 4 the handler asked to be replaced. With ``--key`` the process becomes a supervisor, which
+starts this program again.
 
 SIGTERM stops it, unless its launcher has named another signal for that. A service manager sends
 SIGTERM to all processes at once, and accepted requests still need their workers.
@@ -27,8 +28,8 @@ from balancer import parent_death
 from balancer.memory_allocator import keep_freed_memory
 from balancer.printable_text import quoted, short_message
 from balancer.worker.exception_text import describe, format_traceback
-from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_UNKNOWN_HANDLER
-from balancer.worker.handler import Handler, load
+from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
+from balancer.worker.handler import Handler, current_request, load
 from balancer.worker.handler_import import UnguardedScript, UnknownHandler, import_handler
 from balancer.worker.inbox import Inbox, Poll
 from balancer.worker.project_modules import HiddenModule, install
@@ -59,6 +60,14 @@ class Launcher:
         # User code may have closed this descriptor; then the report is lost.
         with contextlib.suppress(OSError):
             self.report("worn", f"worn: {why}", why=why, **fields)
+
+    def report_spoilt(self, why: str) -> None:
+        """Say that this process ends now, and needs a replacement."""
+        # A supervisor and an engine log only the output of the worker.
+        with contextlib.suppress(Exception):  # user code may have closed stderr
+            print(f"the worker ends: {why}", file=sys.stderr, flush=True)
+        if self._fd is not None:
+            self.request_recycling(why, ends="now")
 
     def report_sigterm(self) -> None:
         """Ask for another worker, if this one alone got the signal."""
@@ -149,7 +158,7 @@ def _run(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> i
             with closing(inbox):
                 _report_ready(handler, options, launcher, rep.endpoint)
                 serve(inbox, handler, options.max_body, _recycle_limits(options, launcher))
-    return 0
+                return _report_end(launcher)
 
 
 def _run_with_key(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> int:
@@ -172,7 +181,16 @@ def _run_with_key(handler: Handler, options: argparse.Namespace, launcher: Launc
                 return EXIT_BOOT_ERROR
             _report_ready(handler, options, launcher, options.bind)
             server.serve(stop, _recycle_limits(options, launcher))
-    return 0
+            return _report_end(launcher)
+
+
+def _report_end(launcher: Launcher) -> int:
+    """Report it if the handler has asked to be replaced. Return the exit code."""
+    reason = current_request.spoilt_because
+    if reason is None:
+        return 0
+    launcher.report_spoilt(f"its handler asked to be replaced{reason and ': '}{reason}")
+    return EXIT_SPOILT
 
 
 def _report_ready(

@@ -19,6 +19,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from balancer.handler_exceptions import BadRequest as BadRequest
 from balancer.handler_exceptions import Decline as Decline
 from balancer.handler_exceptions import Retry as Retry
+from balancer.printable_text import printable_line
+from balancer.worker.exception_text import ERROR_CHARS_MAX, describe
 from balancer.worker.handler_import import import_handler, routes_of, takes_batches
 from balancer.worker.return_statements import (
     is_async,
@@ -56,13 +58,15 @@ class Current(NamedTuple):
 class CurrentRequest:
     """The request that ``current()`` describes."""
 
-    __slots__ = ("make_current", "task_ends_at")
+    __slots__ = ("make_current", "spoilt_because", "task_ends_at")
 
     def __init__(self) -> None:
         self.make_current: Callable[[], Current] | None = None
         """Creates the description, but only if user code calls ``current()``, which is rare."""
         self.task_ends_at: float | None = None
         """When the ``try_timeout`` of the running task ends this process."""
+        self.spoilt_because: str | None = None
+        """The reason that the handler gave to ``replace_worker``."""
 
 
 # One per process, not per thread or context: a worker handles one request at a time, and threads
@@ -80,6 +84,20 @@ def current() -> Current:
         raise RuntimeError("current() can only be called while a handler works on a request")
     found, ends_at = current_request.make_current(), current_request.task_ends_at
     return found if ends_at is None else found._replace(deadline=min(found.deadline, ends_at))
+
+
+def replace_worker(reason: object = "") -> None:
+    """Have this worker process replaced after it has answered the current request.
+
+    The call returns, and the handler goes on to its result or its exception. The process takes no
+    further request. ``reason`` is for the log: a text, or the exception that was the cause.
+    Raises RuntimeError if no request is being handled.
+    """
+    if current_request.make_current is None:
+        raise RuntimeError("replace_worker() can only be called while a handler works on a request")
+    if current_request.spoilt_because is None:
+        text = describe(reason) if isinstance(reason, BaseException) else str(reason)
+        current_request.spoilt_because = printable_line(text[:ERROR_CHARS_MAX])
 
 
 class Handler:
@@ -138,16 +156,17 @@ class Handler:
             current_request.make_current = None
 
     def handle_batch(
-        self, requests: list[Any], make_current: Callable[[], Current]
+        self, requests: list[Any], make_current: Callable[[], Current], keeps_empty: bool = False
     ) -> Sequence[Any]:
         """Call ``batch()`` and return one result for each request.
 
-        The results are None if the handler never returns a value. The handler may raise any
-        exception. Raises TypeError or ValueError if the result is not a list of the right length.
+        None in place of the list is the result of each request, if the handler never returns a
+        value, or with ``keeps_empty``. The handler may raise any exception. Raises TypeError or
+        ValueError if the result is not a list of the right length.
         """
         count = len(requests)  # User code may change the list.
         results = self.handle(requests, make_current)
-        if results is None and self.never_returns:
+        if results is None and (self.never_returns or keeps_empty):
             return [None] * count
         if not isinstance(results, list | tuple) and not _is_array(results):
             kind = type(results).__name__

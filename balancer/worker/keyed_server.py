@@ -18,12 +18,17 @@ from balancer.keys.key_file import KeyFile
 from balancer.keys.self_test import prove_protection
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import PING
-from balancer.wire.worker_supervision import KEY_REMOVED_REPLY, continues_stream, time_limit_s
+from balancer.wire.worker_supervision import (
+    CLEANUP_TIMEOUT_S,
+    KEY_REMOVED_REPLY,
+    continues_stream,
+    time_limit_s,
+)
 from balancer.worker import fork_guard
-from balancer.worker.handler import Handler
+from balancer.worker.handler import Handler, current_request
 from balancer.worker.inbox import Poll
 from balancer.worker.recycling import RecycleLimits, requests_in
-from balancer.worker.responses import answer
+from balancer.worker.responses import answer, last_reply
 from balancer.worker.router_socket import RouterSocket
 from balancer.worker.stop_signal import StopSignal
 from balancer.worker.supervisor_files import SharedDeadline, socket_path
@@ -67,7 +72,8 @@ class KeyedServer:
         self._follow_key_file()
 
     def serve(self, stop: StopSignal, limits: RecycleLimits | None) -> None:
-        """Answer messages until the stop signal. A request that has begun is still answered."""
+        """Answer messages until the stop signal, or until the handler has called
+        ``replace_worker``. A request that has begun is still answered."""
         stop_fd, authenticator_fd = stop.fileno(), self._authenticator.fileno()
         callbacks = {stop_fd: stop.clear, authenticator_fd: self._authenticator.answer}
         for descriptor in callbacks:
@@ -79,7 +85,15 @@ class KeyedServer:
             for secret, rep in self._sockets.items():
                 if (frames := rep.receive()) is not None:
                     requests = requests_in(frames, has_stream=self._handler.stream is not None)
-                    rep.send(self._answer(frames, secret))
+                    reply = self._answer(frames, secret)
+                    if current_request.spoilt_because is not None and (
+                        last := last_reply(reply, is_for_balancer=len(frames) > 1)
+                    ):
+                        rep.send(last)
+                        # The supervisor ends this process if it does not end by itself.
+                        self._deadline.set(monotonic() + CLEANUP_TIMEOUT_S)
+                        return
+                    rep.send(reply)
                     has_more |= rep.has_message()
                     if limits is not None and frames != PING:
                         limits.record_requests(requests)

@@ -16,12 +16,13 @@ from balancer.wire.binary_task import (
     FIXED,
     FIXED_BYTES,
     HEADER_AT,
+    KEEPS_EMPTY,
     SHORTEST_BYTES,
     task_of,
     unpack_head,
 )
 from balancer.wire.encoding import LARGE_BYTES, unpack
-from balancer.wire.stream_frames import pack_one
+from balancer.wire.stream_frames import frame_of, pack_one
 from balancer.worker import fork_guard
 from balancer.worker.handler import Current, Handler, current_request
 from balancer.worker.inbox import Inbox
@@ -31,6 +32,7 @@ from balancer.worker.responses import (
     answer,
     current_for,
     encode_reply,
+    last_reply,
     pong,
     reply_to_error,
     reply_to_too_large,
@@ -41,7 +43,8 @@ from balancer.worker.responses import (
 def serve(
     inbox: Inbox, handler: Handler, max_body_bytes: int, limits: RecycleLimits | None
 ) -> None:
-    """Answer messages until the stop signal. A request that has begun is still answered."""
+    """Answer messages until the stop signal, or until the handler has called ``replace_worker``.
+    A request that has begun is still answered."""
     ping_reply, receive = pong(handler), inbox.receive
     while (message := receive()) is not None:
         requests = 1
@@ -56,6 +59,12 @@ def serve(
             reply = answer(frames, handler, max_body_bytes)
         if not fork_guard.is_original[0]:
             os._exit(0)  # the handler returned in a child that it forked
+        if current_request.spoilt_because is not None:
+            parts = [frame_of(reply) or b""] if isinstance(reply, bytes) else reply
+            last = last_reply(parts, is_for_balancer=isinstance(message, bytes) or len(message) > 1)
+            if last is not None:
+                inbox.send(last)
+                return
         inbox.send(reply)
         if limits is not None and reply is not ping_reply:
             limits.record_requests(requests)
@@ -74,7 +83,7 @@ def answer_single(
     count, header_bytes, payload_bytes, kind, flags, _, _, expires_at = unpack_head(message)
     payload_at = HEADER_AT + header_bytes
     is_one = count == 2 and payload_at + payload_bytes == len(message)
-    if not is_one or kind != FIXED or flags or header_bytes < FIXED_BYTES:
+    if not is_one or kind != FIXED or flags & ~KEEPS_EMPTY or header_bytes < FIXED_BYTES:
         return None
     try:
         request = unpack(message[payload_at:], strict_map_key=False)

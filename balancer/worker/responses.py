@@ -22,9 +22,16 @@ from balancer.worker.exception_text import (
     format_traceback,
     message_of,
 )
-from balancer.worker.handler import BadRequest, Current, Decline, Handler, Retry
+from balancer.worker.handler import BadRequest, Current, Decline, Handler, Retry, current_request
 from balancer.worker.result_packing import pack_result, packing_problem
 from balancer.worker.stopwatch import Stopwatch
+
+_NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 0.001)
+"""For the rest of a batch, after the handler has called ``replace_worker``."""
+
+
+class _SpoiltBatch(Exception):
+    """``batch()`` has failed for several requests, and has called ``replace_worker``."""
 
 
 def pong(handler: Handler) -> list[bytes]:
@@ -50,6 +57,9 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
         task = worker_messages.decode_task(frames)
     except encoding.WireError as error:
         return worker_messages.encode_error(400, str(error))
+    except _SpoiltBatch:
+        # No request gets an answer. As after a death, each goes to another process alone.
+        return worker_messages.EMPTY_REPLY
     if task.is_ping:
         handler.end_stream()  # its balancer is gone, and this is the next one
         return pong(handler)
@@ -68,13 +78,24 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
     return _respond(task, handler, max_body_bytes)
 
 
+def last_reply(reply: list[bytes], *, is_for_balancer: bool) -> list[bytes] | None:
+    """Return the reply as the last one of a process whose handler has called ``replace_worker``.
+    Return None for a piece of a stream, because the stream is finished first."""
+    if len(reply) > 1 and reply[0] == worker_messages.PIECE_HEADER:
+        return None
+    return worker_messages.mark_as_last(reply) if is_for_balancer else reply
+
+
 # --- one call for each request --------------------------------------------------------------------
 
 
 def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> list[list[bytes]]:
     replies = []
     for task in batch:
-        replies.append(_respond(task, handler, max_body_bytes))
+        if current_request.spoilt_because is None:
+            replies.append(_respond(task, handler, max_body_bytes))
+        else:
+            replies.append(_NOT_BEGUN_REPLY)
         if not fork_guard.is_original[0]:
             os._exit(0)  # a child that the handler forked came back: the rest is not its own
     return replies
@@ -138,20 +159,38 @@ def _call_batch(
 ) -> list[list[bytes]]:
     try:
         results = handler.handle_batch(
-            requests, partial(_current_for_batch, batch, time.monotonic())
+            requests, partial(_current_for_batch, batch, time.monotonic()), batch[0].keeps_empty
         )
     except BaseException as error:
         if len(batch) == 1:
             return [reply_to_error(batch[0], error, logged)]
         logged = _log_batch_error(batch, error)
     else:
+        logged = set() if logged is None else logged
         return [
-            encode_reply(task, result, handler, max_body_bytes)
+            _reply_to_part(task, result, handler, max_body_bytes, logged)
             for task, result in zip(batch, results, strict=True)
         ]
+    if current_request.spoilt_because is not None:
+        raise _SpoiltBatch
     # Call the handler again only after the ``except`` block. The exception keeps the objects of
     # user code alive, and would become the context of the next one.
     return _respond_one_by_one(batch, handler, max_body_bytes, logged)
+
+
+def _reply_to_part(
+    task: Task, result: Any, handler: Handler, max_body_bytes: int, logged: set[str]
+) -> list[bytes]:
+    """Return the reply for one entry of the list of ``batch()``. An exception counts as raised for
+    this request."""
+    if isinstance(result, BaseException):
+        return reply_to_error(task, result, logged)
+    if isinstance(result, type) and issubclass(result, BaseException):
+        try:
+            raise result
+        except BaseException as error:
+            return reply_to_error(task, error, logged)
+    return encode_reply(task, result, handler, max_body_bytes)
 
 
 def _log_batch_error(batch: list[Task], error: BaseException) -> set[str]:
@@ -172,6 +211,9 @@ def _respond_one_by_one(
     for task in batch:
         if not fork_guard.is_original[0]:
             os._exit(0)  # a child that the handler forked came back: the rest is not its own
+        if current_request.spoilt_because is not None:
+            replies.append(_NOT_BEGUN_REPLY)
+            continue
         # Decode the payload again, because user code may have changed the first request object.
         replies += _respond_to_batch([task], handler, max_body_bytes, logged)
     return replies
@@ -201,12 +243,12 @@ def _current_for_batch(batch: list[Task], began_at: float) -> Current:
 # --- the reply ------------------------------------------------------------------------------------
 
 TEXTS = (str, bytes)
-"""An empty value of these types counts as no result."""
+"""An empty value of these types counts as no result, unless the task keeps it."""
 
 
 def encode_reply(task: Task, result: Any, handler: Handler, max_body_bytes: int) -> list[bytes]:
     """Return the reply for the handler's result."""
-    if result is None or (isinstance(result, TEXTS) and not result):
+    if (result is None or (isinstance(result, TEXTS) and not result)) and not task.keeps_empty:
         if task.expires_at is None and (not handler.has_key or task.remaining_s is None):
             return worker_messages.EMPTY_REPLY  # older balancers know no other empty reply
         return (

@@ -37,5 +37,7 @@ def packing_problem(result: Any, error: BaseException) -> str:
             "the handler returned a generator, but does not look like one: use functools.wraps in "
             "its decorator, or yield in the handler itself"
         )
+    if isinstance(result, BaseException) and isinstance(error, Unsendable):
+        return f"the handler returned {describe(result)}; raise an exception, do not return it"
     text = message_of(error) if isinstance(error, Unsendable) else describe(error)
     return f"the result cannot be packed as msgpack: {text}"

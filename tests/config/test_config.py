@@ -81,7 +81,8 @@ def test_the_table_shows_the_defaults_that_apply() -> None:
 def test_every_limit_that_a_person_may_set_has_an_option() -> None:
     internal = {"try_start_min_s", "retry_budget_window_s", "retry_budget_per_worker"}
     internal |= {"ejection_tries", "ejection_max_s", "once_ids_limit", "tries_per_hedge"}
-    fields = {option.field for option in OPTIONS}
+    fields = {option.field for option in OPTIONS} | {"on_empty_next_pool"}
+    assert configure(on_empty="next_pool").limits.on_empty_next_pool
     assert set(Limits.__dataclass_fields__) - internal <= fields
 
 
@@ -119,7 +120,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "revive_grace": ("0s", 0.0),
     "strikes": ("5", 5),
     "retry_budget": ("50%", 0.5),
-    "on_empty": ("next_pool", True),
+    "on_empty": ("answer", "answer"),
     "batch_max": ("32", 32),
     "batch_budget": ("2ms", 0.002),
     "batch_wait": ("0s", 0.0),
@@ -469,7 +470,7 @@ def test_a_name_outside_the_pattern_is_refused(name: str) -> None:
         ("deadline = inf", "cluster.toml: deadline: 'inf' is not a duration"),
         ("queue_limit = 1.0", "cluster.toml: queue_limit: '1.0' is out of range"),
         ("restart = 5", "cluster.toml: restart: '5' is not a choice"),
-        ("on_empty = 'stop'", "on_empty: 'stop' is not a choice; write next_worker or next_pool"),
+        ("on_empty = 'stop'", "on_empty: 'stop' is not a choice; write next_worker or"),
         ("handlers = 'a:b'", "cluster.toml: handlers: write a list of texts"),
         ("handlers = ['x']", "cluster.toml: handlers: 'x' is not a handler"),
         ("pool = 3", "cluster.toml: pool must be tables"),

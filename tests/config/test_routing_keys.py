@@ -52,7 +52,8 @@ def test_a_key_of_a_pool_above_all_pools_is_refused(tmp_path: Path) -> None:
 def test_a_key_that_resembles_none_is_refused_with_all_that_a_pool_has(tmp_path: Path) -> None:
     assert refusal(tmp_path, pools("backup = true")) == (
         "cluster.toml: [[pool]] 1: unknown option 'backup'; write one of "
-        "name, handler, workers, endpoints, probe, routes, weight, policy, overflow, env, worker"
+        "name, handler, workers, endpoints, probe, routes, weight, policy, overflow, on_empty, "
+        "env, worker"
     )
 
 

@@ -63,19 +63,25 @@ def test_a_request_reaches_the_balancer(header, value):
 @given(tasks(st.none() | DURATIONS_S))
 def test_a_task_reaches_the_worker(task):
     frames = worker_messages.encode_task(
-        *task[1:5], task.payload, route=task.route, declined=task.declined
+        *task[1:5],
+        task.payload,
+        route=task.route,
+        declined=task.declined,
+        keeps_empty=task.keeps_empty,
     )
     assert worker_messages.decode_task(frames) == task
 
 
 @given(st.one_of(st.lists(tasks(at), min_size=2, max_size=4) for at in (st.none(), DURATIONS_S)))
 def test_a_batch_reaches_the_worker(batch):
+    batch = [task._replace(keeps_empty=batch[0].keeps_empty) for task in batch]
     routes, declined = [task.route for task in batch], [task.declined for task in batch]
     frames = worker_messages.encode_batch(
         [task[1:5] for task in batch],
         [task.payload for task in batch],
         routes if any(routes) else (),
         declined if any(declined) else (),
+        batch[0].keeps_empty,
     )
     assert worker_messages.decode_batch(frames) == batch
 
