@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from balancer.cli import compiled_check
 from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, OPERANDS, USAGE
-from balancer.command_name import PROGRAM
+from balancer.command_name import PROGRAM, PYTHON, TO_TYPE, how_to_install
 from balancer.config.checked_values import ConfigError
 from balancer.config.option_record import Option
 from balancer.config.options import OPTIONS
@@ -80,9 +80,9 @@ def fail(text: str, code: int) -> int:
     return code
 
 
-def how_to_install(packages: str) -> str:
-    """Return a hint for packages that this Python lacks."""
-    return f"{sys.executable} -m pip install {packages} (or: pipx inject, uvx --with)"
+def ways_to_install(packages: str) -> str:
+    """Return a hint for packages that the command lacks, however it was installed."""
+    return f"{how_to_install(packages)} (or: pipx inject, uvx --with)"
 
 
 # --- the parsers -------------------------------------------------------------------------------
@@ -173,7 +173,7 @@ class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         stray = re.fullmatch("unrecognized arguments: ([^-]\\S*)", message)
         hint = f"; did you mean --name {stray[1]}?" if stray else ""
-        raise ConfigError(f"{excerpt(message, PATH_CHARACTERS_MAX)}{hint} (see {PROGRAM} --help)")
+        raise ConfigError(f"{excerpt(message, PATH_CHARACTERS_MAX)}{hint} (see {TO_TYPE} --help)")
 
 
 class _HelpFormatter(argparse.RawDescriptionHelpFormatter):
@@ -197,12 +197,12 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
             hint = "; write --bind tcp://HOST:PORT for ZeroMQ clients, or --http HOST:PORT"
         elif name.startswith(("health", "ready", "metrics")):
             hint = "; --dashboard HOST:PORT serves /healthz, /readyz and /metrics"
-        raise ConfigError(f"unknown option {quoted(flag)}{hint} (see {PROGRAM} --help)")
+        raise ConfigError(f"unknown option {quoted(flag)}{hint} (see {TO_TYPE} --help)")
 
 
 def _refuse_stray_word(word: str) -> None:
     if word in COMMANDS:
-        raise ConfigError(f"{word!r} must be the first word: {PROGRAM} {word} [options]")
+        raise ConfigError(f"{word!r} must be the first word: {TO_TYPE} {word} [options]")
     if ":" not in word:
         # A first letter is rarely mistyped, and 'atop' must not become 'stop'.
         hint = _nearest(word, [command for command in COMMANDS if command[:1] == word[:1]])
@@ -221,7 +221,7 @@ def _equivalent(word: str) -> str:
     return {
         "health": "; for a health probe, use 'status --check'",
         "reload": "; 'restart' loads new code, and SIGHUP to the launcher a new configuration, too",
-        "call": "; send a request with 'python -m balancer.client'",
+        "call": f"; send a request with '{PYTHON} -m balancer.client'",
     }.get(word, "")
 
 

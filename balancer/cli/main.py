@@ -12,12 +12,12 @@ from balancer.cli.arguments import (
     OK,
     Done,
     fail,
-    how_to_install,
     parse_cluster,
+    ways_to_install,
 )
 from balancer.cli.check_command import check_handlers
 from balancer.cli.help_texts import COMMANDS
-from balancer.command_name import TO_TYPE
+from balancer.command_name import how_to_get_dependencies
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, load
 from balancer.config.print_config import to_toml
@@ -119,7 +119,7 @@ def _refuse_without(packages: dict[str, str], subject: str, flag: str) -> None:
     if missing:
         raise ConfigError(
             f"{subject} needs more packages; start without {flag}, or install them: "
-            f"{how_to_install(' '.join(missing))}"
+            f"{ways_to_install(' '.join(missing))}"
         )
 
 
@@ -140,8 +140,5 @@ def _missing(names: dict[str, str]) -> list[str]:
 def _refuse_without_packages() -> None:
     missing = _missing({"pyzmq": "zmq", "msgpack": "msgpack"})
     if missing:
-        raise ConfigError(
-            f"{sys.executable} has no {' and no '.join(missing)}: "
-            "python3 -m venv .venv && .venv/bin/pip install -e . "
-            f"and then .venv/bin/{TO_TYPE}"
-        )
+        fix = how_to_get_dependencies("-m run_cluster")
+        raise ConfigError(f"{sys.executable} has no {' and no '.join(missing)}: {fix}")

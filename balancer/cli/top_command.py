@@ -4,7 +4,7 @@ import argparse
 import sys
 from collections.abc import Mapping, Sequence
 
-from balancer.cli.arguments import how_to_install, parse_command
+from balancer.cli.arguments import parse_command, ways_to_install
 from balancer.cli.shared_options import select_cluster
 from balancer.command_name import TO_TYPE
 from balancer.config.checked_values import ConfigError
@@ -26,7 +26,7 @@ def top(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     except ModuleNotFoundError as error:
         if error.name != "rich":
             raise
-        raise ConfigError(f"top needs the package rich: {how_to_install('rich')}") from None
+        raise ConfigError(f"top needs the package rich: {ways_to_install('rich')}") from None
     return run(name, interval_s)
 
 

@@ -5,7 +5,9 @@ import sys
 try:
     from balancer.client.command_line import main
 except ModuleNotFoundError as error:
-    fix = "python3 -m venv .venv && .venv/bin/pip install -e . and then .venv/bin/python"
+    from balancer.command_name import how_to_get_dependencies
+
+    fix = how_to_get_dependencies("-m balancer.client")
     sys.exit(f"balancer.client: error: {sys.executable} has no {error.name}: {fix}")
 except KeyboardInterrupt:  # Ctrl-C while the modules are imported
     sys.exit(130)

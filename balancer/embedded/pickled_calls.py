@@ -14,6 +14,7 @@ from multiprocessing import context, reduction, resource_sharer
 from types import BuiltinFunctionType, FunctionType
 from typing import Any
 
+from balancer.command_name import how_to_install
 from balancer.embedded.functions_by_value import IS_AVAILABLE, TakeBuffer, dumps_by_value
 
 PROTOCOL = 5
@@ -147,7 +148,7 @@ def _explain_nameless(error: Exception) -> None:
     if "<lambda>" in str(error) or "<locals>" in str(error):
         error.add_note(
             "Lambdas and local functions need cloudpickle, which the extra "
-            "failover-cluster[notebook] installs"
+            f"failover-cluster[notebook] has: {how_to_install('cloudpickle')}"
         )
 
 

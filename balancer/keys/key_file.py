@@ -12,6 +12,7 @@ FORMAT = "curve1"
 SECRETS_MAX = 2
 FILE_BYTES_MAX = 4096
 KEY_COMMAND = f"{TO_TYPE} key > cluster.key"
+_FIX = f"copy the cluster's key file there; if it has none yet, create one with '{KEY_COMMAND}'"
 _CHECK_INTERVAL_S = 0.5
 _CHECKS_PER_LOG = 120
 _Z85 = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
@@ -70,7 +71,7 @@ def read_secrets(path: str) -> tuple[bytes, ...]:
     rows = [line.split() for line in _read_text(path).splitlines()]
     rows = [row for row in rows if row and not row[0].startswith("#")]
     if not rows or not all(len(row) == 2 and row[0] == FORMAT and _is_key(row[1]) for row in rows):
-        raise KeyFileError(f"{path} is not a key file: create one with '{KEY_COMMAND}'")
+        raise KeyFileError(f"{path} is not a key file: {_FIX}")
     if len(rows) > SECRETS_MAX:
         raise KeyFileError(f"{path} has {len(rows)} keys: remove all but {SECRETS_MAX}")
     return tuple(secret.encode() for _, secret in rows)
@@ -89,10 +90,7 @@ def _read_text(path: str) -> str:
                 f"cannot read the key file ({error.strerror}): give its path, not its content"
             ) from None
         shown = excerpt(path, PATH_CHARACTERS_MAX)
-        raise KeyFileError(
-            f"cannot read the key file {shown} ({error.strerror}): copy the file of the cluster "
-            f"there, or create one with '{KEY_COMMAND}'"
-        ) from None
+        raise KeyFileError(f"cannot read the key file {shown} ({error.strerror}): {_FIX}") from None
     if mode & (stat.S_IRWXO | stat.S_IWGRP):  # Kubernetes lets a group read its secrets
         raise KeyFileError(f"other users can open the key file: run 'chmod 600 {path}'")
     is_utf16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))

@@ -6,6 +6,7 @@ from time import monotonic
 
 import zmq
 
+from balancer.command_name import how_to_install
 from balancer.keys.curve import (
     Authenticator,
     new_secret,
@@ -17,7 +18,8 @@ from balancer.zmq_socket import Monitor
 
 TIMEOUT_S = 10.0
 _ACCEPTED, _REFUSED = zmq.EVENT_HANDSHAKE_SUCCEEDED, zmq.EVENT_HANDSHAKE_FAILED_AUTH
-_FIX = "install the wheel of pyzmq: pip install --force-reinstall --only-binary pyzmq pyzmq"
+_WHEEL = "--force-reinstall --only-binary pyzmq pyzmq"
+_FIX = f"install the wheel of pyzmq: {how_to_install(_WHEEL)}"
 
 
 class Unprotected(Exception):

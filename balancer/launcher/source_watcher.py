@@ -1,9 +1,9 @@
 """Supervise the process that reports saved files."""
 
-import sys
 import time
 from collections.abc import Callable
 
+from balancer.command_name import how_to_install
 from balancer.control.channel import Message
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.helper_process import HelperProcess
@@ -19,7 +19,7 @@ def missing_package() -> str:
         return ""
     return (
         "reload needs the package watchfiles; start without --reload, or install it: "
-        f"{sys.executable} -m pip install watchfiles"
+        f"{how_to_install('watchfiles')}"
     )
 
 

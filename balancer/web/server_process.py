@@ -9,10 +9,10 @@ import asyncio
 import json
 import signal
 import socket
-import sys
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from balancer.command_name import how_to_install
 from balancer.control.channel import Message, encode_message
 from balancer.parent_death import attach_to_launcher
 from balancer.web.access import Access
@@ -41,7 +41,7 @@ def run(module: str, flag: str, load: Callable[[], Serve]) -> int:
     try:
         serve, access = load(), Access(configuration, hosts, launcher)
     except ModuleNotFoundError as error:
-        text = f"{flag} needs {error.name}: {sys.executable} -m pip install {error.name}"
+        text = f"{flag} needs {error.name}: {how_to_install(str(error.name))}"
     except ValueError as error:
         text = str(error)
     else:

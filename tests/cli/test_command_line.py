@@ -20,6 +20,7 @@ from balancer.cli import cluster_commands
 from balancer.cli.arguments import VERSION
 from balancer.cli.cluster_commands import not_running, show_status, stop
 from balancer.cli.main import main
+from balancer.command_name import TO_TYPE
 from balancer.config.cluster import Config
 from balancer.config.options import OPTIONS
 from balancer.control import runtime_directory
@@ -148,7 +149,7 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
         (["call"], "python -m balancer.client"),
         (["shop.jobs.resize"], "did you mean 'shop.jobs:resize'?"),
         (["atop"], "(module:attribute), for example"),
-        (["a:b", "status"], "'status' must be the first word: run_cluster.py status [options]"),
+        (["a:b", "status"], f"'status' must be the first word: {TO_TYPE} status [options]"),
         (["a:"], "HANDLER: 'a:' is not a handler"),
         (["a:b,a:c"], "HANDLER: 'a:b,a:c' is not a handler; give each as an argument"),
         (["--try-timout", "3s"], "unknown option '--try-timout'; did you mean '--try-timeout'?"),
@@ -157,7 +158,7 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
         (["--health=80"], "unknown option '--health'; --dashboard HOST:PORT serves /healthz"),
         (["--dead", "3s"], "unknown option '--dead'"),
         (["--weight=3"], "weight belongs to one pool; write it below a line [[pool]] in a file"),
-        (["--deadline"], "argument --deadline: expected one argument (see run_cluster.py --help)"),
+        (["--deadline"], f"argument --deadline: expected one argument (see {TO_TYPE} --help)"),
         (["--deadline", "soon"], "--deadline: 'soon' is not a duration"),
         (
             ["--bind", "tcp://0.0.0.0:1"],
@@ -261,7 +262,7 @@ def test_without_a_cluster_a_command_says_how_to_start_one(command: str) -> None
     name = f"nobody-{os.getpid()}"
     exit_code, output, error = run(command, CLUSTER_NAME=name)
     assert (exit_code, output) == (1, "")
-    how = rf"; start one with: python run_cluster.py \[HANDLER\] --name {name}"
+    how = rf"; start one with: {re.escape(TO_TYPE)} \[HANDLER\] --name {name}"
     # Other tests may have some at the same time.
     assert re.fullmatch(
         f"no cluster named {name!r} is running({how}|; choose another with --name: .+)\n", error
@@ -275,7 +276,7 @@ def test_the_command_that_starts_the_first_cluster_has_a_name_only_if_it_needs_o
     monkeypatch.setattr(cluster_commands, "hidden_directory_of", lambda name: None)
     monkeypatch.setattr(cluster_commands, "other_user_of", lambda name: None)
     monkeypatch.setattr(cluster_commands, "running_names", list)
-    assert not_running(name).endswith(f"; start one with: python run_cluster.py [HANDLER]{option}")
+    assert not_running(name).endswith(f"; start one with: {TO_TYPE} [HANDLER]{option}")
 
 
 def test_the_cluster_of_another_user_is_named(
@@ -289,9 +290,7 @@ def test_the_cluster_of_another_user_is_named(
 
 
 def test_a_name_without_its_option_is_seen(capsys: pytest.CaptureFixture[str]) -> None:
-    complaint = (
-        "unrecognized arguments: blue; did you mean --name blue? (see run_cluster.py --help)"
-    )
+    complaint = f"unrecognized arguments: blue; did you mean --name blue? (see {TO_TYPE} --help)"
     assert refusal(capsys, "status", "blue") == complaint
 
 

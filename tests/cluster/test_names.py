@@ -1,5 +1,6 @@
 """A name belongs to one cluster at a time, and is free again however that one ended."""
 
+import shlex
 import subprocess
 
 import pytest
@@ -33,9 +34,10 @@ def test_a_name_is_taken_until_the_last_request_is_answered(gate):
     with Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as first, plain_client(first.address) as client:
         second = start_second(first.name)
         assert (second.returncode, second.stdout) == (2, "")
+        command = shlex.join(run_cluster_command())
         assert second.stderr == (
             f"run_cluster.py: error: a cluster named '{first.name}' is running already "
-            f"(pid {first.launcher.pid}): stop it with 'python run_cluster.py stop --name "
+            f"(pid {first.launcher.pid}): stop it with '{command} stop --name "
             f"{first.name}', or give this one another --name and --bind\n"
         )
         client.send({"until": gate.path})

@@ -1,13 +1,17 @@
 """Errors, usage and hints name the command that the user typed."""
 
 import os
+import re
+import shlex
 import subprocess
 import sys
+import venv
 from pathlib import Path
 
 import pytest
 
 from balancer.command_name import command_name
+from balancer.keys.key_file import read_secrets
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
@@ -20,17 +24,62 @@ NAMES = {
 }
 
 
-def run(name, folder, *arguments):
-    command = [*NAMES[name], *arguments]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=PATIENCE_S)
+BIN = Path(sys.executable).parent
+OTHER_PROGRAMS = {
+    "client": "-m balancer.client --key missing.key hello",
+    "worker": "-m workers workers.demo:echo --bind tcp://127.0.0.1:* --key missing.key",
+    "worker without a key": "-m workers workers.demo:echo --bind nonsense",
+}
+
+
+def output_of(command, folder, path="/nowhere", **variables):
+    env = {**os.environ, "PATH": str(path), **variables}
+    options = {"capture_output": True, "text": True, "timeout": PATIENCE_S}
+    done = subprocess.run(command, cwd=folder, env=env, **options)
     return done.stdout + done.stderr
+
+
+def run(name, folder, *arguments, path="/nowhere"):
+    return output_of([*NAMES[name], *arguments], folder, path)
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_program_names_itself(name: str, tmp_path: Path) -> None:
-    to_type = "python run_cluster.py" if name == "run_cluster.py" else name
+    to_type = shlex.join(NAMES[name])
     hint = f"{name}: error: top needs a terminal; elsewhere use: {to_type} status\n"
     assert run(name, tmp_path, "top", "--name", "none") == hint
+
+
+@pytest.mark.parametrize("path", [BIN, "/nowhere"], ids=["activated", "not activated"])
+@pytest.mark.parametrize("program", OTHER_PROGRAMS)
+def test_the_hint_of_another_program_can_be_copied(program, path, tmp_path):
+    error = output_of([sys.executable, *OTHER_PROGRAMS[program].split()], tmp_path, path)
+    assert "the cluster's key file" in error
+    hint = re.search(r"'([^']* key > cluster.key)'", error)[1]
+    assert hint.startswith("failover-cluster ") == (path == BIN)
+    output_of(["/bin/sh", "-c", hint], tmp_path, path)
+    assert read_secrets(str(tmp_path / "cluster.key"))
+
+
+def test_a_python_without_the_command_and_without_pip_gets_hints_that_need_neither(tmp_path):
+    venv.create(tmp_path / "a b", symlinks=True)
+    python = str(tmp_path / "a b/bin/python")
+
+    def words_of(expression):
+        code = f"from balancer.command_name import *; print({expression})"
+        return shlex.split(output_of([python, "-c", code], PROJECT, tmp_path, PYTHONPATH=""))
+
+    assert words_of("TO_TYPE") == [python, str(PROJECT / "run_cluster.py")]
+    assert words_of("how_to_install('rich')")[:3] == [python, "-m", "ensurepip"]
+    (tmp_path / "uv").touch()
+    assert words_of("how_to_install('rich')") == [
+        "uv",
+        "pip",
+        "install",
+        "--python",
+        python,
+        "rich",
+    ]
 
 
 def test_usage_errors_and_hints_use_that_name(tmp_path: Path) -> None:
@@ -39,7 +88,8 @@ def test_usage_errors_and_hints_use_that_name(tmp_path: Path) -> None:
     assert usage.startswith(f"usage: {name} [HANDLER ...]")
     assert f"\n  {name} --config cluster.toml " in usage
     assert run(name, tmp_path, "trace", "--help").startswith(f"usage: {name} trace ")
-    nothing = run(name, tmp_path, "bench", "--connect", address, "--timeout=50ms", "--duration=10m")
+    load = ("--connect", address, "--timeout=50ms", "--duration=10m")
+    nothing = run(name, tmp_path, "bench", *load, path=BIN)
     assert f"start a cluster there with: {name} --bind ipc://" in nothing
     own = ("-w1", "--name", f"nowhere-{os.getpid()}", "--bind", address)
     failed = run(name, tmp_path, "nowhere:handle", *own)

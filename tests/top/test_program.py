@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from balancer.command_name import TO_TYPE
 from balancer.control.queries import NotRunning, connect
 from balancer.top.app import DRAW_EVERY_S
 from tests.control.fake_cluster import FakeCluster, event, worker
@@ -157,7 +158,7 @@ def test_it_waits_for_the_cluster_survives_its_end_and_finds_it_again() -> None:
         terminal.wait_for("not running", "q quit")
         with cluster:
             terminal.wait_for("▸ slow-1")
-        terminal.wait_for("not running", "It ended", f"run_cluster.py --name {cluster.name}")
+        terminal.wait_for("not running", "It ended", "Start one with:", "--name")
         with cluster:
             terminal.wait_for("▸ slow-1")
             cluster.is_silent = True
@@ -197,7 +198,7 @@ def test_without_a_terminal_it_names_the_word_that_needs_none() -> None:
     done = command_here("top")
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr == (
-        "run_cluster.py: error: top needs a terminal; elsewhere use: python run_cluster.py status\n"
+        f"run_cluster.py: error: top needs a terminal; elsewhere use: {TO_TYPE} status\n"
     )
 
 
