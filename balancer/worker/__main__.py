@@ -27,6 +27,7 @@ import zmq
 from balancer import parent_death
 from balancer.memory_allocator import keep_freed_memory
 from balancer.printable_text import quoted, short_message
+from balancer.units import parse_size_bytes
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
 from balancer.worker.handler import Handler, current_request, load
@@ -271,10 +272,13 @@ def _parse_arguments() -> argparse.Namespace:
     )
     parser.add_argument("--private-dir", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--name", help="what this worker is called in its messages")
-    parser.add_argument("--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="BYTES")
+    help = "the max_body of the cluster (default: 16MiB)"
+    parser.add_argument(
+        "--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="SIZE", help=help
+    )
     parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
     parser.add_argument("--max-requests", type=int, metavar="N", help=argparse.SUPPRESS)
-    parser.add_argument("--max-rss", type=int, metavar="BYTES", help=argparse.SUPPRESS)
+    parser.add_argument("--max-rss", type=_size_bytes, metavar="SIZE", help=argparse.SUPPRESS)
     parser.add_argument(
         "--stop-signal", type=int, default=signal.SIGTERM, metavar="N", help=argparse.SUPPRESS
     )
@@ -294,15 +298,20 @@ def _address_problem(text: str, key: str | None) -> str:
         return "" if is_valid else "is not tcp://HOST:PORT, which --key needs"
     if re.fullmatch(r"ipc://.+|tcp://(127\.[0-9.]+|localhost|\[::1\]):([0-9]+|\*)", text):
         return ""
+    from balancer.keys.key_file import KEY_COMMAND
+
     return (
         "is neither ipc://PATH nor tcp://127.0.0.1:PORT (workers listen locally without a key); "
         "add --key with a copy of the cluster's key file (if it has none yet, run "
-        "'failover-cluster key > cluster.key')"
+        f"'{KEY_COMMAND}')"
     )
 
 
 def _size_bytes(text: str) -> int:
-    size_bytes = int(text)
+    try:
+        size_bytes = parse_size_bytes(text.replace("_", ""))  # as ``int`` reads 1_000
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
     if size_bytes < 1:
         raise argparse.ArgumentTypeError(f"{text} is not a number of bytes above 0")
     return size_bytes

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from balancer.command_name import TO_TYPE
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, from_json, load, load_name_and_directory, to_json
 from balancer.config.option_record import Option
@@ -386,7 +387,7 @@ def test_an_address_that_others_can_reach_is_refused(address: str, tmp_path: Pat
     reason = (
         f"refused: {address!r} would open the cluster to the network without encryption; "
         "add --key FILE (if the cluster has no key file yet, "
-        "run 'python run_cluster.py key > cluster.key')"
+        f"run '{TO_TYPE} key > cluster.key')"
     )
     assert refusal(bind=address) == reason
     text = f'[[pool]]\nendpoints = ["{address}"]'

@@ -7,6 +7,7 @@ import pytest
 from rich.cells import cell_len
 from rich.console import Console
 
+from balancer.command_name import TO_TYPE
 from balancer.top.layout import render
 from balancer.top.model import Message, Model
 from balancer.top.worker_table import STYLES
@@ -243,7 +244,7 @@ def test_states_of_the_cluster_are_told() -> None:
     screen = shown(model, now=NOW + 60)
     assert "shop   not running" in screen
     assert "No cluster named 'shop' is running. It ended 1m 0s ago." in screen
-    assert "Start one with: python run_cluster.py --name shop\n" in screen
+    assert f"Startonewith:{TO_TYPE}--nameshop".replace(" ", "") in "".join(screen.split())
     assert "kill" not in screen
 
 

@@ -154,7 +154,7 @@ def test_sigterm_does_not_break_into_a_call_of_c_code() -> None:
 
 
 def test_the_last_reply_leaves_even_if_close_fails() -> None:
-    with serving("tests.worker.jobs:CloseFails", "--max-body", "40000000") as (worker, req):
+    with serving("tests.worker.jobs:CloseFails", "--max-body", "0.04 GB") as (worker, req):
         send(req, "x")
         wait_for_log(worker, "began")
         worker.process.terminate()
