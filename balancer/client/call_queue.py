@@ -33,6 +33,8 @@ class CallQueue(Generic[Owner]):
         self._welcome: Welcome | None = None
         self._is_hello_sent = False
         self._next_hello_at = 0.0
+        self._holds_all = False
+        """A call without a timeout is held, so later calls wait behind it to keep their order."""
 
     def __bool__(self) -> bool:
         return bool(self.unsent or self.held)
@@ -46,7 +48,8 @@ class CallQueue(Generic[Owner]):
         """Queue a call."""
         request = call.request
         lacks_deadline = self._welcome is None and type(request.timeout_s) is DefaultTimeout
-        (self.held if lacks_deadline or request.needs_welcome else self.unsent)[call.id] = call
+        self._holds_all = lacks_deadline or (self._holds_all and bool(self.held))
+        (self.held if self._holds_all or request.needs_welcome else self.unsent)[call.id] = call
 
     def remove(self, call: Call[Owner]) -> None:
         """Remove a call, if it is queued."""
@@ -57,12 +60,13 @@ class CallQueue(Generic[Owner]):
         """Start again for a new connection: queue the ``calls`` that no socket carries."""
         held: dict[bytes, Call[Owner]] = {}
         unsent: OrderedDict[bytes, Call[Owner]] = OrderedDict()
+        holds_all = False
         for call in calls:
             if call.dealer is None:
-                lacks_deadline = type(call.request.timeout_s) is DefaultTimeout
-                (held if lacks_deadline or call.request.needs_welcome else unsent)[call.id] = call
+                holds_all = holds_all or type(call.request.timeout_s) is DefaultTimeout
+                (held if holds_all or call.request.needs_welcome else unsent)[call.id] = call
         # Assign both at the end, so that no call is lost if a signal handler raises an exception.
-        self.held, self.unsent = held, unsent
+        self.held, self.unsent, self._holds_all = held, unsent, holds_all
         self._welcome, self._is_hello_sent = None, False
 
     def set_welcome(self, welcome: Welcome | None) -> None:

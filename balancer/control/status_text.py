@@ -81,7 +81,7 @@ def pool_lines(pools: Sequence[Mapping[str, Any]]) -> list[str]:
 
 
 def _ms(duration_ms: float | None) -> str | None:
-    return None if duration_ms is None else f"{duration_ms:.3g}ms"
+    return None if duration_ms is None else f"{float(f'{duration_ms:.3g}'):.12g}ms"
 
 
 def _worker_lines(workers: Sequence[Mapping[str, Any]]) -> list[str]:

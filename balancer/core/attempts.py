@@ -21,6 +21,7 @@ from balancer.core.pool import Member, Pool, Pools
 from balancer.core.request_lifecycle import Request
 from balancer.core.requests import Requests
 from balancer.core.retry_budget import RetryBudget
+from balancer.core.spoilt_workers import record_start
 from balancer.core.worker_states import Signal, State
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
@@ -109,6 +110,7 @@ class Attempts:
         usual_s, learned = 0.0, member.pool.learned_timeout
         if learned.longest_s and self.limits.overtime:
             usual_s = learned.timeout_s(now)
+        member.route = requests[0].route
         tries: list[Forward] = []
         for request in requests:
             if request.queue_alarm is not None or request.grace_alarm is not None:
@@ -168,6 +170,8 @@ class Attempts:
             self._deadlines.cancel(member.try_alarm)
             member.try_alarm = self._deadlines.set(due_at, TryTimedOut(member.worker))
         self._pools.move(member, _FORWARDED)
+        if member.pool.streaks:
+            record_start(member, self._pools)
 
 
 def _count_declined(request: Request, pool: Pool) -> int:

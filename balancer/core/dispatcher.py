@@ -198,10 +198,15 @@ class Dispatcher:
         self._streams.on_client_gone(event, now)
 
     def _on_deadline_passed(self, event: ev.DeadlinePassed, now: float) -> None:
-        self._refuse(event.request, Reason.DEADLINE, now)
+        request = self._requests.find(event.request)
+        assert request is not None
+        self._workers.overload.on_deadline(request, now)
+        self._requests.refuse(request, Reason.DEADLINE, now)
 
     def _on_queue_timed_out(self, event: ev.QueueTimedOut, now: float) -> None:
-        self._refuse(event.request, Reason.QUEUE_TIMEOUT, now)
+        request = self._requests.find(event.request)
+        assert request is not None
+        self._requests.refuse(request, Reason.QUEUE_TIMEOUT, now)
 
     def _on_grace_ended(self, event: ev.GraceEnded, now: float) -> None:
         request = self._requests.find(event.request)
@@ -220,11 +225,6 @@ class Dispatcher:
 
     def _on_batch_wait_ended(self, event: ev.BatchWaitEnded, now: float) -> None:
         self._scheduler.batch_wait_ended(event.pool, now)
-
-    def _refuse(self, id: ev.RequestId, reason: Reason, now: float) -> None:
-        request = self._requests.find(id)
-        assert request is not None
-        self._requests.refuse(request, reason, now)
 
     # --- slots and configuration ------------------------------------------------------------------
 

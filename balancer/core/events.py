@@ -266,6 +266,8 @@ class WorkerConnected:
     worker: WorkerId
     beside_older: bool = False
     """True if the older process lives on until this one is ready. Otherwise it is dead."""
+    host: str = field(default="", compare=False)
+    """The machine of a worker that is reached over the network."""
 
 
 @record
@@ -283,6 +285,8 @@ class WorkerLost:
     cause: str = ""
     undelivered: bool = False
     """True if the worker's current attempt certainly never reached it."""
+    is_silent: bool = False
+    """True if its host has stopped answering. That is no evidence against its request."""
 
 
 @record
@@ -377,6 +381,7 @@ class HangConfirmed:
 @record
 class EjectionEnded:
     worker: WorkerId
+    after_errors: bool = False
 
 
 @record
@@ -571,6 +576,16 @@ class Replace:
 
 
 @record
+class Spoilt:
+    """Recycle the worker if it is ours. Its handler keeps failing where others succeed."""
+
+    worker: WorkerId
+    errors: int
+    """How many in a row."""
+    is_ours: bool
+
+
+@record
 class Released:
     """Stop the worker if it is ours. It was retired and is idle, and the core has forgotten it."""
 
@@ -584,6 +599,8 @@ class Ejected:
 
     worker: WorkerId
     duration_s: float
+    after_errors: bool = False
+    """True if the attempts ended with errors of the handler."""
 
 
 @record
@@ -591,6 +608,7 @@ class Readmitted:
     """For observers: the ejection of a worker is over. Nothing is to be done."""
 
     worker: WorkerId
+    after_errors: bool = False
 
 
 @record
@@ -629,6 +647,7 @@ Action = (
     | Forget
     | Kill
     | Replace
+    | Spoilt
     | Released
     | Ejected
     | Readmitted

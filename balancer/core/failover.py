@@ -32,16 +32,26 @@ class Failover:
         self.later = LaterRetries(requests, scheduler)
 
     def fail_try(
-        self, request: Request, member: Member, why: Why, now: float, *, is_overdue: bool = False
+        self,
+        request: Request,
+        member: Member,
+        why: Why,
+        now: float,
+        *,
+        is_overdue: bool = False,
+        is_silent: bool = False,
     ) -> None:
         """End the request's attempt, then send the request to the next worker, queue it or end it.
         If it was hedged, the other attempt goes on instead.
 
         With ``is_overdue`` the attempt has timed out, but the worker may still answer. The request
-        then stays open if nothing else can be done for it.
+        then stays open if nothing else can be done for it. With ``is_silent`` the worker's host was
+        lost, which costs the request nothing.
         """
         limits = self._scheduler.limits
-        self._requests.record_failed_try(request, member.worker, why, now, is_overdue=is_overdue)
+        self._requests.record_failed_try(
+            request, member.worker, why, now, is_overdue=is_overdue, is_silent=is_silent
+        )
         if request.worker is None:
             request.move(Signal.TRY_FAILED)
         if request.is_suspect:
@@ -50,7 +60,7 @@ class Failover:
                     self._queue.reorder(other)
         if why in MAY_HAVE_RUN and member.pool.name not in request.excluded_pools:
             request.done = None  # another handler has failed, not another copy of the same
-        if why is Why.EMPTY and limits.on_empty_next_pool:
+        if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):
             request.excluded_pools |= {member.pool.name}
         if request.worker is not None:
             return
@@ -61,7 +71,11 @@ class Failover:
             self._requests.refuse(request, Reason.POISONED, now)
         elif request.awaits_overdue:
             self._scheduler.apply_choice(choice, request, now, is_joining=True)
-        elif costs_budget(request, why) and not self._budget.spend(now, len(self._pools)):
+        elif (
+            not is_silent
+            and costs_budget(request, why)
+            and not self._budget.spend(now, len(self._pools))
+        ):
             if not request.overdue:
                 self._requests.refuse(request, Reason.RETRY_BUDGET, now)
                 return

@@ -11,7 +11,7 @@ from balancer.core.pool import Member, Pool, Pools
 from balancer.core.queue import Queue
 from balancer.core.request_lifecycle import Request
 from balancer.core.session_affinity import idle_by_key
-from balancer.core.worker_choice import choose
+from balancer.core.worker_choice import choose, other_hosts_first
 
 
 class Overflow:
@@ -54,7 +54,7 @@ def idle_elsewhere(request: Request, full: Pool) -> Member | None:
     if pool is None or pool.name in request.excluded_pools or request.is_deferred:
         return None
     if affinity is None or request.attempts:
-        idle = by_preference(pool)
+        idle = other_hosts_first(by_preference(pool), request)
     elif affinity.may_wait:
         return None
     else:

@@ -5,9 +5,11 @@ from typing import NamedTuple
 
 from balancer.core.assignment import Assignment
 from balancer.core.batch_budget import ServiceTime
+from balancer.core.error_streak import ErrorStreak
 from balancer.core.events import Batching, WorkerId
 from balancer.core.hedge_rules import HedgeRules
 from balancer.core.learned_timeout import LearnedTimeout
+from balancer.core.pool_load import PoolLoad
 from balancer.core.pool_settings import NO_SETTINGS, Policy, PoolSettings
 from balancer.core.timers import Alarm
 from balancer.core.worker_states import WORKER_TRANSITIONS, Signal, State
@@ -22,9 +24,11 @@ class Member:
         "batching",
         "ejections",
         "held",
+        "host",
         "is_ours",
         "mean_s",
         "pool",
+        "route",
         "slot",
         "state",
         "try_alarm",
@@ -41,7 +45,10 @@ class Member:
     def fill(self, worker: WorkerId) -> None:
         """Put a new process into the slot. Its record is clean, whatever the one before it did."""
         self.worker = worker
+        self.host = ""
         self.batching = Batching.NONE
+        self.route: str | None = None
+        """That of its latest request."""
         self.held: Assignment | None = None
         self.alarm: Alarm | None = None
         """While connecting: when to stop waiting for the worker. While ejected: when that ends."""
@@ -87,7 +94,12 @@ class Pool:
         self.serving = 0
         """How many workers are in rotation, idle or busy."""
         self.ejected = 0
+        self.streaks: dict[Member, ErrorStreak] = {}
+        """The workers whose latest answers were errors of the handler."""
+        self.trusts_until = 0.0
+        """Until then errors eject no worker, because a doubt has proved wrong lately."""
         self.service = ServiceTime()
+        self.load = PoolLoad()
         self.learned_timeout = LearnedTimeout()
         self.hedge_rules: HedgeRules | None = None
         """None while hedging is off."""
@@ -274,6 +286,14 @@ class Pools:
                 member.pool.idle = {member.slot: member, **idle}
         self._update_counts(member, before, state)
 
+    def put_in_line(self, member: Member, *, is_first: bool) -> None:
+        """Let the idle worker be asked first or last. Workers that take turns keep them."""
+        pool = member.pool
+        if pool.settings.policy is not Policy.ROUND_ROBIN:
+            others = {slot: one for slot, one in pool.idle.items() if one is not member}
+            own = {member.slot: member}
+            pool.idle = others | own if is_first else own | others
+
     def _update_counts(self, member: Member, before: State, state: State) -> None:
         """Update the pool after any change but those between idle and busy."""
         pool = member.pool
@@ -285,3 +305,4 @@ class Pools:
         elif state is _DOWN:
             del self._up[member.worker]
             self._aside.pop(member.worker, None)
+            pool.streaks.pop(member, None)

@@ -1,7 +1,7 @@
 """Queue the waiting requests by pool and priority, and check the queue's limits.
 
 A retry waits ahead of the untried requests of its priority, but a deferred suspect waits behind
-all. The limits are checked when a request joins: a waiting request is never removed for another.
+all. The limits are checked when a request joins. Only ``overload`` removes one for another.
 """
 
 from collections import defaultdict, deque
@@ -134,14 +134,15 @@ class Queue:
         queue = self._queues.get(member.pool.name)
         return queue.all_for(member.slot) if queue is not None else iter(())
 
-    def all_in(self, pool: Pool) -> Iterator[Request]:
-        """Yield all requests that wait for the pool's next idle worker, in order."""
-        queue = self._queues.get(pool.name)
+    def all_in(self, pool: Pool | None) -> Iterator[Request]:
+        """Yield all requests that wait for the pool's next idle worker, in order. None: those that
+        wait for a worker to come back."""
+        queue = self._queues.get(pool.name if pool is not None else None)
         return queue.all_for(None) if queue is not None else iter(())
 
-    def count_in(self, pool: Pool) -> int:
-        """Return how many requests wait for the pool's next idle worker."""
-        queue = self._queues.get(pool.name)
+    def count_in(self, pool: Pool | None) -> int:
+        """Return how many requests ``all_in`` yields."""
+        queue = self._queues.get(pool.name if pool is not None else None)
         return queue.length if queue is not None else 0
 
     def take_all(self) -> list[Request]:

@@ -70,6 +70,7 @@ class Request:
         "is_deferred",
         "is_final",
         "killed_at",
+        "lost_hosts",
         "may_have_run",
         "must_run_alone",
         "once",
@@ -132,6 +133,8 @@ class Request:
         self.excluded = _NONE
         """Slots that would only fail or decline again."""
         self.excluded_pools = _NONE
+        self.lost_hosts = _NONE
+        """Where workers were lost with the request. The others there may be gone, too."""
         self.worker: WorkerId | None = None
         """The worker of the current attempt."""
         self.tried_at: float
@@ -240,16 +243,23 @@ class Request:
         return len(self.overdue) > 1 and self.overdue[-1] == worker
 
     def record_failed_try(
-        self, worker: WorkerId, why: Why, took_s: float, *, is_overdue: bool = False
+        self,
+        worker: WorkerId,
+        why: Why,
+        took_s: float,
+        *,
+        is_overdue: bool = False,
+        is_silent: bool = False,
     ) -> None:
         """Record how the current attempt ended. The caller changes the phase. With ``is_overdue``
-        the worker may still answer, so its timeout is no strike."""
+        the worker may still answer, so its timeout is no strike. Neither is the loss of a host,
+        which ``is_silent`` stands for."""
         self.tried = (*_without_hedge(self.tried, worker.slot), FailedTry(worker.slot, why, took_s))
         self.may_have_run = self.may_have_run or why in MAY_HAVE_RUN
         if is_overdue:
             self.overdue = (*self.overdue, worker)
         self.must_run_alone = self.must_run_alone or self.may_have_run
-        is_alone = not self.was_batched
+        is_alone = not self.was_batched and not is_silent
         self.strikes += is_alone and why in STRIKES and not is_overdue
         self.has_hung = self.has_hung or (is_alone and why is Why.TIMEOUT)
         self.is_final = self.once and why not in SAFE_FOR_ONCE

@@ -199,7 +199,14 @@ class Requests:
             detail = f"{died[-1]} died while it had the request"
         self.refuse(request, reason, now, detail)
 
-    def refuse(self, request: Request, reason: Reason, now: float, detail: str = "") -> None:
+    def refuse(
+        self,
+        request: Request,
+        reason: Reason,
+        now: float,
+        detail: str = "",
+        retry_s: float | None = None,
+    ) -> None:
         """End the request with an error for its client. A worker that is busy with it continues."""
         while request.phase is Phase.TRYING and request.worker is not None:
             self.record_failed_try(request, request.worker, Why.TIMEOUT, now)
@@ -213,7 +220,7 @@ class Requests:
                 request.attempts,
                 request.tried,
                 request.may_have_run,
-                retry_after_s(reason, self.limits, self._pools, len(self.queue)),
+                retry_s or retry_after_s(reason, self.limits, self._pools, len(self.queue)),
                 detail,
                 request.arrived_at,
             )
@@ -281,11 +288,12 @@ class Requests:
         now: float,
         *,
         is_overdue: bool = False,
+        is_silent: bool = False,
     ) -> None:
         """Record how the request's attempt ended. The caller changes the phase."""
         request.select_try(worker)
         took_s = now - request.tried_at
-        request.record_failed_try(worker, why, took_s, is_overdue=is_overdue)
+        request.record_failed_try(worker, why, took_s, is_overdue=is_overdue, is_silent=is_silent)
         self._actions.append(
             TryFailed(
                 worker,

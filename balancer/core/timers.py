@@ -9,6 +9,7 @@ from bisect import insort
 from collections import deque
 from collections.abc import Container
 from heapq import heapify, heappop, heappush
+from math import inf
 
 from balancer.core.events import DeadlinePassed, RequestId, Timer
 
@@ -88,6 +89,10 @@ class Deadlines:
         if requests and (not alarms or requests[0][0] <= alarms[0][0]):
             return requests[0][0]
         return alarms[0][0] if alarms else None
+
+    def first_of_requests(self) -> float:
+        """Return an instant before which no open request has its deadline."""
+        return self._requests[0][0] if self._requests else inf
 
     def _tidy(self) -> None:
         """Remove the deadlines of requests that are over. They pile up behind a long request."""

@@ -61,6 +61,8 @@ def choose(request: Request, pools: Iterable[Pool]) -> Choice:
                 idle = reversed(pool.idle.values())
             else:
                 idle = by_preference(pool)
+            if request.lost_hosts:
+                idle = other_hosts_first(idle, request)
             for member in idle:
                 if member.slot not in excluded:
                     return member
@@ -85,6 +87,11 @@ def choose(request: Request, pools: Iterable[Pool]) -> Choice:
     if is_down or is_alive:
         return AwaitWorker(is_alive, is_starting)
     return _GIVE_UP
+
+
+def other_hosts_first(members: Iterable[Member], request: Request) -> list[Member]:
+    """Return the workers in their order, but last those whose hosts have lost the request."""
+    return sorted(members, key=lambda member: member.host in request.lost_hosts)
 
 
 def _untried(members: Iterable[Member], excluded: Set[str]) -> Iterator[Member]:

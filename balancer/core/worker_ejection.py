@@ -4,10 +4,11 @@ A worker is judged by its latest attempts. Each good reply clears its record, an
 starts with a clean one.
 """
 
-from balancer.core.events import Outcome
+from balancer.core.events import Ejected, EjectionEnded, Outcome
 from balancer.core.limits import Limits
-from balancer.core.pool import Member
-from balancer.core.worker_states import State
+from balancer.core.pool import Member, Pools
+from balancer.core.timers import Deadlines
+from balancer.core.worker_states import Signal, State
 
 _GOOD = {Outcome.ANSWER, Outcome.EMPTY, Outcome.NOTHING, Outcome.DONE}
 _EJECTIONS_COUNTED_MAX = 16
@@ -22,13 +23,33 @@ def update_record(member: Member, outcomes: set[Outcome], *, is_late: bool) -> N
 
 
 def ejection_s(member: Member, limits: Limits) -> float | None:
-    """Return for how long to eject the worker, or None if it stays. The duration doubles each time,
-    until a good reply comes."""
+    """Return for how long to eject the worker, or None if it stays."""
     is_bad = member.bad_tries >= limits.ejection_tries
     if limits.ejection_s is None or not is_bad or not may_eject(member):
         return None
-    factor = 2 ** min(member.ejections, _EJECTIONS_COUNTED_MAX)
+    return doubled_ejection_s(member.ejections, limits)
+
+
+def doubled_ejection_s(ejections: int, limits: Limits) -> float:
+    """Return the duration of an ejection after so many others. It doubles each time."""
+    assert limits.ejection_s is not None
+    factor: int = 2 ** min(ejections, _EJECTIONS_COUNTED_MAX)
     return min(limits.ejection_max_s, limits.ejection_s * factor)
+
+
+def eject(
+    member: Member,
+    duration_s: float,
+    pools: Pools,
+    deadlines: Deadlines,
+    now: float,
+    after_errors: bool = False,
+) -> Ejected:
+    """Take the idle worker out of rotation, and return the action that reports it."""
+    ended = EjectionEnded(member.worker, after_errors)
+    member.alarm = deadlines.set(now + duration_s, ended)
+    pools.move(member, Signal.EJECTED)
+    return Ejected(member.worker, duration_s, after_errors)
 
 
 def may_eject(member: Member) -> bool:

@@ -9,7 +9,6 @@ from balancer.core.assignment import Assignment
 from balancer.core.events import (
     Action,
     BatchReplied,
-    Ejected,
     EjectionEnded,
     HangConfirmed,
     Outcome,
@@ -27,13 +26,15 @@ from balancer.core.events import (
 )
 from balancer.core.failover import Failover
 from balancer.core.limits import Limits
+from balancer.core.overload import Overload
 from balancer.core.policies import assume_slowest, record_speed
 from balancer.core.pool import Member, Pools
 from balancer.core.pool_settings import Policy
 from balancer.core.requests import Requests
 from balancer.core.scheduler import Scheduler
+from balancer.core.spoilt_workers import SpoiltWorkers
 from balancer.core.worker_choice import pools_with_same_work
-from balancer.core.worker_ejection import ejection_s, update_record
+from balancer.core.worker_ejection import eject, ejection_s, update_record
 from balancer.core.worker_states import Signal, State
 
 _FAILURES = {
@@ -44,7 +45,7 @@ _FAILURES = {
 }
 _RAN = {Outcome.NOTHING, Outcome.DONE}
 """The handler ran to its end and returned None."""
-_GARBLED = WorkerReply(Outcome.GARBLED)
+_GARBLED, _SUCCESS = WorkerReply(Outcome.GARBLED), WorkerReply(Outcome.ANSWER)
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _DOWN, _IDLE, _OVERDUE = State.DOWN, State.IDLE, State.OVERDUE
@@ -71,6 +72,8 @@ class Workers:
         self._failover = failover
         self._deadlines = requests.deadlines
         self._actions = actions
+        self.overload = Overload(requests)
+        self._spoilt = SpoiltWorkers(pools, requests.deadlines, actions)
 
     # --- new processes ----------------------------------------------------------------------------
 
@@ -85,6 +88,7 @@ class Workers:
             for older in (*self._pools.successors(event.worker.slot), member):
                 self.lose(older, Why.DIED, now)
             self._pools.fill(member, event.worker)
+        member.host = event.host
         self._pools.move(member, Signal.CONNECTED)
         if member.is_ours:
             ends_at = now + self.limits.reclaim_after_s
@@ -111,7 +115,11 @@ class Workers:
     def on_lost(self, event: WorkerLost, now: float) -> None:
         member = self._pools.find(event.worker)
         if member is not None:
-            self.lose(member, Why.UNDELIVERED if event.undelivered else Why.DIED, now)
+            if member.host and member.held is not None:
+                for request in self._requests.open_of(member.held):
+                    request.lost_hosts |= {member.host}
+            why = Why.UNDELIVERED if event.undelivered else Why.DIED
+            self.lose(member, why, now, is_silent=event.is_silent)
             self.promote_successor(event.worker.slot)
             self._scheduler.reschedule_all(now)
 
@@ -125,7 +133,7 @@ class Workers:
             self._retire(member)
         self._scheduler.reschedule_all(now)
 
-    def lose(self, member: Member, why: Why, now: float) -> None:
+    def lose(self, member: Member, why: Why, now: float, *, is_silent: bool = False) -> None:
         """Mark the worker as dead, and fail the attempts that it held."""
         if member.state is State.DOWN:
             return
@@ -135,12 +143,12 @@ class Workers:
         held = self._take_assignment(member)
         if held is None:
             return
-        is_alone = len(held.requests) == 1
+        is_alone = len(held.requests) == 1 and not is_silent
         for request in self._requests.open_of(held):
             if member.worker in request.overdue:
                 self._failover.end_overdue(request, member.worker, why, now, is_alone=is_alone)
             elif request.is_tried_by(member.worker):
-                self._failover.fail_try(request, member, why, now)
+                self._failover.fail_try(request, member, why, now, is_silent=is_silent)
 
     def _retire(self, member: Member) -> None:
         """Send the worker nothing new, and release it when it has finished what it holds."""
@@ -186,14 +194,15 @@ class Workers:
             record_speed(member, held, (reply,), now)
         if reply.outcome is not _ANSWER or member.bad_tries:
             self._update_ejection(member, {reply.outcome}, is_late, now)
-        self._apply_replies(member, held, (reply,), now)
-        self._serve_next(member, held, is_late, now)
+        self._finish(member, held, (reply,), is_late, now)
 
     def free(self, member: Member, now: float) -> None:
         """Let a worker go on with other requests whose stream has ended, and whose client knows."""
         assert member.held is not None
         held = member.held
-        self._serve_next(member, held, self._end_try(member, held, None, now), now)
+        is_late = self._end_try(member, held, None, now)
+        has_readmitted = self._spoilt.judge(member, None, (_SUCCESS,), self.limits, now)
+        self._serve_next(member, held, is_late or has_readmitted, now)
 
     def on_batch_reply(self, event: BatchReplied, now: float) -> None:
         member, replies = self._pools.find(event.worker), event.replies
@@ -206,8 +215,23 @@ class Workers:
         if member.pool.settings.policy is _FASTEST:
             record_speed(member, held, replies, now)
         self._update_ejection(member, {reply.outcome for reply in replies}, is_late, now)
+        self._finish(member, held, replies, is_late, now)
+
+    def _finish(
+        self,
+        member: Member,
+        held: Assignment,
+        replies: Sequence[WorkerReply],
+        is_late: bool,
+        now: float,
+    ) -> None:
+        """Judge the worker by its replies, pass them on, and find it new work."""
+        has_readmitted = False
+        if replies[0].status != 200 or replies[0].outcome is not _ANSWER or member.pool.streaks:
+            first = self._requests.find(held.requests[0])
+            has_readmitted = self._spoilt.judge(member, first, replies, self.limits, now)
         self._apply_replies(member, held, replies, now)
-        self._serve_next(member, held, is_late, now)
+        self._serve_next(member, held, is_late or has_readmitted, now)
 
     def _end_try(self, member: Member, held: Assignment, took_s: float | None, now: float) -> bool:
         """Free the worker, and record how long it took. Return True if its time was over."""
@@ -221,15 +245,20 @@ class Workers:
             # A worker that is not our own program may report a wrong time.
             needed_s = elapsed_s if took_s is None or took_s > elapsed_s else took_s
         member.pool.service.record(needed_s, len(held.requests), elapsed_s)
+        member.pool.load.record(elapsed_s, member.route)
         if elapsed_s > held.limits.try_timeout_s:
             member.pool.learned_timeout.record(elapsed_s, now)
         if member.pool.hedge_rules is not None and len(held.requests) == 1:
             member.pool.hedge_rules.record(elapsed_s)
         return is_late
 
-    def _serve_next(self, member: Member, held: Assignment, is_late: bool, now: float) -> None:
+    def _serve_next(self, member: Member, held: Assignment, has_changed: bool, now: float) -> None:
         """Send waiting requests to the worker, or reschedule all if the rotation has changed."""
-        if member.state is _IDLE and not is_late and not held.is_last_resort:
+        load = member.pool.load
+        may_shed = self._deadlines.first_of_requests() - now < load.longest_s
+        if (may_shed or load.missed_timeout_s) and member.state is _IDLE:
+            self.overload.shed(member, now)
+        if member.state is _IDLE and not has_changed and not held.is_last_resort:
             self._scheduler.serve(member, now)
             return
         if member.state is _DOWN:
@@ -245,9 +274,7 @@ class Workers:
         duration_s = ejection_s(member, self.limits)
         if duration_s is not None:
             member.ejections += 1
-            member.alarm = self._deadlines.set(now + duration_s, EjectionEnded(member.worker))
-            self._pools.move(member, Signal.EJECTED)
-            self._actions.append(Ejected(member.worker, duration_s))
+            self._actions.append(eject(member, duration_s, self._pools, self._deadlines, now))
 
     def _apply_replies(
         self, member: Member, held: Assignment, replies: Sequence[WorkerReply], now: float
@@ -292,6 +319,6 @@ class Workers:
     def on_ejection_ended(self, event: EjectionEnded, now: float) -> None:
         member = self._pools.find(event.worker)
         assert member is not None
-        self._actions.append(Readmitted(event.worker))
+        self._actions.append(Readmitted(event.worker, event.after_errors))
         self._pools.move(member, Signal.READMITTED)
         self._scheduler.reschedule_all(now)

@@ -142,7 +142,7 @@ class Engine:
 def _change(worker: PlacedWorker, command: Message) -> None:
     """Do to one worker what a user or the balancer asks for."""
     match command:
-        case {"op": "replace"}:
+        case {"op": "replace" | "recycle"}:
             worker.needs_successor = True
         case {"op": "kill"}:
             worker.send("kill", reason="killed by hand")

@@ -152,7 +152,7 @@ class WorkerProcess:
             self._alarm.set(self._context.config.stop_grace_s, lambda: self.kill(report["why"]))
         elif report["event"] == "worn":
             delay_s = SIGTERM_TO_ALL_S if "signal" in report else 0.0
-            self._context.loop.after(delay_s, lambda: self._request_recycling(report["why"]))
+            self._context.loop.after(delay_s, lambda: self.request_recycling(report["why"]))
         elif report["event"] != "ready":
             self.boot_error = report["error"]
             self._observer.on_boot_error(self, report)
@@ -162,7 +162,7 @@ class WorkerProcess:
             self.routes = tuple(report.get("routes", "").split())
             self._observer.on_booted(self)
 
-    def _request_recycling(self, why: str) -> None:
+    def request_recycling(self, why: str) -> None:
         self.recycle_reason = why
         self._observer.on_recycle_requested(self)
 

@@ -217,6 +217,8 @@ class WorkerSupervisor:
                 process.on_hung(request)
             case {"op": "unneeded", "request": request}:
                 process.on_unneeded(request)
+            case {"op": "recycle", "why": why}:
+                process.request_recycling(why)
             case {"op": "replace", "request": request}:
                 slot.replace_busy(process, request)
 

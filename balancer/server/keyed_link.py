@@ -1,6 +1,6 @@
 """Connect to a worker with CURVE, and end the link without a lost request if its key is removed."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from time import monotonic
 
 import zmq
@@ -8,9 +8,7 @@ import zmq
 from balancer.core.events import Event, Forward, WorkerId
 from balancer.core.limits import Limits
 from balancer.keys.key_file import KeyFileError, read_secrets
-from balancer.keys.silence import CHECK_INTERVAL_S, Silence
 from balancer.server.worker_link import Link
-from balancer.server.worker_socket import SILENCE_MAX_S
 from balancer.wire.curve_handshake import WRONG_KEY
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_handshake import Capabilities
@@ -19,7 +17,6 @@ from balancer.zmq_socket import Part
 
 KEY_CHECK_S = 0.25
 KEY_REMOVED = "the key of its connection was removed from the key file"
-SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
 NO_HANDSHAKE = (
     "it does not complete the handshake: it is starting, stopping or busy with an earlier request"
 )
@@ -72,7 +69,6 @@ class KeyedLink(Link):
         """The handshake has succeeded."""
         self._settings = settings
         self._secret = secret
-        self._silence: Silence | None = None
         super().__init__(
             context,
             worker,
@@ -131,25 +127,6 @@ class KeyedLink(Link):
         self._on_sent(False, 0)
         self._lose(KEY_REMOVED)
         return None
-
-    def watch(self) -> None:
-        for event, value in self._monitor.read():
-            if event == zmq.EVENT_CONNECTED:
-                self._silence = Silence(value, SILENCE_MAX_S)
-            else:
-                self._on_monitor_event(event)
-
-    def watch_silence(
-        self, after: Callable[[float, Callable[[], None]], None], on_lost: Callable[[Link], None]
-    ) -> None:
-        """Check the connection until the link ends. ``after`` schedules a delayed call."""
-        if self._socket.closed or self._loss_cause is not None:
-            return
-        if self._silence is not None and self._silence.check():
-            self._lose(SILENT)
-            on_lost(self)
-        else:
-            after(CHECK_INTERVAL_S, lambda: self.watch_silence(after, on_lost))
 
     def _on_monitor_event(self, event: int) -> None:
         self.is_accepted = self.is_accepted or event == zmq.EVENT_HANDSHAKE_SUCCEEDED

@@ -15,6 +15,7 @@ from balancer.core.events import (
     Readmitted,
     Reason,
     Refuse,
+    Spoilt,
     TryFailed,
     Why,
 )
@@ -123,6 +124,21 @@ def overtime(slot: str, request: str) -> LogMessage:
         "and --overtime"
     )
     return LogMessage("warning", text, {"event": "overtime", "worker": slot, "request": request})
+
+
+def overloaded() -> LogMessage:
+    text = (
+        "the workers are overloaded: requests that cannot end within their timeouts get 503; "
+        "send fewer requests, or add workers"
+    )
+    return LogMessage("warning", text, {"event": "overloaded"})
+
+
+def spoilt(action: Spoilt) -> LogMessage:
+    slot = action.worker.slot
+    text = f"worker {slot} failed {action.errors} requests in a row while others succeeded: "
+    text += "a new process replaces it" if action.is_ours else "restart it on its machine"
+    return LogMessage("warning", text, {"event": "spoilt", "worker": slot})
 
 
 def ejected(action: Ejected) -> LogMessage:

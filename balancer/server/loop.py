@@ -22,6 +22,7 @@ from balancer.core.events import (
     SlotAdded,
     SlotRemoved,
     SlotRetired,
+    Spoilt,
     WorkerConnected,
     WorkerId,
     WorkerLost,
@@ -85,7 +86,9 @@ class Server:
         settings = {pool.name: pool.settings for pool in config.pools}
         self._dispatcher = Dispatcher(config.limits, list(settings), settings)
         self._monitoring = Monitoring(
-            self._transport.request_name, has_access_log=config.access_log
+            self._transport.request_name,
+            has_access_log=config.access_log,
+            find_worker=self._dispatcher.pools.find,
         )
         self._launcher = Channel(
             launcher, self._transport.selector, self._on_message, self._on_launcher_gone
@@ -94,6 +97,7 @@ class Server:
         self._transport.add_action_listener(Kill, self._report_hung)
         self._transport.add_action_listener(Released, self._report_released)
         self._transport.add_action_listener(Replace, self._report_busy)
+        self._transport.add_action_listener(Spoilt, self._report_spoilt)
         self._transport.emit(OnceIdsRestored(tuple(once_ids)))
         self._endpoints = EndpointSlots(self._transport)
         for slot, pool_name, _ in config.worker_slots():
@@ -188,6 +192,11 @@ class Server:
             "replace", action.worker, request=self._monitoring.names(action.requests)
         )
 
+    def _report_spoilt(self, action: Spoilt) -> None:
+        if action.is_ours:
+            why = f"its handler failed {action.errors} requests in a row while others succeeded"
+            self._send_worker_event("recycle", action.worker, why=why)
+
     def _report_released(self, action: Released) -> None:
         self._send_worker_event("released", action.worker)
         self._endpoints.on_gone(action.worker)
@@ -203,7 +212,9 @@ class Server:
             self._transport.perform([Released(event.worker)])
 
     def _send_worker_event(self, op: str, worker: WorkerId, **fields: Any) -> None:
-        if op in ("hung", "unneeded", "replace") and (found := self._endpoints.address_of(worker)):
+        if op in ("hung", "unneeded", "replace", "recycle") and (
+            found := self._endpoints.address_of(worker)
+        ):
             fields["address"] = found
         self._launcher.send(
             {"op": op, "slot": worker.slot, "incarnation": worker.incarnation, **fields}

@@ -32,11 +32,13 @@ from balancer.core.events import (
     RequestsArrived,
     RequestUnreadable,
     SlotAdded,
+    Spoilt,
     StreamArrived,
     TryFailed,
     Why,
     WorkerId,
 )
+from balancer.core.overload import OVERLOADED
 from balancer.core.worker_states import State
 from balancer.server import log_messages
 from balancer.server.log_filter import UNLOGGED_REFUSALS, Throttle, has_trouble
@@ -50,6 +52,7 @@ NAMES_MAX = 3
 """At most this many of a worker's requests are listed by id."""
 _OF_WHOLE_BATCH = {Why.DIED, Why.TIMEOUT, Why.UNDELIVERED}
 """Failures that hit all requests of a worker at once."""
+OVERLOAD_LOG_INTERVAL_S = 60.0
 
 
 class Monitoring:
@@ -77,6 +80,7 @@ class Monitoring:
         self._counters = Counters()
         self._traces = TraceHistory(request_name)
         self._throttle, self._watched_throttle = Throttle(), Throttle()
+        self._log_overload_at = 0.0
 
     def record(
         self, now: float, event: Event | None, actions: Sequence[Action]
@@ -185,12 +189,17 @@ class Monitoring:
                     name = self._request_name(action.request)
                     took_s = now - action.arrived_at
                     yield log_messages.refused(name, action, took_s, is_logged=is_logged)
+                if action.detail == OVERLOADED and now >= self._log_overload_at:
+                    self._log_overload_at = now + OVERLOAD_LOG_INTERVAL_S
+                    yield log_messages.overloaded()
             case Replace(worker, requests):
                 yield log_messages.overtime(worker.slot, self.names(requests) or "")
-            case Ejected():
+            case Spoilt():
+                yield log_messages.spoilt(action)
+            case Ejected(after_errors=False):
                 totals["ejections"] += 1
                 yield log_messages.ejected(action)
-            case Readmitted():
+            case Readmitted(after_errors=False):
                 yield log_messages.readmitted(action)
             case ReplyDropped():
                 self._count()

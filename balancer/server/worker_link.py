@@ -3,7 +3,7 @@
 ``stream_link`` adds a Unix stream for our own workers, which carries all tasks except large ones.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 from typing import Any
 
@@ -22,6 +22,7 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
+from balancer.keys.silence import CHECK_INTERVAL_S, Silence
 from balancer.server import worker_socket
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
@@ -41,6 +42,7 @@ _NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
 _DECLINED = attrgetter("declined")
 
 ASKED_FOR_REPLACEMENT = "its handler asked to be replaced"
+SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
 _EXTRA_FRAMES = 2
 """A header, and one frame more to detect a message with too many."""
 
@@ -88,6 +90,9 @@ class Link:
         """The last task was certainly not delivered."""
         self._exit_cause: str | None = None
         """How the worker's process ended, once the launcher has reported it."""
+        self.counts_bytes = worker_socket.counts_bytes(endpoint, capabilities)
+        """True if ``watch_silence`` detects a lost host."""
+        self._silence: Silence | None = None
         self._socket, self._monitor = worker_socket.connect(
             context, endpoint, capabilities, max_body_bytes, secret
         )
@@ -230,7 +235,9 @@ class Link:
             self._lose(self._exit_cause)
         if self._is_new:
             self._is_new = False
-            yield WorkerConnected(self.worker, self._beside_older)
+            is_remote = self.numeric_address.startswith("tcp://")
+            host = self.numeric_address.rpartition(":")[0] if is_remote else ""
+            yield WorkerConnected(self.worker, self._beside_older, host)
             if not self._must_ping:
                 yield WorkerReady(self.worker)
             else:
@@ -239,13 +246,29 @@ class Link:
                     self._lose("its connection closed")
         if self._loss_cause is not None:
             yield from self._replies()
-            yield WorkerLost(self.worker, self._loss_cause, undelivered=self._was_undelivered)
+            cause = self._loss_cause
+            yield WorkerLost(self.worker, cause, self._was_undelivered, is_silent=cause == SILENT)
 
     def watch(self) -> None:
         """Read the monitor, so that ``send`` knows if the worker has died. ``read`` returns the
         events."""
-        for event, _ in self._monitor.read():
-            self._on_monitor_event(event)
+        for event, value in self._monitor.read():
+            if event == zmq.EVENT_CONNECTED and self.counts_bytes:
+                self._silence = Silence(value, worker_socket.SILENCE_MAX_S)
+            else:
+                self._on_monitor_event(event)
+
+    def watch_silence(
+        self, after: Callable[[float, Callable[[], None]], None], on_lost: Callable[["Link"], None]
+    ) -> None:
+        """Check the connection until the link ends. ``after`` schedules a delayed call."""
+        if self._socket.closed or self._loss_cause is not None:
+            return
+        if self._silence is not None and self._silence.check():
+            self._lose(SILENT)
+            on_lost(self)
+        else:
+            after(CHECK_INTERVAL_S, lambda: self.watch_silence(after, on_lost))
 
     def _on_monitor_event(self, event: int) -> None:
         if event in worker_socket.LOSS_CAUSES:

@@ -208,7 +208,7 @@ class Links:
             callback = partial(self._readable.append, link)
             self._selector.register(descriptor, selectors.EVENT_READ, callback)
         self._selector.register(monitor, selectors.EVENT_READ, lambda: self._on_monitor_event(link))
-        if isinstance(link, KeyedLink):
+        if link.counts_bytes:
             link.watch_silence(self._after, self._on_monitor_event)
         self.needs_check[link] = None
 

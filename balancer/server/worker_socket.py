@@ -36,6 +36,13 @@ LOSS_CAUSES: dict[int, str] = {
 """The monitor has one other event, which means that the worker can get tasks."""
 
 
+def counts_bytes(address: str, capabilities: Capabilities) -> bool:
+    """Return True if the link detects silence by the bytes of its connection. libzmq's own timeout
+    does not tell a lost host from a worker that has crashed."""
+    is_tcp = address.startswith("tcp://")
+    return is_tcp and capabilities.answers_heartbeats and silence.has_counters()
+
+
 def connect(
     context: zmq.Context[zmq.Socket[bytes]],
     address: str,
@@ -51,9 +58,9 @@ def connect(
         _configure_for_network(request, secret)
     usable = zmq.EVENT_HANDSHAKE_SUCCEEDED if capabilities.sends_ready else zmq.EVENT_CONNECTED
     events = int(usable) | sum(LOSS_CAUSES)
-    if secret is not None and capabilities.answers_heartbeats and silence.has_counters():
+    if counts_bytes(address, capabilities):
         request.heartbeat_timeout = silence.FRAME_TIMEOUT_MS
-        events |= int(zmq.EVENT_CONNECTED)  # it tells KeyedLink the descriptor to watch
+        events |= int(zmq.EVENT_CONNECTED)  # it tells the link the descriptor to watch
     try:
         monitor = Monitor(context, request, events)
     except zmq.ZMQError:

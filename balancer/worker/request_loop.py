@@ -66,7 +66,7 @@ def serve(
                 inbox.send(last)
                 return
         inbox.send(reply)
-        if limits is not None and reply is not ping_reply:
+        if limits is not None and reply != ping_reply:
             limits.record_requests(requests)
 
 

@@ -11,7 +11,7 @@ from balancer.client.call_queue import HELLO_INTERVAL_S
 from balancer.client.calls import DEFAULT_TIMEOUT_S, Request
 from balancer.client.connection import Connection
 from tests.client.fake_balancer import balancing, echo, silence
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @contextmanager
@@ -105,3 +105,10 @@ def test_a_call_that_is_sent_again_keeps_its_end():
         wait_until(lambda: link.advance(monotonic() + 3600) or second.asked)
         assert (call.losses, call.deadline) == (1, pytest.approx(now + 7200))
         assert hours_asked(second) == [1]
+
+
+def test_a_call_with_a_timeout_does_not_overtake_one_that_waits_for_the_deadline():
+    with balancing(echo) as up, Client(up.address) as client:
+        calls = [client.submit("first"), client.submit("second", timeout=PATIENCE_S)]
+        assert [call.result() for call in calls] == ["first", "second"]
+        assert [asked.payload for asked in up.asked] == ["first", "second"]

@@ -21,7 +21,7 @@ STREAMS = ("tests.embedded.streaming_jobs:Jobs", "-w", "1", *LONG_TIMEOUTS)
 def test_max_requests_counts_streams_and_not_their_pieces():
     arguments = (*STREAMS, "--max-requests", "4")
     with Cluster(*arguments) as cluster, Client(cluster.address, timeout=PATIENCE_S) as client:
-        for _ in range(2):
+        for _ in range(3):
             assert len(list(client.stream.count(40))) == 40
         # A replacement that had begun by now would keep its own reason.
         assert command_here("restart", "--wait", "--name", cluster.name).returncode == 0

@@ -32,6 +32,7 @@ from balancer.core.events import (
     RequestArrived,
     RequestId,
     SlotAdded,
+    Spoilt,
     TryFailed,
     WorkerConnected,
     WorkerId,
@@ -130,6 +131,8 @@ def say(action: Action) -> str:
             return killed + " without need" * is_unneeded
         case Replace(worker):
             return f"replace {_name(worker)}"
+        case Spoilt(worker, errors):
+            return f"{_name(worker)} spoilt after {errors} errors"
         case Released(worker):
             return f"{_name(worker)} released"
         case Ejected(worker, duration_s):

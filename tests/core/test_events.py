@@ -9,7 +9,6 @@ from balancer.core.events import (
     Action,
     Answer,
     DrainTimedOut,
-    Ejected,
     Event,
     Outcome,
     Readmitted,
@@ -72,7 +71,7 @@ def test_facts_are_the_same_if_what_they_say_is() -> None:
     different: list[Action] = [Released(A), Readmitted(A)]
     assert different[0] != different[1], "they say it of different things"
     assert {DrainTimedOut(), DrainTimedOut()} == {DrainTimedOut()}
-    assert repr(Ejected(A, duration_s=5.0)) == f"Ejected(worker={A!r}, duration_s=5.0)"
+    assert repr(Released(A)) == f"Released(worker={A!r})"
 
 
 A = WorkerId("a", 1)

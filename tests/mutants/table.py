@@ -5,10 +5,12 @@ from dataclasses import dataclass
 from tests.mutants.table_of_batches import BATCHES
 from tests.mutants.table_of_hedges import HEDGES
 from tests.mutants.table_of_overflow import OVERFLOW
+from tests.mutants.table_of_overload import OVERLOAD
 from tests.mutants.table_of_overtime import OVERTIME
 from tests.mutants.table_of_requests import REQUESTS
 from tests.mutants.table_of_scheduling import SCHEDULING
 from tests.mutants.table_of_sessions import SESSIONS
+from tests.mutants.table_of_spoilt_workers import SPOILT_WORKERS
 from tests.mutants.table_of_workers import WORKERS
 
 
@@ -22,9 +24,10 @@ class Mutant:
     new: str
 
 
+_TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOW)
 MUTANTS = tuple(
     Mutant(name, file, old, new)
-    for table in (REQUESTS, SCHEDULING, WORKERS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOW)
+    for table in (*_TABLES, OVERLOAD, SPOILT_WORKERS)
     for file, slips in table.items()
     for name, (old, new) in slips.items()
 )

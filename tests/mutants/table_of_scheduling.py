@@ -63,12 +63,12 @@ SCHEDULING: dict[str, Slips] = {
             "elif request.strikes > limits.strikes:",
         ),
         "replicas are asked after an empty reply": (
-            "if why is Why.EMPTY and limits.on_empty_next_pool:",
-            "if why is Why.GARBLED and limits.on_empty_next_pool:",
+            "if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):",
+            "if why is Why.GARBLED and member.pool.settings.is_left_after_empty(limits):",
         ),
         "the retry budget is not asked": (
-            "elif costs_budget(request, why) and not self._budget.spend(now, len(self._pools)):",
-            "elif not costs_budget(request, why) and why is Why.TIMEOUT:",
+            "not is_silent\n            and costs_budget(request, why)",
+            "False",
         ),
     },
     "queue.py": {

@@ -83,12 +83,12 @@ WORKERS: dict[str, Slips] = {
             " and request.worker == member.worker:\n",
         ),
         "a late worker is free, and those who wait do not hear of it": (
-            "if member.state is _IDLE and not is_late and not held.is_last_resort:",
+            "if member.state is _IDLE and not has_changed and not held.is_last_resort:",
             "if member.state is _IDLE and not held.is_last_resort:",
         ),
         "a last resort serves its own pool alone": (
-            "if member.state is _IDLE and not is_late and not held.is_last_resort:",
-            "if member.state is _IDLE and not is_late:",
+            "if member.state is _IDLE and not has_changed and not held.is_last_resort:",
+            "if member.state is _IDLE and not has_changed:",
         ),
         "each ejection is as long as the first": (
             "            member.ejections += 1\n",

@@ -27,6 +27,7 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
+from balancer.keys import silence
 from balancer.server import worker_socket
 from balancer.server.stream_link import StreamLink
 from balancer.server.worker_link import Link
@@ -301,6 +302,7 @@ def test_a_worker_that_answers_no_heartbeat_is_lost(
 ) -> None:
     monkeypatch.setattr(worker_socket, "HEARTBEAT_IVL_MS", 10)
     monkeypatch.setattr(worker_socket, "HEARTBEAT_TIMEOUT_MS", 50)
+    monkeypatch.setattr(silence, "has_counters", lambda: False)  # as on macOS
     with serving(old_worker(3)) as address:
         began_at = time.monotonic()
         *before, last = read_until(dial(address), WorkerLost)

@@ -13,10 +13,12 @@ from tests.simulation.cancel_checks import check_forget_or_cancel, check_kill_or
 from tests.simulation.end_checks import check_answer, check_refuse
 from tests.simulation.hedge_checks import HedgeWatch, check_hedge
 from tests.simulation.ledger import Ledger
+from tests.simulation.overload_checks import OverloadWatch
 from tests.simulation.overtime_checks import check_replace
 from tests.simulation.records import State, Violation
 from tests.simulation.scenario import Scenario
 from tests.simulation.situations import Observer
+from tests.simulation.spoilt_checks import SpoiltWatch
 from tests.simulation.try_checks import (
     check_ejected,
     check_readmitted,
@@ -32,6 +34,7 @@ _CHECKS: dict[type, Callable[[Ledger, float, Any], None]] = {
     ev.TryFailed: check_try_failed,
     ev.Kill: check_kill_or_cancel,
     ev.Replace: check_replace,
+    ev.Spoilt: lambda *_: None,  # see ``SpoiltWatch``
     ev.Released: check_released,
     ev.Ejected: check_ejected,
     ev.Readmitted: check_readmitted,
@@ -70,6 +73,8 @@ class Checkers:
         self._ledger = Ledger(scenario.limits, scenario.pools, scenario.settings)
         self.observer = Observer(self._ledger, ignored)
         self._hedges = HedgeWatch(self._ledger)
+        self._overload = OverloadWatch(self._ledger)
+        self._spoilt = SpoiltWatch(self._ledger)
         self._executions = executions
         """The truth: how often a handler began with each request."""
         self.outcomes: Counter[str] = Counter()
@@ -91,8 +96,13 @@ class Checkers:
         if event is not None:
             self.observer.look(now, event)
         ledger.note_event(now, event)
+        if ledger.roster.replies:
+            self._spoilt.on_replies(event.worker, actions)
+            self._overload.on_replies(now, event.worker, actions)
         for action in actions:
             _CHECKS[type(action)](ledger, now, action)
+            self._spoilt.on_action(action)
+            self._overload.on_action(now, action)
             self.observer.look(now, action)
             ledger.note_action(now, action)
             self._count(now, action)

@@ -15,6 +15,9 @@ from tests.simulation.scenario import ROUTES, Fault, Scenario
 from tests.simulation.world import World
 
 _BURSTS_MAX = 30
+_OVERLOAD_REQUESTS = 60
+_PROOF_REQUESTS = 90
+"""Enough to prove a worker spoilt."""
 KEYS = ("ann", "bob", "eve", "")
 _PROBES = 4
 _PROBE_TIMEOUT_S = 1000.0
@@ -57,10 +60,23 @@ class Clients:
                 another = client if lane.chance(0.5) else lane.choice(self._names)
                 delay_s += lane.duration_s(0.0, 3.0)
                 world.later(delay_s, partial(self._send, another, letters))
+        if Fault.OVERLOAD in self._scenario.faults:
+            self._world.faults[Fault.OVERLOAD] += 1
+            self._send_steadily(_OVERLOAD_REQUESTS, timeout_s=lane.choice((1.0, 2.0, 4.0)))
+        if Fault.SPOILT in self._scenario.faults:
+            self._send_steadily(_PROOF_REQUESTS, timeout_s=None)
         if Fault.CLIENT_GONE in self._scenario.faults:
             for _ in lane.repeat(0, 5):
                 client = lane.choice(self._names)
                 world.later(lane.duration_s(0.0, period_s), partial(self._leave, client))
+
+    def _send_steadily(self, count: int, timeout_s: float | None) -> None:
+        """Send ordinary requests at equal intervals, as long as faults begin."""
+        route = ROUTES[0] if self._scenario.settings else None
+        letter = partial(RequestArrived, timeout_s=timeout_s, route=route)
+        for number in self._lane.repeat(count // 2, count):
+            send = partial(self._send, self._lane.choice(self._names), [letter])
+            self._world.later(self._scenario.period_s * number / count, send)
 
     def probe(self, gap_s: float) -> None:
         """One request after another, each given as much time as it may need."""

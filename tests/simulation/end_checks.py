@@ -66,6 +66,8 @@ def check_refuse(ledger: Ledger, now: float, action: ev.Refuse) -> None:
         raise Violation("P5 honest", f"{action}, but may_have_run is {case.may_have_run}")
     if action.retry_after_s is not None and not 0 <= action.retry_after_s < 1_000_000:
         raise Violation("P5 honest", f"{action}: retry_after_s makes no sense")
+    if action.reason is Reason.QUEUE_FULL and action.detail:
+        return  # see ``overload_checks``
     if not _is_honest(ledger, now, case, action.reason):
         raise Violation("P5 honest", f"{action} is not true: {case}, {ledger.prospect(case)}")
 

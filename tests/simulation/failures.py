@@ -19,6 +19,10 @@ def costs_budget(case: Case) -> bool:
     return why is Why.TIMEOUT or (why is Why.DIED and case.strikes > 1)
 
 
+def is_host_lost(event: ev.Event | None) -> bool:
+    return isinstance(event, ev.WorkerLost) and event.is_silent
+
+
 def note_try_failed(ledger: "Ledger", now: float, action: ev.TryFailed) -> None:
     case, why = ledger.cases[action.request], action.why
     attempt = case.try_of(action.worker)
@@ -47,8 +51,8 @@ def note_try_failed(ledger: "Ledger", now: float, action: ev.TryFailed) -> None:
 
 def _note_harm(ledger: "Ledger", case: Case, attempt: Attempt, action: ev.TryFailed) -> None:
     """What the request is blamed for, and what it may have done."""
-    why, is_alone = action.why, not attempt.is_batch
-    case.was_in_company = attempt.is_batch
+    why, is_alone = action.why, not attempt.is_batch and not is_host_lost(ledger.event)
+    case.was_in_company = not is_alone
     if is_alone and why in (Why.TIMEOUT, Why.DIED):
         case.strikes += not action.is_overdue
         case.has_hung = case.has_hung or why is Why.TIMEOUT

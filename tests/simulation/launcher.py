@@ -10,6 +10,7 @@ from balancer.core.events import (
     SlotAdded,
     SlotRemoved,
     SlotRetired,
+    Spoilt,
     WorkerConnected,
     WorkerId,
     WorkerLost,
@@ -99,7 +100,8 @@ class Launcher:
         lane = self._world.lane(slot)
         older = self._older.get(slot)
         is_beside = older is not None and (older.is_alive or lane.chance(0.3))
-        self.tell(WorkerConnected(process.worker, beside_older=is_beside))
+        host = f"host {int(slot[1:]) % 2}" if Fault.LOST_HOST in self._scenario.faults else ""
+        self.tell(WorkerConnected(process.worker, is_beside, host))
         if self._bad_starts.get(slot):
             self._bad_starts[slot] -= 1
             self._world.later(lane.steps_s(0, 2), process.die)
@@ -107,8 +109,8 @@ class Launcher:
             ready = partial(self.report_ready, process, process.worker)
             self._world.later(lane.steps_s(0, 2), ready)
 
-    def replace(self, order: Replace) -> None:
-        """Start another process beside the one that is busy for so long, as soon as may be."""
+    def replace(self, order: Replace | Spoilt) -> None:
+        """Start another process beside one that is spoilt or busy for long, as soon as may be."""
         process = self.processes[order.worker]
         self._world.faults["replaced"] += 1
         self._world.later(
@@ -175,7 +177,9 @@ class Launcher:
         return True
 
     def report_loss(self, worker: WorkerId, cause: str) -> None:
-        self.tell(WorkerLost(worker, cause))
+        self.tell(
+            WorkerLost(worker, cause, is_silent=self.is_drawn(Fault.LOST_HOST, worker.slot, 0.5))
+        )
         self.buried.append(worker)
 
     def begin_crash_loop(self, slot: str, times: int) -> None:

@@ -153,6 +153,9 @@ class Ledger:
 
     def _note_overdue_ended(self, attempt: Attempt, now: float) -> None:
         """Its worker is gone, or has replied."""
+        if attempt.host and isinstance(self.event, ev.WorkerLost):
+            for request in self.cases.keys() & attempt.requests:
+                self.cases[request].lost_hosts |= {attempt.host}
         cases = [case for case in self.awaited(attempt) if attempt in case.overdue]
         if overtime.note_end(cases, attempt, self.event):
             for case in cases:

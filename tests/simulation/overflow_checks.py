@@ -73,6 +73,7 @@ def check_overflow(ledger: Ledger, now: float, case: Case, chosen: Worker) -> No
             or chosen.id.slot in other.excluded_slots
             or chosen.pool in other.declined_pools
             or other.awaits_overdue
+            or other.is_unsure
             or fill_until(ledger.limits, other) >= now
         ):
             continue

@@ -82,7 +82,8 @@ def note_end(cases: Iterable[Case], attempt: Attempt, event: ev.Event | None) ->
         case.overdue.remove(attempt)
         if is_dead:
             slot = attempt.worker.slot
-            if not attempt.is_batch:  # in company it need not have been the cause
+            is_silent = isinstance(event, ev.WorkerLost) and event.is_silent
+            if not attempt.is_batch and not is_silent:  # else it need not have been the cause
                 case.strikes += 1
                 case.excluded_slots -= {slot}
             case.failed = [_as_death(one) if one.worker == slot else one for one in case.failed]

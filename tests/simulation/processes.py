@@ -21,6 +21,7 @@ from tests.simulation.world import World
 
 _NO_ANSWER = {Behaviour.EMPTY, Behaviour.NOTHING, Behaviour.GARBLED, Behaviour.EXPIRED}
 _MOST_TRIES = 4
+_OVERLOAD_JOB_S = 0.25
 _EXECUTES_NOTHING = {Behaviour.DIES_BEFORE, Behaviour.EMPTY, Behaviour.EXPIRED}
 
 
@@ -53,6 +54,8 @@ class Process:
         self._scenario = scenario
         self._lane = world.lane(worker.slot)
         self._is_static = is_static
+        is_first = worker.incarnation == 1 and worker.slot.endswith(("1", "4"))
+        self._is_spoilt = Fault.SPOILT in scenario.faults and is_first
         self._on_death = on_death
         self._task: Task | None = None
         self._thaws_at = world.now
@@ -157,6 +160,9 @@ class Process:
         if Fault.POISON in scenario.faults and request % 7 == 0:
             self._world.faults[Fault.POISON] += 1
             return Behaviour.HANGS if request % 2 and not self._is_static else Behaviour.DIES_DURING
+        if self._is_spoilt:
+            self._world.faults[Fault.SPOILT] += 1
+            return Behaviour.ERROR
         if self.fixed_behaviour is not None:
             return self.fixed_behaviour
         is_good = self._world.is_quiet or not scenario.behaviours
@@ -178,6 +184,8 @@ class Process:
         """How long it is busy with the request, if it ever comes to an end with it."""
         world, lane = self._world, self._lane
         soon_s, expires_in_s = lane.steps_s(0, 2), task.expires_at - world.now
+        if Fault.OVERLOAD in self._scenario.faults and not world.is_quiet:
+            soon_s += _OVERLOAD_JOB_S
         # What takes long is given more time from then on, which is not to grow without end.
         expires_in_s = min(expires_in_s, _MOST_TRIES * self._scenario.limits.try_timeout_s)
         match behaviour:

@@ -9,6 +9,8 @@ from balancer.core.limits import Limits
 TINY_S = 1e-6
 """What two ways to add up the same durations may differ by."""
 NEVER = float("inf")
+DOUBTED_FROM = 3
+"""After so many errors of its handler in a row, other workers go first."""
 _UNSEEN_GRACE_S = 1.0
 
 
@@ -83,6 +85,7 @@ class Attempt:
     """When another process is asked for in the worker's slot, if it may run over."""
     look_every_s: float = 0.0
     """How long to wait where the pool has too many such workers."""
+    host: str = ""
     is_replaced: bool = False
     """Another process was asked for."""
 
@@ -111,6 +114,9 @@ class Worker:
     bad_tries: int = 0
     ejections: int = 0
     ejected_until: float = NEVER
+    host: str = ""
+    errors: int = 0
+    """Attempts in a row that ended with errors of its handler."""
 
 
 @dataclass(slots=True, eq=False)
@@ -142,6 +148,8 @@ class Case:
     """They do not serve its route. Only an overflow may bring it there."""
     declined_pools: frozenset[str] = frozenset()
     """None of their workers is to be asked again."""
+    lost_hosts: frozenset[str] = frozenset()
+    """Where workers were lost with it."""
     first_pool: str | None = None
     """The pool whose turn it was, if pools with weights take turns. It is asked before others."""
     strikes: int = 0
@@ -149,7 +157,7 @@ class Case:
     has_hung: bool = False
     """One of them was hung."""
     was_in_company: bool = False
-    """Its latest failed try was that of a batch."""
+    """Its latest failed try was that of a batch, or was lost with its host."""
     has_cost: bool = False
     """The try after its latest failure is on the budget."""
     is_unsure: bool = False

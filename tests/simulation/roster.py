@@ -144,6 +144,7 @@ class Roster:
         is_ours = slot not in self._static
         patience_s = self.limits.try_timeout_s + self.limits.hang_kill_after_s
         worker = Worker(event.worker, pool, is_ours, now + patience_s if is_ours else NEVER)
+        worker.host = event.host
         if event.beside_older and slot in self.workers:
             self.aside[worker.id] = worker
             return
@@ -222,7 +223,7 @@ class Roster:
     # --- workers are busy, or not -------------------------------------------------------------
 
     def note_forward(self, worker: Worker, attempt: Attempt) -> None:
-        worker.attempt = attempt
+        worker.attempt, attempt.host = attempt, worker.host
         is_ejected = worker.state is State.EJECTED
         worker.state = State.LAST_RESORT if is_ejected else State.BUSY
         worker.ejected_until = NEVER
@@ -253,7 +254,7 @@ class Roster:
         if not attempt.is_over:
             note_record(worker, {reply.outcome for reply in self.replies.values()})
         first_s, is_bad = self.limits.ejection_s, worker.bad_tries >= self.limits.ejection_tries
-        if first_s is not None and is_bad and self._is_spare(worker):
+        if first_s is not None and is_bad and self.is_spare(worker):
             duration_s = first_s * 2**worker.ejections
             self.to_eject[worker.id] = min(duration_s, self.limits.ejection_max_s)
 
@@ -263,7 +264,7 @@ class Roster:
                 other.mean_s -= other.mean_s / 100
         worker.mean_s += (took_s - worker.mean_s) / (4 if worker.mean_s else 1)
 
-    def _is_spare(self, worker: Worker) -> bool:
+    def is_spare(self, worker: Worker) -> bool:
         """Whether the pool can do without: never the last that serves, nor more than half."""
         pool = [self.workers[slot] for slot in self.slots[worker.pool] if slot in self.workers]
         serving = sum(other.state in (State.IDLE, State.BUSY) for other in pool)
@@ -272,10 +273,10 @@ class Roster:
 
     def note_ejected(self, now: float, action: ev.Ejected) -> None:
         worker = self.find(action.worker)
-        duration_s = self.to_eject.pop(action.worker, None)
-        if worker is not None and duration_s is not None:
+        duration_s = self.to_eject.pop(action.worker, action.duration_s)
+        if worker is not None:
             worker.state = State.EJECTED
-            worker.ejections += 1
+            worker.ejections += not action.after_errors
             worker.ejected_until = now + duration_s
             self._order += 1
             worker.idle_order = -_LAST - self._order  # if it comes back in this step, it comes last

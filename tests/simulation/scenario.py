@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from balancer.core.events import Batching
 from balancer.core.limits import HEDGE_P95, Limits
 from balancer.core.pool_settings import Policy, PoolSettings
-from tests.simulation.tape import Lane
+from tests.simulation.tape import Lane, Tape
 
 ROUTES = ("img", "text", "none")
 """What requests may name. No pool has the last."""
@@ -83,6 +83,9 @@ class Fault(StrEnum):
     PAUSE = "pause of the loop"
     SLOW_STEP = "slow step of the loop"
     KEY = "key"
+    OVERLOAD = "overload"
+    SPOILT = "spoilt process"
+    LOST_HOST = "lost host"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,7 +121,9 @@ class Scenario:
     """The routes, weights and overflows of the pools that have some."""
 
 
-_RATES = dict.fromkeys(Fault, 0.3) | {
+LATER_FAULTS = {Fault.OVERLOAD: 0.06, Fault.SPOILT: 0.05, Fault.LOST_HOST: 0.3}
+"""They have dice of their own, so that seeds without them are the same as ever."""
+_RATES = dict.fromkeys([fault for fault in Fault if fault not in LATER_FAULTS], 0.3) | {
     Fault.DRAIN: 0.15,
     Fault.NO_RESTART: 0.2,
     Fault.MISCOUNTED: 0.5,
@@ -129,7 +134,7 @@ _BAD = tuple(behaviour for behaviour in Behaviour if behaviour is not Behaviour.
 
 def draw(lane: Lane) -> Scenario:
     is_lasting = lane.chance(0.4)
-    faults = frozenset(fault for fault in Fault if lane.chance(_RATES[fault]))
+    faults = frozenset(fault for fault, rate in _RATES.items() if lane.chance(rate))
     behaviours = tuple(behaviour for behaviour in _BAD if lane.chance(0.4))
     pools = tuple("abc"[: lane.between(1, 3)])
     slots = [(f"{pool}{number}", pool) for number in range(1, 7) for pool in pools]
@@ -155,6 +160,12 @@ def draw(lane: Lane) -> Scenario:
     )
     scenario = replace(scenario, limits=draw_hedging(lane, scenario.limits))
     return replace(scenario, settings=_draw_overflow(lane, scenario))
+
+
+def with_later_faults(scenario: Scenario, tape: Tape) -> Scenario:
+    lane = tape.lane("later", is_apart=True)
+    later = {fault for fault, rate in LATER_FAULTS.items() if lane.chance(rate)}
+    return replace(scenario, faults=scenario.faults | later)
 
 
 def _draw_settings(lane: Lane, pools: tuple[str, ...]) -> dict[str, PoolSettings]:

@@ -20,6 +20,7 @@ from balancer.core.events import (
     Replace,
     RequestArrived,
     RequestsArrived,
+    Spoilt,
 )
 from tests.simulation.checkers import Checkers, Rest
 from tests.simulation.clients import Clients
@@ -27,7 +28,7 @@ from tests.simulation.fault_injection import FaultInjector, Links
 from tests.simulation.launcher import Launcher
 from tests.simulation.ledger import arrivals_of
 from tests.simulation.records import Violation
-from tests.simulation.scenario import Fault, Scenario, draw
+from tests.simulation.scenario import Fault, Scenario, draw, with_later_faults
 from tests.simulation.tape import Recording, Tape
 from tests.simulation.tasks import Task
 from tests.simulation.watchdog import watchdog
@@ -91,7 +92,7 @@ class Simulation:
         ignored: Set[str] = frozenset(),
     ) -> None:
         self._tape = tape
-        self._scenario = scenario = scenario or draw(tape.lane("scenario"))
+        self._scenario = scenario = scenario or with_later_faults(draw(tape.lane("scenario")), tape)
         self._world = world = World(tape, scenario.grid_s)
         self._launcher = Launcher(world, scenario)
         self._links = Links(world, self._launcher)
@@ -233,7 +234,7 @@ class Simulation:
                 self._links.forward(action.forward)
             elif isinstance(action, Kill):
                 self._launcher.kill(action)
-            elif isinstance(action, Replace):
+            elif isinstance(action, Replace) or (isinstance(action, Spoilt) and action.is_ours):
                 self._launcher.replace(action)
             elif isinstance(action, Released):
                 self._launcher.release(action.worker)

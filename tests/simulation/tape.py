@@ -83,10 +83,14 @@ class Tape:
         self._dice = dice
         self._lanes: dict[str, Lane] = {}
 
-    def lane(self, name: str, grid_s: float = 1.0) -> Lane:
-        """The lane of this name, which must be letters and digits; its grid is set but once."""
+    def lane(self, name: str, grid_s: float = 1.0, *, is_apart: bool = False) -> Lane:
+        """The lane of this name, which must be letters and digits; its grid is set but once.
+        With ``is_apart`` it has its own dice, so that it changes no other lane."""
         if name not in self._lanes:
-            self._lanes[name] = Lane(self._recording.get(name, ()), self._dice, grid_s)
+            dice = self._dice
+            if is_apart and dice is not None:
+                dice = Random(repr(dice.getstate()[1][:4]))
+            self._lanes[name] = Lane(self._recording.get(name, ()), dice, grid_s)
         return self._lanes[name]
 
     def taken(self) -> Recording:

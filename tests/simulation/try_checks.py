@@ -160,6 +160,8 @@ def check_released(ledger: Ledger, now: float, action: ev.Released) -> None:
 
 
 def check_ejected(ledger: Ledger, now: float, action: ev.Ejected) -> None:
+    if action.after_errors:
+        return  # see ``spoilt_checks``
     duration_s = ledger.roster.to_eject.get(action.worker)
     if duration_s is None or abs(action.duration_s - duration_s) > TINY_S:
         raise Violation("ejection", f"{action} because of {ledger.event}, not for {duration_s} s")
@@ -167,7 +169,9 @@ def check_ejected(ledger: Ledger, now: float, action: ev.Ejected) -> None:
 
 def check_readmitted(ledger: Ledger, now: float, action: ev.Readmitted) -> None:
     worker = ledger.roster.find(action.worker)
-    if worker is None or worker.state is not State.EJECTED or worker.ejected_until > now:
+    is_early = worker is not None and worker.ejected_until > now
+    is_probe = action.after_errors and bool(ledger.roster.replies)
+    if worker is None or worker.state is not State.EJECTED or (is_early and not is_probe):
         raise Violation("ejection", f"{action}, but it was not to be")
 
 

@@ -1,0 +1,132 @@
+"""P12: a worker that keeps failing where others succeed is replaced, and no other."""
+
+from random import Random
+
+import pytest
+
+from balancer.core.events import PieceArrived, SlotAdded, StreamArrived, StreamClosed
+from tests.core.story import POOL, START, Story, answer, comes_up, request, worker_id
+from tests.core.traffic import Job, Traffic, arrivals
+
+
+def spoilt_from(since, *slots):
+    return lambda worker, now: now > since and worker.slot in slots and worker.incarnation == 1
+
+
+@pytest.mark.parametrize("clients", [1, 1000])
+@pytest.mark.parametrize(("per_s", "takes_s"), [(20, 0.001), (100, 0.02), (195, 0.02), (1.5, 2.0)])
+def test_few_requests_fail_before_a_spoilt_worker_is_replaced(per_s, takes_s, clients):
+    dice = Random(1)
+    times = arrivals(dice, per_s, 0, 2000 / per_s)
+    jobs = [Job(at, takes_s, f"client {dice.randrange(clients)}") for at in times]
+    spoilt = "w0"  # it is asked first
+    traffic = Traffic(4, jobs, spoilt_from(100 / per_s, spoilt), deadline_s=300)
+    assert traffic.spoilt == [worker_id(spoilt)]
+    assert 7 <= sum(job.status != 200 for job in jobs) <= 10
+
+
+@pytest.mark.parametrize("slots", [("w0", "w1"), ("w0", "w1", "w2")])
+def test_several_spoilt_workers_are_replaced(slots):
+    jobs = [Job(at, 0.02) for at in arrivals(Random(1), 100, 0, 60)]
+    traffic = Traffic(4, jobs, spoilt_from(1, *slots))
+    assert sorted(worker.slot for worker in traffic.spoilt) == [*slots]
+    assert {job.status for job in jobs[-1000:]} == {200}
+
+
+def test_a_spoilt_worker_is_found_among_bad_requests():
+    dice = Random(1)
+    jobs = [Job(at, 0.02, is_bad=dice.random() < 0.2) for at in arrivals(dice, 100, 0, 20)]
+    assert Traffic(4, jobs, spoilt_from(1, "w0")).spoilt == [worker_id("w0")]
+
+
+@pytest.mark.parametrize("wishes", [{}, {"key": "session"}])
+@pytest.mark.parametrize("good_per_s", [0.01, 10, 150])
+@pytest.mark.parametrize("bad_per_s", [20, 2000])
+def test_the_bad_requests_of_a_client_cost_no_worker(bad_per_s, good_per_s, wishes):
+    bad = [Job(n / bad_per_s, 0, "bad", is_bad=True, wishes=wishes) for n in range(1000)]
+    good = [Job(at, 0.02) for at in arrivals(Random(1), good_per_s, 0, 1000 / bad_per_s + 1)]
+    assert not Traffic(4, bad + good).spoilt
+    assert {job.status for job in bad} == {500}
+    assert all(job.status == 200 for job in good)
+
+
+@pytest.mark.parametrize("share", [0.1, 0.35, 0.6, 0.9])
+def test_bad_requests_among_good_ones_cost_no_worker(share):
+    dice = Random(1)
+    times = arrivals(dice, 100, 0, 40)
+    jobs = [Job(at, 0.02, f"client {at}", is_bad=dice.random() < share) for at in times]
+    assert not Traffic(4, jobs).spoilt
+
+
+@pytest.mark.parametrize("takes_s", [0.001, 0.05])
+@pytest.mark.parametrize("apart_s", [0.0, 0.0001, 1 / 60])
+@pytest.mark.parametrize("good", [1, 2, 3, 4, 5, 6, 20])
+def test_bad_requests_in_a_steady_rhythm_cost_no_worker(good, apart_s, takes_s):
+    starts = [round * (good + 1) / 60 for round in range(80)]
+    steps = range(good + 1)
+    jobs = [Job(at + n * apart_s, takes_s, is_bad=n == 0) for at in starts for n in steps]
+    assert not Traffic(4, jobs).spoilt
+
+
+@pytest.mark.parametrize("takes_s", [0.001, 0.02])
+@pytest.mark.parametrize("bad", [2, 3, 4, 7])
+@pytest.mark.parametrize("good", [1, 2, 4])
+def test_runs_of_bad_requests_cost_no_worker(bad, good, takes_s):
+    jobs = [Job(n / 100, takes_s, is_bad=n % (bad + good) < bad) for n in range(600)]
+    assert not Traffic(4, jobs).spoilt
+
+
+@pytest.mark.parametrize("workers", [2, 4])
+def test_bad_requests_leave_the_workers_their_time_for_good_ones(workers):
+    good = [Job(at, 2.0) for at in arrivals(Random(1), 0.4 * workers, 0, 300)]
+    Traffic(workers, good + [Job(n / 5, 0, is_bad=True) for n in range(1500)])
+    assert {job.status for job in good} == {200}
+
+
+def fail(story, worker, numbers, status=500):
+    """Return what follows from the last of these requests, which the worker fails."""
+    for number in numbers:
+        assert story.at(story.now, request(number)) == [f"{number} -> {worker} (attempt 1)"]
+        said = story.at(story.now, answer(worker, status))
+    return said
+
+
+def test_errors_beside_a_long_job_wait_only_once():
+    story = Story("a", "b")
+    story.at(START, request(0))
+    assert fail(story, "b", range(1, 4))[0] == "b ejected for 1 s"
+    assert story.at(START + 1) == ["b readmitted"]
+    assert fail(story, "b", range(4, 30)) == ["29 <- 500 from b"]
+
+
+@pytest.mark.parametrize(("status", "limits"), [(400, {}), (500, {"ejection_s": None})])
+def test_refused_requests_are_no_errors_and_ejection_can_be_off(status, limits):
+    fail(Story("a", "b", **limits), "a", range(20), status)
+
+
+def test_a_spoilt_worker_that_is_not_ours_is_ejected_for_longer_each_time():
+    story, ejections = Story(pools={POOL: ""}), []
+    for slot in "ab":
+        story.at(START, SlotAdded(slot, POOL, is_ours=False), *comes_up(slot))
+    for number in range(200):
+        story.at(START + number / 4)
+        [sent] = story.at(story.now, request(number))
+        slot = sent.split()[2]
+        said = story.at(story.now, answer(slot, 500 if slot == "a" else 200))
+        ejections += [line for line in said if "ejected" in line or "spoilt" in line]
+        if slot == "b" and number % 2:  # as under load, where the other one is busy
+            story.core.pools.put_in_line(story.core.pools.current("b"), is_first=False)
+    assert ejections[5:9] == [
+        "a spoilt after 8 errors",
+        "a ejected for 5 s",
+        "a ejected for 10 s",
+        "a ejected for 20 s",
+    ]
+
+
+def test_a_stream_that_its_client_closes_is_a_success():
+    story = Story("a", "b")
+    piece, end = (PieceArrived(worker_id("a"), answer("a", status).reply) for status in (206, 204))
+    fail(story, "a", range(2))
+    story.at(START, StreamArrived(request(2), "s"), piece, StreamClosed(b"client", "s"), end)
+    assert fail(story, "a", range(3, 5)) == ["4 <- 500 from a"]

@@ -1,0 +1,82 @@
+"""Steady traffic through the core in virtual time, with workers that only take their time."""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from heapq import heappop, heappush
+from itertools import count
+from random import Random
+
+from balancer.core import events as ev
+from tests.core.story import START, Story, answer, connects, ready, request
+
+
+@dataclass
+class Job:
+    """One request, and what became of it."""
+
+    sent_at: float
+    takes_s: float
+    client: str = "client"
+    is_bad: bool = False
+    wishes: dict = field(default_factory=dict)
+    status: int = 0
+    ended_at: float = 0.0
+    refusal: ev.Refuse | None = None
+
+
+def arrivals(dice: Random, per_s: float, begin: float, end: float) -> Iterator[float]:
+    while (begin := begin + dice.expovariate(per_s)) < end:
+        yield begin
+
+
+class Traffic:
+    """Plays the jobs. A worker fails every job at once while ``fails`` says so."""
+
+    def __init__(
+        self,
+        workers: int,
+        jobs: Iterable[Job],
+        fails: Callable[[ev.WorkerId, float], bool] = lambda worker, now: False,
+        **limits,
+    ) -> None:
+        self.jobs = sorted(jobs, key=lambda job: job.sent_at)
+        self.spoilt: list[ev.WorkerId] = []
+        self._fails = fails
+        self._core = Story(*[f"w{n}" for n in range(workers)], overtime=True, **limits).core
+        self._events: list[tuple[float, int, ev.Event]] = []
+        self._order = count()
+        for number, job in enumerate(self.jobs):
+            self._at(job.sent_at, request(number, job.client, **job.wishes))
+        while self._events or self._core.open_requests:
+            self._step()
+
+    def _at(self, now: float, event: ev.Event) -> None:
+        heappush(self._events, (now, next(self._order), event))
+
+    def _step(self) -> None:
+        due_at = self._core.next_deadline()
+        if due_at is not None and (not self._events or due_at < START + self._events[0][0]):
+            now, actions = due_at - START, self._core.expire(due_at)
+        else:
+            now, _, event = heappop(self._events)
+            actions = self._core.step(event, START + now)
+        for action in actions:
+            self._perform(action, now)
+
+    def _perform(self, action: ev.Action, now: float) -> None:
+        match action:
+            case ev.Forward(worker, number):
+                job, name = self.jobs[number], f"{worker.slot}#{worker.incarnation}"
+                is_error = job.is_bad or self._fails(worker, now)
+                takes_s = 0.0002 if is_error else job.takes_s
+                self._at(now + takes_s, answer(name, 500 if is_error else 200))
+            case ev.Answer(number, _, reply):
+                self.jobs[number].status, self.jobs[number].ended_at = reply.status, now
+            case ev.Refuse(number, reason):
+                job = self.jobs[number]
+                job.status, job.ended_at, job.refusal = ev.STATUS[reason], now, action
+            case ev.Spoilt(worker):
+                self.spoilt.append(worker)
+                successor = f"{worker.slot}#{worker.incarnation + 1}"
+                self._at(now + 10, connects(successor, beside_older=True))
+                self._at(now + 10, ready(successor))

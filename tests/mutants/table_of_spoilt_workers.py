@@ -1,0 +1,54 @@
+"""Planted bugs about spoilt workers and lost hosts: file of the core, name, old text, new text."""
+
+from tests.mutants.table_of_requests import Slips
+
+SPOILT_WORKERS: dict[str, Slips] = {
+    "spoilt_workers.py": {
+        "a success does not end the doubt": (
+            "streaks.pop(member, None)",
+            "streaks.get(member)",
+        ),
+        "a spoilt worker is never reported": ("and streak.is_proof():", "and not streak.length:"),
+        "a doubted worker stays first in line": (
+            "        self._pools.put_in_line(member, is_first=streak.goes_first)\n",
+            "",
+        ),
+        "a worker is ejected although no other succeeds": (
+            "streak.successes_since_ejection and now",
+            "now",
+        ),
+        "errors eject the last worker": ("if not may_eject(member) or not (", "if not ("),
+        "a doubted worker gets no further request": (
+            "(streak.is_probe_due or is_news):",
+            "is_news:",
+        ),
+    },
+    "error_streak.py": {
+        "errors of other workers count as successes": (
+            "            self._others_errors += 1\n            return\n",
+            "            self._others_errors += 0\n",
+        ),
+        "one client's errors prove a worker spoilt": (
+            "self._errors += is_new or is_early",
+            "self._errors += 1",
+        ),
+    },
+    "request_lifecycle.py": {
+        "a lost host is a strike": (
+            "not self.was_batched and not is_silent",
+            "not self.was_batched",
+        ),
+    },
+    "workers.py": {
+        "errors behind a declined request of a batch are overlooked": (
+            " or replies[0].outcome is not _ANSWER or ",
+            " or ",
+        ),
+    },
+    "worker_choice.py": {
+        "the next attempt stays on the lost host": (
+            "            if request.lost_hosts:\n",
+            "            if not request.lost_hosts:\n",
+        ),
+    },
+}
