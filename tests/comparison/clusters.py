@@ -68,22 +68,22 @@ def open_proxy(name: str, configure: Callable[[Path, int], str]) -> Iterator[Run
         folder, port = Path(directory), free_port()
         file = folder / f"{name}.conf"
         file.write_text(configure(folder, port))
-        commands = [_gunicorn(folder, slot) for slot in configurations.slots("old", "new", "text")]
+        commands = [gunicorn(folder, slot) for slot in configurations.slots("old", "new", "text")]
         commands.append([*programs.command(name), str(file)])
-        roots = [stack.enter_context(_started(command, folder)) for command in commands]
+        roots = [stack.enter_context(started(command, folder)) for command in commands]
         send = stack.enter_context(by_http(port))
         _wait_for_answers(send, folder)
         yield Running(send, roots)
 
 
-def _gunicorn(folder: Path, slot: str) -> list[str]:
+def gunicorn(folder: Path, slot: str) -> list[str]:
     application = f'tests.comparison.wsgi:application("{slot.partition("-")[0]}", "{slot}")'
     options = [*configurations.GUNICORN.split(), "--bind", f"unix:{folder}/{slot}.sock"]
     return [*programs.command("gunicorn"), *options, application]
 
 
 @contextmanager
-def _started(command: list[str], folder: Path) -> Iterator[int]:
+def started(command: list[str], folder: Path) -> Iterator[int]:
     """Run the command until the block ends; then end it and all that it has started."""
     with open(folder / "output.log", "ab") as log:
         process = subprocess.Popen(

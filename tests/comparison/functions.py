@@ -1,4 +1,4 @@
-"""The functions that every cluster serves: they wait for 5 ms and name their process."""
+"""The functions that every cluster serves: they sleep and name their process."""
 
 import os
 import signal
@@ -20,6 +20,12 @@ def new(request: dict[str, Any]) -> dict[str, Any]:
 
 def text(request: dict[str, Any]) -> dict[str, Any]:
     return _work(request) | {"function": "text"}
+
+
+def sleep(request: dict[str, Any]) -> dict[str, Any]:
+    """Wait for as long as the request says."""
+    time.sleep(request["sleep_s"])
+    return {"pid": os.getpid()}
 
 
 def _work(request: dict[str, Any]) -> dict[str, Any]:

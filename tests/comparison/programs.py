@@ -18,9 +18,9 @@ def command(name: str) -> list[str]:
     return [path, "-c"] if name == "nginx" else [path, "-f"]
 
 
-def missing() -> str:
+def missing(proxies: tuple[str, ...] = ("haproxy", "nginx")) -> str:
     """Return how to install what is missing, or an empty text."""
-    servers = [name for name in ("haproxy", "nginx") if _find(name) is None]
+    servers = [name for name in proxies if _find(name) is None]
     steps = [f"apt install {' '.join(servers)}"] if servers else []
     if find_spec("gunicorn") is None:
         steps.append(f"{sys.executable} -m pip install -e '.[bench]'")
