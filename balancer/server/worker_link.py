@@ -200,7 +200,7 @@ class Link:
         or leaves a batch unanswered. Both lose the worker."""
         expected, self._expected_replies = self._expected_replies, 0
         if is_marked_as_last(frames):
-            self._lose(ASKED_FOR_REPLACEMENT)
+            self._loss_cause = ASKED_FOR_REPLACEMENT  # its disconnect may have been seen first
             if expected > 1 and len(frames) == 2:
                 return None
         if self._is_pinging:
