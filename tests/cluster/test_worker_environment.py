@@ -151,6 +151,6 @@ def test_the_text_of_an_exception_is_marked_as_output(tmp_path):
     cluster.start()
     try:
         cluster.launcher.wait(PATIENCE_S)
-        assert "| ready after 1 ms" in cluster.log()
+        assert "|     ready after 1 ms" in cluster.log()
     finally:
         cluster.close()

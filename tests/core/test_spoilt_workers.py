@@ -4,8 +4,16 @@ from random import Random
 
 import pytest
 
-from balancer.core.events import PieceArrived, SlotAdded, StreamArrived, StreamClosed
-from tests.core.story import POOL, START, Story, answer, comes_up, request, worker_id
+from balancer.core.events import (
+    Batching,
+    BatchReplied,
+    PieceArrived,
+    RequestsArrived,
+    SlotAdded,
+    StreamArrived,
+    StreamClosed,
+)
+from tests.core.story import POOL, START, Story, answer, comes_up, empty, request, worker_id
 from tests.core.traffic import Job, Traffic, arrivals
 
 
@@ -130,3 +138,17 @@ def test_a_stream_that_its_client_closes_is_a_success():
     fail(story, "a", range(2))
     story.at(START, StreamArrived(request(2), "s"), piece, StreamClosed(b"client", "s"), end)
     assert fail(story, "a", range(3, 5)) == ["4 <- 500 from a"]
+
+
+def test_a_doubted_worker_that_cannot_be_ejected_is_asked_last():
+    story = Story("a", "b")
+    story.core.pools.current("a").pool.trusts_until = START + 1
+    assert fail(story, "a", range(3)) == ["2 <- 500 from a"]
+    assert story.at(START, request(3)) == ["3 -> b (attempt 1)"]
+
+
+def test_an_error_behind_a_declined_request_of_a_batch_counts():
+    story = Story("a", batching=Batching.WHOLE, batch_max=2)
+    story.at(START, RequestsArrived((request(1), request(2))))
+    story.at(START, BatchReplied(worker_id("a"), (empty("a").reply, answer("a", 500).reply)))
+    assert [streak.length for pool in story.core.pools for streak in pool.streaks.values()] == [1]

@@ -8,10 +8,6 @@ OVERLOAD: dict[str, Slips] = {
             "        if len(hopeless) < len(line):\n",
             "        if len(hopeless) < 0:\n",
         ),
-        "an idle worker tries nothing": (
-            "        if len(hopeless) < len(line):\n",
-            "        if len(hopeless) <= len(line):\n",
-        ),
         "an overloaded pool refuses all that wait": (
             "if 0 < len(late) < len(line):",
             "if 0 < len(late):",

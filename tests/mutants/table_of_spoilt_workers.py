@@ -9,10 +9,6 @@ SPOILT_WORKERS: dict[str, Slips] = {
             "streaks.get(member)",
         ),
         "a spoilt worker is never reported": ("and streak.is_proof():", "and not streak.length:"),
-        "a doubted worker stays first in line": (
-            "        self._pools.put_in_line(member, is_first=streak.goes_first)\n",
-            "",
-        ),
         "a worker is ejected although no other succeeds": (
             "streak.successes_since_ejection and now",
             "now",
@@ -37,12 +33,6 @@ SPOILT_WORKERS: dict[str, Slips] = {
         "a lost host is a strike": (
             "not self.was_batched and not is_silent",
             "not self.was_batched",
-        ),
-    },
-    "workers.py": {
-        "errors behind a declined request of a batch are overlooked": (
-            " or replies[0].outcome is not _ANSWER or ",
-            " or ",
         ),
     },
     "worker_choice.py": {

@@ -121,7 +121,7 @@ class Scenario:
     """The routes, weights and overflows of the pools that have some."""
 
 
-LATER_FAULTS = {Fault.OVERLOAD: 0.06, Fault.SPOILT: 0.05, Fault.LOST_HOST: 0.3}
+LATER_FAULTS = {Fault.OVERLOAD: 0.06, Fault.SPOILT: 0.05, Fault.LOST_HOST: 0.12}
 """They have dice of their own, so that seeds without them are the same as ever."""
 _RATES = dict.fromkeys([fault for fault in Fault if fault not in LATER_FAULTS], 0.3) | {
     Fault.DRAIN: 0.15,
