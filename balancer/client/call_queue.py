@@ -4,7 +4,15 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable, Iterator
 from typing import Generic
 
-from balancer.client.calls import DEFAULT_TIMEOUT_S, LOST, Call, DefaultTimeout, Owner, hello_frames
+from balancer.client.calls import (
+    DEFAULT_TIMEOUT_S,
+    LOST,
+    Call,
+    DefaultTimeout,
+    Owner,
+    Request,
+    hello_frames,
+)
 from balancer.client.dealer import Dealer
 from balancer.client.error_replies import lost_reply, too_large_reply
 from balancer.wire.reply import Reply, Welcome
@@ -47,7 +55,7 @@ class CallQueue(Generic[Owner]):
     def add(self, call: Call[Owner]) -> None:
         """Queue a call."""
         request = call.request
-        lacks_deadline = self._welcome is None and type(request.timeout_s) is DefaultTimeout
+        lacks_deadline = self._welcome is None and _needs_only_deadline(request)
         self._holds_all = lacks_deadline or (self._holds_all and bool(self.held))
         (self.held if self._holds_all or request.needs_welcome else self.unsent)[call.id] = call
 
@@ -63,7 +71,7 @@ class CallQueue(Generic[Owner]):
         holds_all = False
         for call in calls:
             if call.dealer is None:
-                holds_all = holds_all or type(call.request.timeout_s) is DefaultTimeout
+                holds_all = holds_all or _needs_only_deadline(call.request)
                 (held if holds_all or call.request.needs_welcome else unsent)[call.id] = call
         # Assign both at the end, so that no call is lost if a signal handler raises an exception.
         self.held, self.unsent, self._holds_all = held, unsent, holds_all
@@ -138,3 +146,9 @@ class CallQueue(Generic[Owner]):
     def half_sent(self, dealer: Dealer) -> list[Call[Owner]]:
         """Return the calls that a signal handler interrupted while they were sent."""
         return [call for call in self.unsent.values() if call.dealer is dealer]
+
+
+def _needs_only_deadline(request: Request) -> bool:
+    """Return True if the call waits for the hello only because it has no timeout. A call that waits
+    for another reason may be overtaken."""
+    return type(request.timeout_s) is DefaultTimeout and not request.needs_welcome
