@@ -31,7 +31,7 @@ LOST, DRAINING, UNREACHABLE = "503 connection_lost", "503 draining", "503 unreac
 
 EXPECTED: dict[str, set[str]] = {
     "echo": {"200"},
-    "hurried": {"200", LATE},
+    "hurried": {"200", LATE, "503 queue_full"},  # P11: it gives way if it cannot finish
     "crash": {POISONED, EXHAUSTED},
     "hang": {POISONED, EXHAUSTED},
     "leak": {"200"},
