@@ -23,7 +23,7 @@ def test_silent_workers_cost_no_strike_and_no_budget():
 
 
 def test_a_silent_worker_costs_a_suspect_no_budget():
-    story = on_hosts("a1", "a2", "a3", "a4", retry_budget=0, retry_budget_per_worker=0.25)
+    story = on_hosts("a1", "a2", "a3", "a4", retry_budget=1.0, retry_budget_per_worker=0)
     story.at(START, request(1, timeout_s=5), dies("a1"), dies("a2"))
     lost = WorkerLost(worker_id("a3"), is_silent=True)
     assert story.at(START, lost) == ["1 -> a4 (attempt 4)"]
