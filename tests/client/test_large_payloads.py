@@ -76,6 +76,7 @@ def test_the_limit_is_that_of_todays_balancer() -> None:
             client.call(bytes(MAX_BODY))
         first.stop()
         with balancing(port=first.port, max_body=MAX_BODY * 2):
+            client.call("small")  # the client learns of the old connection's end a moment later
             assert len(client.call(bytes(MAX_BODY))) == MAX_BODY
 
 
