@@ -1,7 +1,7 @@
 """A fault-tolerant balancer: requests survive the death of the worker that holds them.
 
-Clients import ``Client`` and ``AsyncClient``. ``Cluster`` and ``Executor`` start a cluster from
-Python. A call of an Executor fails with ``WorkerDied`` or ``CallTimedOut`` if its worker fails.
+Clients import ``Client`` and ``AsyncClient``. ``Cluster`` starts a cluster from Python.
+``Executor`` is a process pool, whose calls may fail with ``WorkerDied`` or ``CallTimedOut``.
 Handlers import ``Decline`` to say *not mine*, ``Retry`` to say *not now*, ``BadRequest`` to say
 *your request is wrong*, and ``current``, which returns the ``Current`` request. ``replace_worker``
 asks for a new process. ``task`` marks functions that clients call by their names.
@@ -14,8 +14,6 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from balancer.client import AsyncClient, Client
     from balancer.embedded.cluster import Cluster
-    from balancer.embedded.executor import Executor
-    from balancer.embedded.executor_errors import CallTimedOut, WorkerDied
     from balancer.errors import (
         ClusterError,
         ClusterFailed,
@@ -29,6 +27,8 @@ if TYPE_CHECKING:
         TooLarge,
         Unavailable,
     )
+    from balancer.executor.call_future import CallTimedOut, WorkerDied
+    from balancer.executor.executor import Executor
     from balancer.values.registry import register_type
     from balancer.worker.handler import BadRequest, Current, Decline, Retry, current, replace_worker
     from balancer.worker.task import task
@@ -81,9 +81,9 @@ def __getattr__(name: str) -> Any:
 
         return Cluster
     if name in ("CallTimedOut", "Executor", "WorkerDied"):
-        from balancer.embedded import executor
+        from balancer.executor import call_future, executor
 
-        return getattr(executor, name)
+        return getattr(executor if name == "Executor" else call_future, name)
     if name == "register_type":
         from balancer.values.registry import register_type
 

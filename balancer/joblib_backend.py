@@ -1,75 +1,88 @@
-"""A backend for joblib, and so for scikit-learn: its workers may crash or hang.
+"""A backend for joblib, and so for scikit-learn: loky with workers that may crash or hang.
 
 ``import balancer.joblib_backend`` registers it for ``joblib.parallel_config(backend="balancer")``.
 """
 
+import weakref
 from collections.abc import Callable, Iterable
-from concurrent.futures import Future
+from functools import partial
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
-from joblib import cpu_count, register_parallel_backend
-from joblib.parallel import (
-    AutoBatchingMixin,
-    FallbackToBackend,
-    ParallelBackendBase,
-    SequentialBackend,
-    default_parallel_config,
-)
+from joblib import register_parallel_backend
+from joblib._memmapping_reducer import TemporaryResourcesManager, get_memmapping_reducers
+from joblib._parallel_backends import FallbackToBackend, LokyBackend, SequentialBackend
+from joblib.externals.loky.backend import resource_tracker
+from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, default_parallel_config
 
-from balancer.embedded.executor import Executor
+from balancer.executor.executor import Executor
 
-_OPTIONS_OF_JOBLIB = {*default_parallel_config, "context"}
-"""What joblib tells every backend. Its own process pools need it to share arrays."""
+_FOR_ARRAYS = ("max_nbytes", "mmap_mode", "temp_folder", "prewarm")
+_NOT_FOR_EXECUTOR = {*default_parallel_config, *_FOR_ARRAYS, "context"}
 
 
 class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
-    """Runs the calls of ``joblib.Parallel`` on an ``Executor``, which has the same options.
-
-    The workers serve all calls of a ``with joblib.parallel_config(...)`` block and end after it.
-    """
+    """Runs the calls of ``joblib.Parallel`` on an ``Executor``. It takes the options of that and of
+    loky. The workers serve a whole ``with joblib.parallel_config(...)`` block and end after it."""
 
     default_n_jobs = -1
     supports_retrieve_callback = True
+    supports_inner_max_num_threads = True
+    effective_n_jobs = LokyBackend.effective_n_jobs
+    retrieve_result_callback = LokyBackend.retrieve_result_callback
     # AutoBatchingMixin asks this whether to print its batch sizes. The Parallel object itself would
     # form a cycle with the backend, so that the workers would not end with the block.
     parallel = SimpleNamespace(verbose=0)
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
+        self._reducers: tuple[dict[type, Any], dict[type, Any]] = {}, {}
+        self._folder: Any = None
+        """Where joblib's reducers write each large array once, for all workers to map."""
+        self._old_folders: list[Any] = []
         self._executor_options: dict[str, Any] = {}
         self._executor: Executor
 
-    def effective_n_jobs(self, n_jobs: int | None) -> int:
-        """Return the number of workers. As everywhere in joblib, -1 means one for each CPU."""
-        if n_jobs == 0:
-            raise ValueError("n_jobs == 0 has no meaning")
-        if n_jobs is None:
-            return 1
-        return n_jobs if n_jobs > 0 else max(1, cpu_count() + 1 + n_jobs)
-
     def configure(self, n_jobs: int | None = 1, parallel: object = None, **options: Any) -> int:
         """Prepare for calls with these options, and return the number of workers."""
-        workers = self.effective_n_jobs(n_jobs)
+        workers: int = self.effective_n_jobs(n_jobs)
         if workers == 1:
             raise FallbackToBackend(SequentialBackend(nesting_level=self.nesting_level))
-        own = {name: value for name, value in options.items() if name not in _OPTIONS_OF_JOBLIB}
-        wanted = {"max_workers": workers, **self.backend_kwargs, **own}
+        options = self.backend_kwargs | options
+        self._share_arrays(**{name: options[name] for name in _FOR_ARRAYS if name in options})
+        own = {name: value for name, value in options.items() if name not in _NOT_FOR_EXECUTOR}
+        wanted = {"max_workers": workers, "variables": self._prepare_worker_env(workers), **own}
         if wanted != self._executor_options:
-            self._executor = _new_executor(**wanted)
+            self._executor = _JoblibExecutor(self._reducers, **wanted)
             self._executor_options = wanted
         return workers
 
-    def submit(
-        self, func: Callable[[], Any], callback: Callable[[Future[Any]], object] | None = None
-    ) -> Future[Any]:
+    def _share_arrays(self, temp_folder: str | None = None, **options: Any) -> None:
+        self._temp_folder = temp_folder
+        if options.get("mmap_mode", "r") == "r":
+            options["mmap_mode"] = "c"  # a call may write to its own copy of an argument
+        # A strong reference would keep the workers alive after the block.
+        path = partial(BalancerBackend._folder_path, cast(Any, weakref.proxy(self)))
+        get_memmapping_reducers(*self._reducers, path, unlink_on_gc_collect=False, **options)
+
+    def start_call(self) -> None:
+        """Have all arrays and globals sent again, because the program may have changed them."""
+        if sender := getattr(self._executor._manager, "sender", None):
+            sender.epoch += 1
+        self._old_folders += filter(None, [self._folder])
+        self._folder = None
+        while self._old_folders and not self._executor._manager.open:  # open calls may need them
+            self._old_folders.pop()._clean_temporary_resources(force=True)
+
+    def _folder_path(self) -> Any:
+        folder = self._folder = self._folder or TemporaryResourcesManager(self._temp_folder)
+        return folder.resolve_temp_folder_name()
+
+    def submit(self, func: Callable[[], Any], callback: Any = None) -> Any:
         future = self._executor.submit(func)
         if callback is not None:
             future.add_done_callback(callback)
         return future
-
-    def retrieve_result_callback(self, future: Future[Any]) -> Any:
-        return future.result()
 
     def compute_batch_size(self) -> int:
         """Return how many short calls to send as one. These options count for each call."""
@@ -81,21 +94,33 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
     def terminate(self) -> None:
         """End one use of ``joblib.Parallel``. The workers wait for the next one."""
         self.reset_batch_stats()
+        self.start_call()
 
     def abort_everything(self, ensure_ready: bool = True) -> None:
         """Kill the workers after an error or Ctrl-C. The next call starts others."""
         self._executor.kill_workers()
-        self._executor = _new_executor(**self._executor_options)
+        self._executor = _JoblibExecutor(self._reducers, **self._executor_options)
 
 
-def _new_executor(
-    initializer: Callable[..., object] | None = None, initargs: Iterable[Any] = (), **options: Any
-) -> Executor:
-    """Return an Executor whose workers import this module before their first call. They then know
-    the backend, and the import of joblib does not count toward the ``timeout`` of a call."""
-    if initializer is not None and not callable(initializer):
-        raise TypeError("initializer must be a callable")
-    return Executor(initializer=_initialize, initargs=(initializer, *initargs), **options)
+class _JoblibExecutor(Executor):
+    """An Executor whose workers import this module before their first call. They then know the
+    backend, and the import of joblib does not count toward the ``timeout`` of a call."""
+
+    def __init__(
+        self,
+        reducers: Any,
+        variables: dict[str, str],
+        initializer: Callable[..., object] | None = None,
+        initargs: Iterable[Any] = (),
+        idle_worker_timeout: float | None = None,
+        **options: Any,
+    ) -> None:
+        if initializer is not None and not callable(initializer):
+            raise TypeError("initializer must be a callable")
+        self._joblib, self._variables = reducers, variables
+        resource_tracker.ensure_running()  # it removes the files if this process is killed
+        self._idle_s = idle_worker_timeout or self._idle_s
+        super().__init__(initializer=_initialize, initargs=(initializer, *initargs), **options)
 
 
 def _initialize(initializer: Callable[..., object] | None, *initargs: Any) -> None:

@@ -13,7 +13,10 @@ import select
 import signal
 import sys
 import threading
-from argparse import ArgumentParser, Namespace
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:  # the workers of an Executor start faster without it
+    from argparse import ArgumentParser, Namespace
 
 CLONE_FILES = 0x400
 PR_SET_PDEATHSIG = 1
@@ -36,7 +39,7 @@ def die_with_parent(parent_pid: int) -> None:
         os._exit(1)
 
 
-def attach_to_launcher(parser: ArgumentParser) -> Namespace:
+def attach_to_launcher(parser: "ArgumentParser") -> "Namespace":
     """Parse the command line, with the two arguments that the launcher adds. Have this process die
     with the launcher."""
     parser.add_argument("--launcher-fd", type=int, required=True)
@@ -93,16 +96,20 @@ def kill_group_on_hangup(fd: int) -> None:
     This has an effect only in a process that leads its group. The launcher must never write to
     ``fd``, because that sends the signal, too.
     """
+    # The parent-death signal always arrives before a thread could kill the group. Without this,
+    # processes that the handler started would live on.
+    if os.getpgrp() == os.getpid():
+        kill_on_hangup(fd, -os.getpgrp())
+
+
+def kill_on_hangup(fd: int, pid: int) -> None:
+    """Have the kernel kill a process, or a group if ``pid`` is negative, when anything happens at
+    the other end of ``fd``. Linux only, and some sandboxes do not support it."""
     if sys.platform != "linux":
         return
     import fcntl
 
-    if os.getpgrp() != os.getpid():
-        return
-    # The parent-death signal always arrives before a thread could kill the group. Without this,
-    # processes that the handler started would live on. If a sandbox does not support these calls,
-    # the other layers remain.
     with contextlib.suppress(OSError):
-        fcntl.fcntl(fd, fcntl.F_SETOWN, -os.getpgrp())
+        fcntl.fcntl(fd, fcntl.F_SETOWN, pid)
         fcntl.fcntl(fd, F_SETSIG, signal.SIGKILL)
         fcntl.fcntl(fd, fcntl.F_SETFL, fcntl.fcntl(fd, fcntl.F_GETFL) | os.O_ASYNC)

@@ -9,6 +9,7 @@ from typing import Any, ClassVar, Generic, TypedDict, TypeVar
 from balancer.client.error_replies import lost_reply
 from balancer.client.reconnect_policy import losses_max
 from balancer.printable_text import quoted
+from balancer.timeout_argument import SECONDS_MAX, checked_seconds
 from balancer.values.payloads import pack_value, unpack_typed
 from balancer.values.unsendable import Unsendable
 from balancer.wire import client_request, encoding
@@ -35,8 +36,6 @@ IN_FLIGHT_MAX = 64
 """The most submitted calls in flight. Further ones wait in the client: thousands in flight would
 exceed ``client_limit``, and most of them would spend their time in the cluster's queue."""
 
-SECONDS_MAX = 1e9
-"""The longest timeout: 31 years. A message has no room for the milliseconds of much longer ones."""
 
 Owner = TypeVar("Owner")
 
@@ -286,16 +285,6 @@ def read_drain_refusal(answer: bytes) -> Reply | None:
 def hello_frames() -> list[bytes]:
     """Return the message that asks a balancer for its ``life`` and its limits."""
     return [HELLO_ID, b"", *client_request.encode_request(None, hello=True)]
-
-
-def checked_seconds(name: str, value: Any) -> float:
-    """Return the value of a timeout, at most SECONDS_MAX. Infinity means forever. Raise TypeError
-    or ValueError if it is not a positive number of seconds."""
-    if isinstance(value, bool) or not isinstance(value, int | float):
-        raise TypeError(f"{name} must be a number of seconds, not {quoted(value)}")
-    if not value > 0:
-        raise ValueError(f"{name} must be a positive number of seconds, not {value}")
-    return min(value, SECONDS_MAX)
 
 
 def _check_id(id: bytes | str) -> None:

@@ -32,15 +32,10 @@ def usual_parents() -> list[str]:
     return [_TMP, *filter(os.path.isabs, named)]
 
 
-def parent_of_sockets() -> Path:
-    """Return the first of the usual directories that can be written, or else /tmp."""
-    return Path(
-        next((path for path in usual_parents() if os.access(path, os.W_OK | os.X_OK)), _TMP)
-    )
-
-
 def path_of(name: str, runtime_dir: str | None = None) -> Path:
-    return Path(runtime_dir or parent_of_sockets(), f"failover-cluster-{os.getuid()}", name)
+    """By default, it is in the first of the usual directories that can be written."""
+    writable = (path for path in usual_parents() if os.access(path, os.W_OK | os.X_OK))
+    return Path(runtime_dir or next(writable, _TMP), f"failover-cluster-{os.getuid()}", name)
 
 
 def control_path(name: str, runtime_dir: str | None = None) -> Path:

@@ -1,4 +1,4 @@
-"""Clusters that Python programs start for themselves: ``cluster.py`` and ``executor.py``."""
+"""``Cluster``: a cluster that a Python program starts for itself."""
 
 from balancer.supported_systems import refuse_windows
 

@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Never
 
 from balancer.client import Client
-from balancer.client.calls import Request, checked_seconds
+from balancer.client.calls import Request
 from balancer.client.client import DEFAULT_TIMEOUT_S
 from balancer.client.map_window import Plan
 from balancer.client.named_calls import CallableByName
@@ -19,6 +19,7 @@ from balancer.control.runtime_directory import path_of
 from balancer.embedded.function_names import check_name
 from balancer.embedded.handler_names import name_of, refuse_during_import
 from balancer.embedded.launcher_process import LauncherProcess
+from balancer.timeout_argument import checked_seconds
 from balancer.wire.reply import Reply
 
 if TYPE_CHECKING:

@@ -10,9 +10,7 @@ import subprocess
 import sys
 import threading
 import weakref
-from collections.abc import Mapping
-from pathlib import Path
-from typing import IO, Any, Protocol
+from typing import IO, Any
 
 from balancer.config.cluster import Config, to_json
 from balancer.errors import ClusterFailed
@@ -24,37 +22,14 @@ KILL_GRACE_S = 5.0
 """Time that the launcher gets to remove everything after it has killed its processes."""
 
 
-class LogReader(Protocol):
-    """Reads the records of the log before they are passed on."""
-
-    def on_record(self, record: dict[str, Any]) -> bool:
-        """Return True if the record needs not be passed on."""
-
-    def on_end(self) -> None: ...
-
-
 class LauncherProcess:
     """The launcher, which ends when this process closes its socket or dies."""
 
-    def __init__(
-        self,
-        config: Config,
-        *,
-        log_reader: LogReader | None = None,
-        environment: Mapping[str, str] | None = None,
-        private_directory: Path | None = None,
-    ) -> None:
-        """Start the launcher, which waits for ``start_cluster``. Its processes also get the
-        variables of ``environment``.
-
-        At its end, the launcher removes ``private_directory``. Make this directory only after the
-        launcher has started: it is then removed even if this process is killed at any moment.
-        """
+    def __init__(self, config: Config) -> None:
+        """Start the launcher, which waits for ``start_cluster``."""
         self._pid = os.getpid()
         self._stop_timeout_s = config.stop_timeout_s
         self.has_ended = False
-        self._has_worker = threading.Event()
-        """Set when a worker is ready or the cluster has ended."""
         self._is_settled = threading.Event()
         """Set when the cluster is ready or has ended."""
         self._unready_pools = {pool.name for pool in config.pools if pool.handler}
@@ -63,19 +38,16 @@ class LauncherProcess:
         """True once the launcher has logged that clients can connect."""
         self._starting = {slot for slot, _, _ in config.worker_slots()}
         """The slots whose first process has been neither ready nor dead."""
-        self._log_reader = log_reader
         self._last_error = ""
         self._lifeline, theirs = socket.socketpair()
         _lifelines.add(self._lifeline)
-        to_remove = [str(private_directory)] if private_directory is not None else []
         with theirs:
             self._process = subprocess.Popen(
-                [*python("balancer.launcher"), str(theirs.fileno()), *to_remove],
+                [*python("balancer.launcher"), str(theirs.fileno())],
                 stdin=subprocess.DEVNULL,
                 stderr=subprocess.PIPE,
                 pass_fds=[theirs.fileno()],
                 start_new_session=True,  # Ctrl-C at the terminal reaches this process alone
-                env={**os.environ, **(environment or {})},
             )
         self._settings = {"config": to_json(config), "import_path": _import_path()}
         assert self._process.stderr is not None
@@ -98,14 +70,6 @@ class LauncherProcess:
             )
         if self.has_ended:
             raise self.failure()
-
-    def wait_for_worker(self, timeout_s: float) -> bool:
-        """Wait until a worker is ready, and return whether there is one. Raise ClusterFailed if the
-        cluster ends before."""
-        is_over = self._has_worker.wait(timeout_s)
-        if is_over and self.has_ended:
-            raise self.failure()
-        return is_over
 
     def failure(self) -> ClusterFailed:
         """Return why the cluster has ended, in the words of its log."""
@@ -140,10 +104,7 @@ class LauncherProcess:
             for line in stream:
                 self._read(line)
         self.has_ended = True
-        self._has_worker.set()
         self._is_settled.set()
-        if self._log_reader is not None:
-            self._log_reader.on_end()
 
     def _read(self, line: bytes) -> None:
         try:
@@ -151,7 +112,6 @@ class LauncherProcess:
         except ValueError:
             # Not from the log: the interpreter could not start.
             record = {"level": "error", "text": line.decode(errors="replace").rstrip()}
-        is_read = self._log_reader is not None and self._log_reader.on_record(record)
         if record["level"] == "error" and not record.get("output"):
             self._last_error = record["text"]
         if record.get("event") in ("ready", "died"):
@@ -159,14 +119,12 @@ class LauncherProcess:
         self._is_announced |= bool(record.get("is_ready"))
         if self._is_announced and not self._starting and not self._unready_pools:
             self._is_settled.set()
-        if not is_read:
-            with contextlib.suppress(Exception):  # the program may have closed its stderr
-                _pass_on(record)
+        with contextlib.suppress(Exception):  # the program may have closed its stderr
+            _pass_on(record)
 
     def _note_start(self, event: str, slot: str) -> None:
         self._starting.discard(slot)
         if event == "ready":
-            self._has_worker.set()
             self._unready_pools.discard(slot.rpartition("-")[0])
 
 

@@ -1,11 +1,9 @@
 """Run a cluster for another process, which gives its configuration over a socket.
 
-The cluster ends when the other end of the socket is closed, so it never outlives its owner. Neither
-does the directory that the owner names as the second argument.
+The cluster ends when the other end of the socket is closed, so it never outlives its owner.
 """
 
 import json
-import shutil
 import socket
 import sys
 
@@ -16,15 +14,7 @@ from balancer.launcher.launcher import run
 
 def main() -> int:
     """Run the cluster; return the exit code."""
-    descriptor, *directories = sys.argv[1:]
-    try:
-        return _run_for(socket.socket(fileno=int(descriptor)))
-    finally:
-        for directory in directories:
-            shutil.rmtree(directory, ignore_errors=True)
-
-
-def _run_for(owner: socket.socket) -> int:
+    owner = socket.socket(fileno=int(sys.argv[1]))
     owner.set_inheritable(False)
     with owner, owner.makefile("rb") as stream:
         line = stream.readline()

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from balancer.launcher.release_link import Release
+from balancer.process_state import exit_cause, is_frozen
 
 OUTPUT_LINE_BYTES_MAX = 8192
 OUTPUT_READ_BYTES = 1 << 16
@@ -113,13 +114,7 @@ class Process:
     def is_frozen(self) -> bool:
         """True if the process is stopped by a signal or a debugger. Without /proc it is never
         True."""
-        if sys.platform != "linux":
-            return False
-        try:
-            stat = Path(f"/proc/{self.pid}/stat").read_text(errors="replace")
-        except OSError:
-            return False
-        return stat.rpartition(")")[2].split()[0] in ("T", "t")
+        return is_frozen(self.pid)
 
     def signal(self, number: int) -> None:
         """Send a signal. Do nothing if the process has ended."""
@@ -164,7 +159,7 @@ class Process:
 
     def _settle(self, status: int) -> None:
         self._popen.returncode = os.waitstatus_to_exitcode(status)
-        self.exit_cause = _cause(self._popen.returncode)
+        self.exit_cause = exit_cause(self._popen.returncode)
         self._read_output()
         self._close_output()
 
@@ -222,12 +217,3 @@ def python(module: str, executable: str | None = None) -> list[str]:
 
 def _launcher_arguments(descriptor: int) -> list[str]:
     return ["--launcher-fd", str(descriptor), "--launcher-pid", str(os.getpid())]
-
-
-def _cause(exit_code: int) -> str:
-    if exit_code >= 0:
-        return f"exited with code {exit_code}"
-    try:
-        return f"killed by {signal.Signals(-exit_code).name}"
-    except ValueError:
-        return f"killed by signal {-exit_code}"

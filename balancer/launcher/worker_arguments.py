@@ -2,10 +2,8 @@
 
 import signal
 import sys
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:  # the workers of an Executor import this module
-    from balancer.config.cluster import Config
+from balancer.config.cluster import Config
 
 STOP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
 """Signal that tells a worker to stop. It is not SIGTERM, because a service manager sends that to
@@ -14,7 +12,7 @@ uses this one."""
 
 
 def worker_arguments(
-    config: "Config", name: str, handler: str, endpoint: str, stream_path: str
+    config: Config, name: str, handler: str, endpoint: str, stream_path: str
 ) -> list[str]:
     """Return the arguments for ``balancer.worker``. The worker binds ``endpoint`` for ZeroMQ and
     ``stream_path`` for the Unix stream."""
@@ -22,7 +20,7 @@ def worker_arguments(
     return [*arguments, "--stop-signal", str(int(STOP_SIGNAL)), *limit_arguments(config)]
 
 
-def limit_arguments(config: "Config") -> list[str]:
+def limit_arguments(config: Config) -> list[str]:
     """Return the arguments that tell a worker its limits."""
     arguments = ["--max-body", str(config.limits.max_body_bytes)]
     if config.max_requests is not None:

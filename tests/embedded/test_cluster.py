@@ -10,8 +10,7 @@ from balancer import Cluster
 from balancer.control.runtime_directory import path_of
 from balancer.errors import ClusterFailed
 from tests.embedded import jobs
-from tests.embedded.programs import program
-from tests.support.processes import PROJECT
+from tests.support.programs import program
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
@@ -96,47 +95,18 @@ def test_a_cluster_ends_with_its_owner_however_that_ends(end: str) -> None:
         wait_until(lambda: not path_of(name).exists(), what="its directory is removed last")
 
 
-@pytest.mark.parametrize(
-    ("path", "error", "name"),
-    [
-        ("unguarded.py", "balancer.errors.ClusterFailed", "py"),
-        ("unguarded_executor.py", "concurrent.futures.process.BrokenProcessPool", "executor"),
-    ],
-)
-def test_a_script_without_a_guard_is_told_so(path: str, error: str, name: str) -> None:
-    with program(f"tests/embedded/{path}") as script:
+def test_a_script_without_a_guard_is_told_so() -> None:
+    with program("tests/embedded/unguarded.py") as script:
         _, errors = script.communicate(timeout=PATIENCE_S)
     assert script.returncode == 1
     last = errors.splitlines()[-1]
-    assert last.startswith(f"{error}: each worker process imports this script")
+    assert last.startswith("balancer.errors.ClusterFailed: each worker process imports this script")
     assert last.endswith("if __name__ == '__main__':")
     assert "cannot start" not in errors
-    wait_until(lambda: not path_of(f"{name}-{script.pid}-1").exists(), what="its end")
+    wait_until(lambda: not path_of(f"py-{script.pid}-1").exists(), what="its end")
 
 
-SLOW_FIRST_WORKER = """
-import contextlib, os, time
-if __name__ != "__main__":
-    with contextlib.suppress(FileExistsError):
-        os.mkdir(f"{__file__}.imported")
-        time.sleep(600)
-"""
-
-
-def test_a_worker_that_was_added_may_be_the_first_to_miss_the_guard(tmp_path) -> None:
-    path = tmp_path / "script.py"
-    path.write_text(
-        SLOW_FIRST_WORKER + (PROJECT / "tests/embedded/unguarded_executor.py").read_text()
-    )
-    with program(str(path)) as script:
-        first_line = script.stderr.readline()
-        assert "cannot start" not in first_line
-        assert "each worker process imports this script" in first_line
-        assert script.wait(PATIENCE_S) == 1
-
-
-@pytest.mark.parametrize("kind", ["Cluster", "Executor"])
-def test_a_function_below_the_guard_is_told_to_stand_above_it(kind: str) -> None:
-    with program("tests/embedded/late_function.py", kind) as script:
+def test_a_function_below_the_guard_is_told_to_stand_above_it() -> None:
+    with program("tests/embedded/late_function.py") as script:
         _, errors = script.communicate(timeout=PATIENCE_S)
     assert errors.rstrip().endswith("so define functions and classes above that line")

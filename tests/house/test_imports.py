@@ -11,7 +11,8 @@ from importlinter.cli import lint_imports
 from tests.support.processes import PROJECT
 
 LOADS_NEITHER = {
-    "balancer.embedded.executor": "balancer.config.cluster balancer.embedded.executor_thread",
+    "balancer.executor.executor": "balancer.executor.manager",
+    "balancer.executor.manager": "cloudpickle dataclasses pathlib msgpack zmq",
     "balancer.embedded.cluster": "balancer.core.events",
     "run_cluster": "zmq msgpack asyncio rich",
     "balancer.launcher.launcher": "zmq msgpack asyncio",
@@ -92,7 +93,7 @@ def test_nothing_is_imported_in_the_middle_of_a_request(folder):
 
 
 def test_no_name_that_runs_what_a_peer_sends():
-    for module in SOURCES.keys() - {"balancer.embedded.pickled_calls"}:
+    for module in SOURCES.keys() - {"balancer.executor.pickling"}:
         nodes = ast.walk(tree_of(module))
         names = {getattr(node, "id", None) or getattr(node, "attr", None) for node in nodes}
         assert names & RUNS_WHAT_A_PEER_SENDS == set(), module

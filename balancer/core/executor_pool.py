@@ -1,0 +1,211 @@
+"""The decisions of an ``Executor``: which worker gets which calls, when a worker is started or
+ended, and whether a call runs again.
+
+A worker gets several short calls at once and runs them in order. The calls behind its first one are
+*queued*. They can be withdrawn until the worker begins them.
+"""
+
+from collections import deque
+from enum import Enum, auto
+from math import inf
+from typing import Any
+
+WINDOW_MIN = 2
+WINDOW_MAX = 200
+"""The most calls that a worker holds."""
+SHORT_S = 0.01
+"""A call that ends sooner is short. Several queued calls wait no longer for their worker."""
+PREFETCH_S = 0.5
+"""How long one queued call waits for its worker, unless another worker is idle."""
+STACK_DUMP_S = 0.5
+"""How long a worker whose call is overdue may take to report its stack."""
+EXIT_S = 60.0
+"""How long a worker may take for its threads and exit functions."""
+FAILED_STARTS_MAX = 5
+BACKOFF_FIRST_S = 0.1
+BACKOFF_MAX_S = 30.0
+
+
+class State(Enum):
+    STARTING = auto()
+    SERVING = auto()
+    ENDING = auto()
+
+
+class Call:
+    """A call without an outcome. The pool does not look into its future, job and message."""
+
+    def __init__(self, timeout_s: float, future: Any, job: Any) -> None:
+        self.timeout_s, self.future, self.job = timeout_s, future, job
+        self.message: Any = None
+        """The pickled job. The job, which is the function and its arguments, is then None."""
+        self.worker: Worker | None = None
+        self.failed_tries: tuple[tuple[int, str, float], ...] = ()
+        """The slot, the cause and the milliseconds of each."""
+        self.is_running = self.is_killed = False
+
+
+class Worker:
+    """One process. Its replacement gets the same slot."""
+
+    def __init__(self, slot: int, calls_left: float) -> None:
+        self.slot, self.state = slot, State.STARTING
+        self.calls: deque[Call] = deque()
+        self.calls_left = calls_left
+        """How many more outcomes it may give."""
+        self.since = 0.0
+        """When its first call began, or when it became idle."""
+        self.sent_at = self.kill_at = inf
+        self.is_behind = False
+        """Calls were withdrawn from it, so it gets none before its next outcome."""
+        self.is_stopped = False
+        """It is ended because its first call is overdue."""
+
+    def begin_first(self) -> Call | None:
+        """Let its first call count as running. Return that call, unless it has done so before."""
+        if not self.calls or self.calls[0].is_running:
+            return None
+        self.calls[0].is_running = True
+        return self.calls[0]
+
+    @property
+    def overdue_at(self) -> float:
+        """When its first call must be stopped."""
+        if not self.calls or self.is_stopped:
+            return inf
+        return self.since + (0.0 if self.calls[0].is_killed else self.calls[0].timeout_s)
+
+
+class ExecutorPool:
+    """The workers and the waiting calls of one Executor."""
+
+    def __init__(self, workers_max: int, calls_max: float, retries: int, idle_s: float) -> None:
+        """A worker ends after ``calls_max`` calls, and after ``idle_s`` without a call."""
+        self.workers: list[Worker] = []
+        self.waiting: deque[Call] = deque()
+        """Calls that no worker holds. Any thread may append to it."""
+        self.is_broken = False
+        """True if no worker is left, and none can start."""
+        self._workers_max, self._calls_max = workers_max, calls_max
+        self._retries, self._idle_s = retries, idle_s
+        self._window = WINDOW_MIN
+        self._has_served, self._failed_starts, self._start_at = False, 0, 0.0
+
+    # --- starting -------------------------------------------------------------------------------
+
+    def needs_worker(self, open_calls: float) -> bool:
+        """Return True if another worker should start, now or after a backoff."""
+        if len(self.workers) >= min(open_calls, self._workers_max) or self.is_broken:
+            return False
+        return not self._failed_starts or all(w.state is not State.STARTING for w in self.workers)
+
+    def add_worker(self, open_calls: float, now: float) -> Worker | None:
+        """Return a new worker in the lowest free slot, if one should start now."""
+        if now < self._start_at or not self.needs_worker(open_calls):
+            return None
+        slot = min({*range(1, len(self.workers) + 2)} - {worker.slot for worker in self.workers})
+        self.workers.append(Worker(slot, self._calls_max))
+        return self.workers[-1]
+
+    def on_ready(self, worker: Worker, now: float) -> None:
+        worker.state, worker.since = State.SERVING, now
+        self._has_served, self._failed_starts, self._start_at = True, 0, 0.0
+
+    def on_failed_start(self, worker: Worker, now: float, may_be_chance: bool) -> None:
+        """Remove a worker that never became ready. ``may_be_chance``: another process killed it."""
+        self.workers.remove(worker)
+        backoff_s = BACKOFF_FIRST_S * 2 ** min(self._failed_starts, 10)
+        self._start_at = now + min(backoff_s, BACKOFF_MAX_S)
+        self._failed_starts += 1
+        tries = FAILED_STARTS_MAX if self._has_served or may_be_chance else 1
+        self.is_broken = not self.workers and self._failed_starts >= tries
+
+    # --- sending --------------------------------------------------------------------------------
+
+    def room_of(self, worker: Worker) -> int:
+        """Return how many calls the worker should get now. Its share of the waiting calls shrinks
+        with their number, so that all workers end at about the same time."""
+        held = len(worker.calls)
+        if worker.state is not State.SERVING or worker.is_behind or held > self._window // 2:
+            return 0
+        share = len(self.waiting) // (2 * self._workers_max) + (held == 0)
+        return int(min(share, self._window - held, worker.calls_left - held))
+
+    def on_sent(self, worker: Worker, calls: list[Call], now: float, is_large: bool) -> None:
+        """Record that the worker holds these calls, too. Few large calls are held at a time."""
+        if not worker.calls:
+            worker.since = now
+        worker.calls += calls
+        for call in calls:
+            call.worker = worker
+        worker.sent_at = now
+        if is_large:
+            self._window = WINDOW_MIN
+
+    def on_outcomes(self, worker: Worker, count: int, now: float) -> list[Call]:
+        """Return the calls that the next outcomes of the worker belong to."""
+        if now - worker.since < SHORT_S * count:
+            self._window = min(self._window + count, WINDOW_MAX)
+        worker.since, worker.is_behind = now, False
+        worker.calls_left -= count
+        return [worker.calls.popleft() for _ in range(count)]
+
+    def on_withdrawn(self, worker: Worker, count: int) -> None:
+        """Let the last calls of the worker wait again. It has not begun them."""
+        worker.is_behind, worker.sent_at = bool(worker.calls), inf
+        if count:
+            self._window = WINDOW_MIN
+            self.waiting.extendleft(worker.calls.pop() for _ in range(count))
+
+    # --- time -----------------------------------------------------------------------------------
+
+    def withdraw_at(self, worker: Worker) -> float:
+        """Return when the queued calls of the worker should go to others."""
+        if len(worker.calls) < 2:
+            return inf
+        idle = (one.state is State.SERVING and not one.calls for one in self.workers)
+        is_urgent = len(worker.calls) > 2 or any(idle)
+        return worker.sent_at + (SHORT_S if is_urgent else PREFETCH_S)
+
+    def retire_at(self, worker: Worker) -> float:
+        """Return when the worker should end, because it is used up or not needed."""
+        if worker.state is not State.SERVING or worker.calls:
+            return inf
+        return worker.since + (self._idle_s if worker.calls_left else 0.0)
+
+    def next_deadline(self, open_calls: int) -> float:
+        """Return when something is due even if no worker reports anything."""
+        at = self._start_at if self.needs_worker(open_calls) else inf
+        for one in self.workers:
+            at = min(at, one.kill_at, one.overdue_at, self.withdraw_at(one), self.retire_at(one))
+        return at
+
+    def on_pause(self, paused_s: float) -> None:
+        """Record that the program did not run, as after Ctrl-Z. No call is charged for this."""
+        for worker in self.workers:
+            worker.since += paused_s
+            worker.kill_at += paused_s
+
+    # --- ending ---------------------------------------------------------------------------------
+
+    def on_ending(self, worker: Worker, now: float, grace_s: float = EXIT_S) -> None:
+        """Record that the worker gets no more calls. It is killed if it outlives ``grace_s``."""
+        worker.state, worker.kill_at = State.ENDING, min(worker.kill_at, now + grace_s)
+
+    def on_stopped(self, worker: Worker, now: float) -> None:
+        """Record that the worker was told to report its stack and die."""
+        worker.is_stopped = True
+        self.on_ending(worker, now, STACK_DUMP_S)
+
+    def on_exit(self, worker: Worker, now: float) -> Call | None:
+        """Remove a worker whose calls were withdrawn. Return the call that has failed for good."""
+        self.workers.remove(worker)
+        if not worker.calls:
+            return None
+        call = worker.calls[0]
+        cause = "timeout" if worker.is_stopped and not call.is_killed else "died"
+        call.failed_tries += ((worker.slot, cause, round((now - worker.since) * 1000, 1)),)
+        has_failed = call.is_killed or len(call.failed_tries) > self._retries
+        self.waiting.extendleft(reversed([*worker.calls][has_failed:]))
+        worker.calls.clear()
+        return call if has_failed else None

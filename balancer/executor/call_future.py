@@ -1,0 +1,81 @@
+"""The future of an ``Executor``'s call, and how it can fail beside the function's exceptions."""
+
+from concurrent.futures.process import BrokenProcessPool
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from balancer.client.guarded_callbacks import GuardedFuture
+
+if TYPE_CHECKING:
+    from balancer.core.executor_pool import Call
+    from balancer.wire.reply import Try
+
+T = TypeVar("T")
+POLLS_MAX = 3
+
+
+class WorkerDied(BrokenProcessPool):
+    """The worker process that ran the call has died. The text says how, and where in the code.
+
+    It is a BrokenProcessPool for programs that catch that. But the Executor is not broken: other
+    calls go on, and it takes new ones.
+    """
+
+    _failed_tries: tuple[tuple[int, str, float], ...] = ()
+
+    @cached_property
+    def tries(self) -> tuple["Try", ...]:
+        """The worker, the cause and the duration of each try."""
+        from balancer.wire.reply import Try
+
+        return tuple(Try(f"executor-{slot}", why, ms) for slot, why, ms in self._failed_tries)
+
+
+class CallTimedOut(WorkerDied, TimeoutError):
+    """The call ran for longer than its ``timeout``, so its worker was killed."""
+
+
+def error_of(call: "Call", cause: str, stack: str, abort: BaseException | None) -> WorkerDied:
+    """Return the error of a call whose last worker has died. ``abort`` has ended all workers."""
+    tries = call.failed_tries
+    kind, text = WorkerDied, f"the worker process that ran the call {cause}"
+    if tries[-1][1] == "timeout":
+        kind, text = CallTimedOut, f"the call did not end within {call.timeout_s:g} s"
+    elif call.is_killed or abort is not None:
+        text = str(abort or "the program killed the call")
+    error = kind(f"{text}{f' (try {len(tries)})' if tries[1:] else ''}\n{stack}".rstrip())
+    error._failed_tries = tries
+    return error
+
+
+class CallFuture(GuardedFuture[T]):
+    """A future that can be cancelled until a worker begins its call, and killed after that."""
+
+    _manager: Any
+    _polls = 0
+
+    def cancel(self) -> bool:
+        """Cancel the call unless it has begun. Return True if it is cancelled."""
+        if self._manager.withdraw(self):
+            try:
+                super().cancel()
+            finally:
+                self.set_running_or_notify_cancel()
+        return self.cancelled()
+
+    def kill(self) -> bool:
+        """Stop the call, even if it runs: its worker is then killed, and the call fails with
+        WorkerDied. Return False if it has ended already."""
+        return self.cancel() or bool(self._manager.kill_call(self))
+
+    def result(self, timeout: float | None = None) -> T:
+        try:
+            return super().result(timeout)
+        except CallTimedOut as error:
+            # A loop that takes a TimeoutError for *not done yet* would never end.
+            self._polls += timeout is not None
+            if timeout is None or self._polls <= POLLS_MAX:
+                raise
+            raise WorkerDied(*error.args) from error
+        finally:
+            del self  # the traceback of the exception would form a cycle with this future

@@ -1,0 +1,132 @@
+"""Pickle the calls of an ``Executor``, knowing what its workers have of the main module."""
+
+import ast
+import sys
+from collections.abc import Iterator
+from functools import partial
+from multiprocessing import spawn
+from operator import getitem
+from typing import Any, cast
+
+from balancer.executor import pickling
+from balancer.executor.channel import Message
+from balancer.executor.pickling import Deferred, Reducers, Sender, has_cloudpickle, to_message
+from balancer.executor.worker_globals import outline
+
+
+class CallSender(Sender):
+    """Pickles calls. Create it just before the first worker starts."""
+
+    epoch = 1
+
+    def __init__(self, start_method: str, joblib: tuple[Reducers, Reducers] | None) -> None:
+        """As with loky, the workers of the joblib backend do not import the script."""
+        super().__init__(joblib[0] if joblib else None)
+        main = vars(sys.modules["__main__"]).copy()
+        self._at_start = {name: outline(value) for name, value in main.items()}
+        self._inherited: dict[str, Any] = {}
+        self._versions: dict[str | int, dict[str, tuple[int, tuple[int, int]]]] = {}
+        self._script: dict[str, str] = {}
+        """How a worker can import the script."""
+        self._below_guard: set[str] = set()
+        self.hint = ""
+        """What may help if a worker cannot start."""
+        if start_method == "fork":
+            kinds = pickling.DEFINITIONS
+            self._inherited = {n: v for n, v in main.items() if issubclass(type(v), kinds)}
+        else:
+            self._read_script()
+        self.imports = {} if joblib else self._script
+        """What ``spawn.prepare`` needs to give a worker the main module."""
+
+    def _read_script(self) -> None:
+        found = how_to_import_main()
+        if not found or found.get("init_main_from_name", "").rpartition(".")[2] == "__main__":
+            return  # multiprocessing does not import these either
+        try:
+            with open(sys.modules["__main__"].__file__ or "", "rb") as file:
+                tree = ast.parse(file.read())
+        except (OSError, AttributeError, SyntaxError, ValueError) as error:
+            is_missing = isinstance(error, OSError) and "init_main_from_path" in found
+            self._script = {} if is_missing else found
+            return
+        bindings = set(_bindings(tree, False))
+        above = {name for name, is_below, _ in bindings if not is_below}
+        self._below_guard = {name for name, *how in bindings if all(how) or name not in above}
+        has_guard = _asks_for_name(tree)
+        self._script = found if has_guard or not has_cloudpickle() else {}
+        if self._script and not has_guard:
+            self.hint = ": put what the script does under  if __name__ == '__main__':"
+
+    def is_known(self, definition: Any) -> bool:
+        name = definition.__qualname__.partition(".")[0]
+        if self.imports:
+            return name not in self._below_guard
+        return self._inherited.get(name, self) is vars(sys.modules["__main__"]).get(name)
+
+    def dumps(self, value: Any) -> Message:
+        cloudpickle = sys.modules.get("cloudpickle")
+        if cloudpickle and not self.imports and cloudpickle.list_registry_pickle_by_value():
+            return to_message(self.by_value, value)
+        try:
+            return super().dumps(value)
+        except Exception:
+            if self.imports or not self._script:
+                raise
+            # A global of the script may be a lock or a connection, which its import creates.
+            by_name = Sender(self.reducers).by_name
+            after_import = Deferred(getitem, (Deferred(spawn.prepare, self._script), value), 1)
+            return to_message(by_name, after_import)
+
+    def dumps_initializer(self, value: Any) -> Message:
+        """Pickle in one attempt, because each attempt passes descriptors to the new process."""
+        if locks := sys.modules.get("multiprocessing.synchronize"):
+            self.reducers.update(dict.fromkeys(locks.SemLock.__subclasses__(), _reduce_lock))
+        if value is None or not has_cloudpickle():
+            return self.dumps(value)
+        return to_message(partial(self.by_value, epoch=0), value)
+
+    def versions_of(self, owner: str | int, values: dict[str, Any]) -> dict[str, int]:
+        """Return how often the program was seen to change each variable of a module or class that
+        was ever sent. These values are about to be sent."""
+        known = self._versions.setdefault(owner, {})
+        for name, value in values.items():
+            content = id(value), pickling.checksum(value, self.reducers)
+            if name not in known:
+                is_new = owner in pickling.MAIN_NAMES and self._at_start.get(name) != outline(value)
+                known[name] = int(is_new), content
+            known[name] = known[name][0] + (known[name][1] != content), content
+        return {name: version for name, (version, _) in known.copy().items()}
+
+
+def how_to_import_main() -> dict[str, str]:
+    """Return how multiprocessing would have a new process import the main module."""
+    data = spawn.get_preparation_data("")
+    return {key: value for key, value in data.items() if key.startswith("init_main")}
+
+
+def _reduce_lock(lock: Any) -> Any:
+    """Before Python 3.11.5, a lock of the fork context would crash the worker that uses it."""
+    if lock._semlock.name is None:
+        raise RuntimeError("create locks and shared values with get_context('spawn'), not 'fork'")
+    return lock.__reduce_ex__(pickling.PROTOCOL)
+
+
+def _asks_for_name(tree: ast.AST) -> bool:
+    """Return True if the code compares ``__name__`` with something, or branches on it."""
+    asking = (one for one in ast.walk(tree) if isinstance(one, ast.Compare | ast.If | ast.Match))
+    questions = (getattr(one, "test", None) or getattr(one, "subject", one) for one in asking)
+    parts = (part for question in questions for part in ast.walk(cast(ast.AST, question)))
+    return any(isinstance(part, ast.Name) and part.id == "__name__" for part in parts)
+
+
+def _bindings(node: ast.AST, is_below: bool) -> Iterator[tuple[str, bool, bool]]:
+    """Yield each name that the module binds, if that is below a guard, and if by a definition."""
+    if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+        yield node.name, is_below, True
+    elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+        yield node.id, is_below, False
+    else:
+        is_below |= isinstance(node, ast.If) and _asks_for_name(ast.If(node.test, [], []))
+        for child in ast.iter_child_nodes(node):
+            yield from _bindings(child, is_below)

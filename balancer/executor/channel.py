@@ -1,0 +1,153 @@
+"""The connection between an ``Executor`` and one worker. It carries messages over a Unix socket.
+
+A small message is bytes. A large one is a file without a name, whose descriptor is passed. The
+receiver maps that file instead of copying it, and the kernel frees it however the processes end.
+"""
+
+import errno
+import mmap
+import os
+import socket
+import struct
+import tempfile
+import weakref
+from collections import deque
+from collections.abc import Iterable, Sequence
+from itertools import accumulate
+from time import sleep
+
+SMALL_BYTES = 64 * 1024
+_SIZE = struct.Struct("q")
+_IS_FILE = -1
+_RIGHTS = socket.SOL_SOCKET, socket.SCM_RIGHTS
+_TRUNCATED = int(socket.MSG_CTRUNC)
+_ALIGNMENT = 64
+"""NumPy is faster with aligned arrays."""
+NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
+
+
+class SharedFile:
+    """A large message, made of parts. The file begins with their number and their sizes."""
+
+    def __init__(self, descriptor: int | None) -> None:
+        """None stands for a descriptor that this process had no room for."""
+        self.descriptor = descriptor
+        if descriptor is not None:
+            weakref.finalize(self, os.close, descriptor).atexit = False
+
+    @classmethod
+    def of(cls, parts: Sequence[Sequence[memoryview]]) -> "SharedFile":
+        """Write the parts, each given in pieces, to a new file. Raise OSError if that fails."""
+        sizes = [sum(piece.nbytes for piece in part) for part in parts]
+        with tempfile.TemporaryFile() as file:
+            file.write(struct.pack(f"{1 + len(sizes)}q", len(sizes), *sizes))
+            for at, part in zip(_offsets(sizes), parts, strict=False):
+                file.seek(at)
+                file.writelines(part)
+            file.flush()
+            return cls(os.dup(file.fileno()))
+
+    def parts(self) -> list[memoryview]:
+        """Return the parts. Writes to them are private to this process."""
+        if self.descriptor is None:
+            raise OSError(errno.EMFILE, "Too many open files for a large value: raise ulimit -n")
+        mapped = _map(self.descriptor)
+        sizes = struct.unpack_from(f"{_SIZE.unpack_from(mapped)[0]}q", mapped, _SIZE.size)
+        return [mapped[at : at + size] for at, size in zip(_offsets(sizes), sizes, strict=False)]
+
+
+Message = bytes | SharedFile
+
+
+class Channel:
+    """One end of the connection. It waits only if its socket is blocking."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self.socket = connection
+        self.unsent: deque[tuple[bytes | memoryview, SharedFile | None]] = deque()
+        self._received = bytearray()
+        self._files: deque[SharedFile] = deque()
+
+    def send(self, messages: Iterable[Message]) -> None:
+        """Send the messages. What the socket has no room for is left for ``flush``."""
+        small: list[bytes] = []
+        for message in messages:
+            if isinstance(message, bytes):
+                small += _SIZE.pack(len(message)), message
+            else:
+                self.unsent.append((b"".join([*small, _SIZE.pack(_IS_FILE)]), message))
+                small.clear()
+        if small:
+            self.unsent.append((b"".join(small), None))
+        self.flush()
+
+    def flush(self) -> None:
+        while self.unsent:
+            data, file = self.unsent[0]
+            rights = [(*_RIGHTS, struct.pack("i", file.descriptor))] if file else []
+            try:
+                sent = self.socket.sendmsg([data], rights, NO_SIGPIPE)
+            except BlockingIOError:
+                return
+            except ConnectionError:  # ``receive`` reports the end
+                sent = len(data)
+            except OSError as error:
+                if error.errno != errno.ETOOMANYREFS:
+                    raise
+                sleep(0.005)  # too many descriptors are on their way, until others are read
+                if not self.socket.getblocking():
+                    return
+                continue
+            if sent == len(data):
+                self.unsent.popleft()
+            else:
+                self.unsent[0] = memoryview(data)[sent:], None
+
+    def receive(self) -> list[Message]:
+        """Read once, and return the messages that are complete. Raise EOFError if the other end is
+        closed, and BlockingIOError if there is nothing to read."""
+        try:
+            data, descriptors, flags, _ = socket.recv_fds(self.socket, SMALL_BYTES, 1)
+        except ConnectionError:
+            raise EOFError from None
+        if not data:
+            raise EOFError
+        # One read brings the descriptor of at most one write.
+        if descriptors or flags & _TRUNCATED:
+            self._files.append(SharedFile(descriptors[0] if descriptors else None))
+        self._received += data
+        return self._complete_messages()
+
+    def _complete_messages(self) -> list[Message]:
+        messages: list[Message] = []
+        received, at = self._received, 0
+        while (begin := at + _SIZE.size) <= len(received):
+            (size,) = _SIZE.unpack_from(received, at)
+            if begin + size > len(received):
+                break
+            at = begin + max(size, 0)
+            messages.append(self._files.popleft() if size < 0 else bytes(received[begin:at]))
+        del received[:at]
+        return messages
+
+
+def _offsets(sizes: Sequence[int]) -> Iterable[int]:
+    with_header = [_SIZE.size * (1 + len(sizes)), *sizes]
+    return accumulate(size + -size % _ALIGNMENT for size in with_header)
+
+
+def _map(descriptor: int) -> memoryview:
+    """Map a file. Before Python 3.13, ``mmap.mmap`` would hold a descriptor for each array."""
+    import ctypes
+    from ctypes import c_int, c_long, c_size_t, c_void_p
+
+    libc, size = ctypes.CDLL(None, use_errno=True), os.fstat(descriptor).st_size
+    libc.mmap.argtypes = c_void_p, c_size_t, c_int, c_int, c_int, c_long
+    libc.mmap.restype = c_void_p
+    access = mmap.PROT_READ | mmap.PROT_WRITE
+    address = libc.mmap(None, size, access, mmap.MAP_PRIVATE, descriptor, 0)
+    if address == c_void_p(-1).value:
+        raise OSError(ctypes.get_errno(), f"cannot map a value of {size} bytes")
+    memory = (ctypes.c_ubyte * size).from_address(address)
+    weakref.finalize(memory, libc.munmap, c_void_p(address), c_size_t(size)).atexit = False
+    return memoryview(memory).cast("B")

@@ -1,0 +1,204 @@
+"""``Executor``: a ``concurrent.futures.Executor`` whose workers may crash or hang."""
+
+import os
+import signal
+import weakref
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent import futures
+from concurrent.futures.process import _chain_from_iterable_of_lists, _process_chunk
+from functools import partial
+from itertools import islice
+from math import inf
+from multiprocessing import get_context
+from multiprocessing.context import BaseContext
+from multiprocessing.process import BaseProcess
+from threading import TIMEOUT_MAX
+from time import monotonic
+from typing import Any, Never, ParamSpec, TypeVar
+
+from balancer.config.worker_count import thread_limits, usable_cpus
+from balancer.descriptor_limit import raise_descriptor_limit
+from balancer.executor.call_future import CallFuture
+from balancer.timeout_argument import checked_seconds
+
+P = ParamSpec("P")
+T = TypeVar("T")
+FEW_WORKERS = 32
+"""Each worker takes six descriptors here. The usual limit on macOS has room for so many."""
+
+
+class Executor(futures.Executor):
+    """Runs functions in worker processes, like ``ProcessPoolExecutor``.
+
+    A crash fails only the call that crashed, with ``WorkerDied``. Other calls go on, and a new
+    process replaces the dead one.
+    """
+
+    # The joblib backend sets these before it calls ``__init__``.
+    _joblib: Any = None
+    _variables: dict[str, str] | None = None
+    _idle_s = inf
+
+    def __init__(
+        self,
+        max_workers: int | None = None,
+        mp_context: BaseContext | None = None,
+        initializer: Callable[..., object] | None = None,
+        initargs: Iterable[Any] = (),
+        *,
+        max_tasks_per_child: int | None = None,
+        retries: int = 0,
+        timeout: float | None = None,
+        **unknown: Never,
+    ) -> None:
+        """Take the arguments of ``ProcessPoolExecutor``, and two more.
+
+        - ``mp_context``: by default that of ``spawn``, on every system.
+        - ``retries``: how often a call is run again after its worker died or hung. Set it only for
+          functions that may run twice.
+        - ``timeout``: seconds that a call may run. Its worker is then killed, and the call fails
+          with ``CallTimedOut``.
+        """
+        # Each new worker imports the user's script, and with it this module, but not these.
+        from balancer.core.executor_pool import ExecutorPool
+        from balancer.executor.manager import Manager
+        from balancer.executor.program_end import end_with_program
+        from balancer.executor.worker_process import Start
+
+        if unknown:
+            known = "max_workers, initializer, initargs, max_tasks_per_child, retries and timeout"
+            raise TypeError(f"an Executor has no argument {min(unknown)!r}; it takes {known}")
+        self._mp_context = context = mp_context or get_context("spawn")
+        method = str(context.get_start_method())
+        _check(max_workers, method, initializer, max_tasks_per_child)
+        if not isinstance(retries, int) or retries < 0:
+            raise ValueError("retries must be a whole number, 0 or more")
+        self._timeout_s = inf if timeout is None else checked_seconds("timeout", timeout)
+        self._max_workers = workers = max_workers or usable_cpus()  # Dask reads this name
+        if workers > FEW_WORKERS:
+            raise_descriptor_limit()
+        first = None if initializer is None else (initializer, tuple(initargs))
+        variables = self._variables or thread_limits(os.environ, workers)
+        pool = ExecutorPool(workers, max_tasks_per_child or inf, retries, self._idle_s)
+        self._manager = Manager(pool, Start(context, method, first, variables, self._joblib))
+        end_with_program(self._manager)
+        # An Executor that is dropped without shutdown() still runs all its calls.
+        weakref.finalize(self, self._manager.close).atexit = False
+
+    @property
+    def _broken(self) -> BaseException | None:
+        """Why the Executor takes no calls, under the name that ProcessPoolExecutor has for it."""
+        return self._manager.failure
+
+    @property
+    def _processes(self) -> dict[int, BaseProcess]:
+        """The workers, under the name that ProcessPoolExecutor has. Some programs kill them."""
+        return {worker.pid: worker.process for worker in list(self._manager.processes.values())}
+
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> CallFuture[T]:
+        """Run ``fn(*args, **kwargs)`` in a worker. The future also has ``kill()``."""
+        return self._manager.submit((fn, args, kwargs), self._timeout_s)
+
+    def schedule(
+        self,
+        fn: Callable[..., T],
+        args: Iterable[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
+        timeout: float | None = None,
+    ) -> CallFuture[T]:
+        """Like ``submit``, with a ``timeout`` in seconds that replaces the Executor's."""
+        timeout_s = self._timeout_s if timeout is None else checked_seconds("timeout", timeout)
+        return self._manager.submit((fn, tuple(args), dict(kwargs or {})), timeout_s)
+
+    def map(
+        self,
+        fn: Callable[..., T],
+        *iterables: Iterable[Any],
+        timeout: float | None = None,
+        chunksize: int = 1,
+        buffersize: int | None = None,
+    ) -> Iterator[T]:
+        """Return an iterator of the results, in order.
+
+        - ``timeout``: seconds from now until the iterator raises TimeoutError instead of waiting.
+        - ``chunksize``: so many items count as one call.
+        - ``buffersize``: at most so many calls are submitted ahead. By default all are.
+        """
+        if chunksize < 1:
+            raise ValueError("chunksize must be >= 1.")
+        if buffersize is not None and not isinstance(buffersize, int):
+            raise TypeError("buffersize must be an integer or None")
+        if buffersize is not None and buffersize < 1:
+            raise ValueError("buffersize must be None or > 0")
+        items = zip(*iterables, strict=False)
+        if chunksize > 1:
+            chunks = iter(lambda: tuple(islice(items, chunksize)), ())
+            run: Any = partial(_process_chunk, fn)
+            lists: Any = self.map(run, chunks, timeout=timeout, buffersize=buffersize)
+            return _chain_from_iterable_of_lists(lists)  # type: ignore[no-any-return]
+        # Python's own futures refuse to wait for ever.
+        ends_at = None if timeout is None or timeout > TIMEOUT_MAX else monotonic() + timeout
+        calls = (self.submit(fn, *args) for args in items)
+        return _results(deque(islice(calls, buffersize)), calls, ends_at)
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        self._manager.close()
+        if cancel_futures:
+            calls = list(self._manager.open)
+            waiting = [future for future in calls if not future.running()]
+            # A call for each worker counts as begun, although that worker may still be starting.
+            for future in waiting[max(0, self._max_workers - len(calls) + len(waiting)) :]:
+                future.cancel()
+        if wait:
+            self._manager.wait()
+
+    def kill_workers(self) -> None:
+        """Send SIGKILL to the workers, wait for their end, and accept no further calls."""
+        workers = self._processes.values()
+        self._manager.abort("the program killed the workers", 0.0)
+        for worker in workers:
+            worker.join()
+
+    def terminate_workers(self) -> None:
+        """Send SIGTERM to the workers, and accept no further calls."""
+        self._manager.abort("the program terminated the workers", first_signal=signal.SIGTERM)
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, KeyboardInterrupt):
+            self._manager.interrupt()
+        try:
+            self.shutdown()
+        except KeyboardInterrupt:
+            self._manager.interrupt()
+            raise
+
+
+def _results(
+    submitted: deque[CallFuture[T]], further: Iterator[CallFuture[T]], ends_at: float | None
+) -> Iterator[T]:
+    """Yield the results, and submit a further call for each. Cancel the rest at the end."""
+    try:
+        while submitted:
+            submitted[0].result(None if ends_at is None else ends_at - monotonic())
+            submitted.extend(islice(further, 1))
+            yield submitted.popleft().result()  # so that this iterator keeps no result alive
+    finally:
+        while submitted:
+            submitted.popleft().cancel()
+
+
+def _check(max_workers: Any, method: str, initializer: Any, max_tasks_per_child: Any) -> None:
+    """Raise the errors of ProcessPoolExecutor."""
+    if max_workers is not None and max_workers <= 0:
+        raise ValueError("max_workers must be greater than 0")
+    if initializer is not None and not callable(initializer):
+        raise TypeError("initializer must be a callable")
+    if max_tasks_per_child is None:
+        return
+    if not isinstance(max_tasks_per_child, int):
+        raise TypeError("max_tasks_per_child must be an integer")
+    if max_tasks_per_child <= 0:
+        raise ValueError("max_tasks_per_child must be >= 1")
+    if method == "fork":
+        raise ValueError("max_tasks_per_child is incompatible with the 'fork' start method")

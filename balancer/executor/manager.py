@@ -1,0 +1,367 @@
+"""The thread of an ``Executor``: it starts workers, sends them calls and settles the futures."""
+
+import logging
+import os
+import select
+import signal
+import socket
+import threading
+from concurrent.futures import InvalidStateError
+from concurrent.futures.process import BrokenProcessPool, _RemoteTraceback
+from contextlib import suppress
+from itertools import count
+from math import inf
+from time import monotonic
+from typing import Any
+
+from balancer.client.interruptible_lock import InterruptibleLock
+from balancer.core.executor_pool import EXIT_S, Call, ExecutorPool, State, Worker
+from balancer.executor.call_future import CallFuture, WorkerDied, error_of
+from balancer.executor.call_sender import CallSender
+from balancer.executor.pickling import loads
+from balancer.executor.worker_process import Start, WorkerProcess
+
+LOG = logging.getLogger("balancer")
+LOOK_EVERY_S = 1.0
+"""How often to look for frozen workers, and for dead ones whose socket a child keeps open."""
+EXIT_POLL_S = 0.001
+"""A process closes its socket a moment before it has an exit code."""
+CLEANUP_S = 2.0
+"""How long calls may take for their ``finally`` blocks after Ctrl-C."""
+_SENT_BY_OTHERS = (-signal.SIGKILL, -signal.SIGTERM, -signal.SIGINT)
+
+
+class Manager(threading.Thread):
+    """Runs calls until it is closed. It does not know its Executor, so that this can be garbage
+    collected while calls are open.
+
+    A signal handler or the garbage collector may interrupt any method and call another one. So no
+    code of the program runs under the lock, which guards the pool and the tickets.
+    """
+
+    def __init__(self, pool: ExecutorPool, start: Start) -> None:
+        super().__init__(name="executor", daemon=True)
+        self.open: dict[CallFuture[Any], Call] = {}
+        """The calls without an outcome, oldest first. Whoever removes one settles its future."""
+        self.processes: dict[Worker, WorkerProcess] = {}
+        self.failure: BaseException | None = None
+        """Why no further call can run."""
+        self._is_asleep = self._is_closed = self._has_news = self._has_begun = False
+        self._pool, self._start, self._pid = pool, start, os.getpid()
+        self._lock, self._has_ended = InterruptibleLock(), threading.Event()
+        self._submissions = count()
+        self._grace_s, self._look_at = EXIT_S, 0.0
+
+    # --- called by any thread -------------------------------------------------------------------
+
+    @property
+    def is_foreign(self) -> bool:
+        """True in a forked child of the process that has the workers."""
+        return os.getpid() != self._pid
+
+    def submit(self, job: Any, timeout_s: float) -> CallFuture[Any]:
+        """Run the call as soon as a worker is free. Start a worker for it in this thread, so that
+        it gets the directory and the environment of this moment."""
+        self._check()
+        if next(self._submissions) == 0:
+            self._begin()
+        if self._has_begun and self._pool.needs_worker(len(self.open) + 1):
+            self._add_workers(len(self.open) + 1)
+        future: CallFuture[Any] = CallFuture()
+        future._manager = self
+        call = self.open[future] = Call(timeout_s, future, job)
+        self._pool.waiting.append(call)
+        self.wake()
+        # The thread may have seen no open call just before, and ended.
+        if (self._is_closed or self.failure) and self.withdraw(future):
+            self._check()
+        return future
+
+    def _begin(self) -> None:
+        """Start the thread. Forked workers all start before it, as a fork copies no thread."""
+        try:
+            self.sender = CallSender(self._start.method, self._start.joblib)
+            self._add_workers(inf if self._start.method == "fork" else 1)
+            self._has_begun = True
+        except BaseException as error:
+            self.failure = BrokenProcessPool(f"the workers cannot start: {error!r}")
+            raise
+        finally:
+            self.start()
+
+    def _check(self) -> None:
+        """Raise RuntimeError, or its subclass BrokenProcessPool, if no further call can run."""
+        if self.is_foreign:
+            raise RuntimeError("an Executor cannot be used after a fork: create one in the child")
+        if self.failure is not None:
+            raise BrokenProcessPool(str(self.failure)) from self.failure
+        if self._is_closed:
+            raise RuntimeError("cannot schedule new futures after shutdown")
+
+    def _add_workers(self, open_calls: float) -> None:
+        while self._pool.needs_worker(open_calls) and not self._lock.is_interrupted():
+            worker = self._lock.run(self._pool.add_worker, open_calls, monotonic())
+            if worker is None:
+                return
+            try:
+                self.processes[worker] = new = WorkerProcess(self._start, self.sender, worker.slot)
+                if self._is_done():  # the thread may have ended meanwhile
+                    new.retire()
+            except BaseException as error:
+                is_interrupt = not isinstance(error, Exception)
+                self._on_failed_start(worker, f"{type(error).__name__}: {error}", is_interrupt)
+                if is_interrupt:
+                    raise
+            finally:
+                self.wake()
+
+    def withdraw(self, future: CallFuture[Any]) -> bool:
+        """Forget the call, and return True, if no worker has begun it."""
+        call = self.open.get(future)
+        if call is None or self.is_foreign or self._lock.is_interrupted():
+            return False
+        if is_withdrawn := self._lock.run(self._forget, call):
+            call.job = call.message = None
+        self.wake()
+        return is_withdrawn
+
+    def _forget(self, call: Call) -> bool:
+        if call.worker is not None and call in call.worker.calls and not call.is_running:
+            self._take_back(call.worker)
+            if call in call.worker.calls:
+                return False
+        return not call.is_running and self.open.pop(call.future, None) is not None
+
+    def kill_call(self, future: CallFuture[Any]) -> bool:
+        if (call := self.open.get(future)) is not None:
+            call.is_killed = True
+            self.wake()
+        return call is not None
+
+    def close(self) -> None:
+        """End when all calls are done."""
+        self._is_closed = True
+        self.wake()
+
+    def abort(self, reason: str, grace_s: float = EXIT_S, first_signal: int = 0) -> None:
+        """Run no further call, and kill the workers that have not ended after ``grace_s``."""
+        self._grace_s = min(self._grace_s, grace_s)
+        self.failure = self.failure or WorkerDied(reason)
+        for future in list(self.open):
+            future.cancel()
+        for process in [] if self.is_foreign else list(self.processes.values()):
+            process.send_signal(first_signal) if grace_s else process.kill()
+        self.close()
+
+    def interrupt(self) -> None:
+        """End after Ctrl-C. The terminal has sent SIGINT to the workers, too."""
+        self.abort("the Executor was interrupted", CLEANUP_S)
+
+    def wait(self) -> None:
+        """Wait for the end of all workers, except in a callback or under the lock."""
+        is_needed = threading.current_thread() is self or self._lock.is_interrupted()
+        if self.ident is not None and not self.is_foreign and not is_needed:
+            self._has_ended.wait()  # an interrupted ``join`` would end all later ones
+
+    def wake(self) -> None:
+        self._has_news = True
+        if self._is_asleep:
+            with suppress(OSError):  # it is full, or the thread has just ended
+                self._wake_writer.send(b"\0")
+
+    # --- the thread -----------------------------------------------------------------------------
+
+    def run(self) -> None:
+        try:
+            self._wake_reader, self._wake_writer = socket.socketpair()
+            self._wake_writer.setblocking(False)
+            with self._wake_reader, self._wake_writer:
+                self._serve()
+        except BaseException as error:  # whatever happens here, each future must end
+            self.failure = BrokenProcessPool(f"the Executor has failed: {error!r}")
+            self.failure.__cause__ = error
+            for process in list(self.processes.values()):
+                process.kill()
+        for call in list(self.open.values()):
+            if not isinstance(self.failure, WorkerDied) or not call.future.cancel():
+                self._fail(call, self.failure or RuntimeError("the Executor was shut down"))
+        self._has_ended.set()
+
+    def _serve(self) -> None:
+        while True:
+            self._has_news = False
+            self._look_at_workers(monotonic())
+            self._end_workers(monotonic())
+            if self.failure is None:
+                self._add_workers(len(self.open))
+                self._send_waiting()
+            if self._is_done() and not self.processes:
+                return
+            for worker in self._sleep():
+                self._receive(worker)
+
+    def _is_done(self) -> bool:
+        return self.failure is not None or (self._is_closed and not self.open)
+
+    def _sleep(self) -> list[Worker]:
+        """Wait for a message, for ``wake`` or for the next deadline. Return who has sent one."""
+        until = self._lock.run(self._pool.next_deadline, 0 if self.failure else len(self.open))
+        poll, polled = select.poll(), {}
+        poll.register(self._wake_reader, select.POLLIN)
+        for worker, process in list(self.processes.items()):
+            until = min(until, self._look_at if process.is_connected else monotonic() + EXIT_POLL_S)
+            if process.is_connected:
+                polled[descriptor := process.channel.socket.fileno()] = worker
+                output = select.POLLOUT if process.channel.unsent else 0
+                poll.register(descriptor, select.POLLIN | output)
+        began_at, self._is_asleep = monotonic(), True
+        pause_s = 0.0 if self._has_news else max(0.0, min(until - began_at, LOOK_EVERY_S))
+        ready = [descriptor for descriptor, _ in poll.poll(pause_s * 1000)]
+        self._is_asleep = False
+        if (late_s := monotonic() - began_at - pause_s) > LOOK_EVERY_S:
+            self._pool.on_pause(late_s)
+        if self._wake_reader.fileno() in ready:
+            self._wake_reader.recv(4096)
+        return [polled[descriptor] for descriptor in ready if descriptor in polled]
+
+    # --- calls ----------------------------------------------------------------------------------
+
+    def _send_waiting(self) -> None:
+        for worker in sorted(self.processes.copy(), key=lambda worker: len(worker.calls)):
+            if self._pool.waiting and (calls := self._take(self._pool.room_of(worker))):
+                _mark_running(self._lock.run(self._send, worker, calls))
+
+    def _take(self, most: int) -> list[Call]:
+        """Pickle the next calls, at most so many, and return them. A large one is the last."""
+        calls: list[Call] = []
+        while len(calls) < most and self._pool.waiting:
+            call = self._pool.waiting.popleft()
+            try:
+                if call.is_killed:
+                    raise WorkerDied("the program killed the call")
+                if (job := call.job) is not None:
+                    call.message, call.job = self.sender.dumps(job), None
+            except BaseException as error:  # code of the program runs in here
+                self._fail(call, error)
+            if call.future in self.open:
+                calls.append(call)
+                if not isinstance(call.message, bytes):
+                    self._has_news = True  # the worker may have room for another
+                    break
+        return calls
+
+    def _send(self, worker: Worker, calls: list[Call]) -> Call | None:
+        if calls := [call for call in calls if call.future in self.open]:
+            self._pool.on_sent(worker, calls, monotonic(), not isinstance(calls[-1].message, bytes))
+            self.processes[worker].send([call.message for call in calls])
+        return worker.begin_first()
+
+    def _take_back(self, worker: Worker) -> None:
+        """Withdraw the queued calls that the worker has not begun."""
+        if len(worker.calls) > 1:
+            self._pool.on_withdrawn(worker, self.processes[worker].withdraw(len(worker.calls) - 1))
+
+    def _receive(self, worker: Worker) -> bool:
+        """Read once from the worker, and settle the calls. Return False if there was nothing."""
+        process = self.processes[worker]
+        outcomes = process.receive()
+        if not process.is_connected or process.start_error:
+            self._pool.on_ending(worker, monotonic())
+        elif process.is_ready and worker.state is State.STARTING:
+            self._lock.run(self._pool.on_ready, worker, monotonic())
+        if outcomes:
+            calls, begun = self._lock.run(self._on_outcomes, worker, len(outcomes))
+            _mark_running(begun)
+            for call, outcome in zip(calls, outcomes, strict=True):
+                _settle(call.future, outcome)
+        return outcomes is not None
+
+    def _on_outcomes(self, worker: Worker, count: int) -> tuple[list[Call], Call | None]:
+        calls = self._pool.on_outcomes(worker, count, monotonic())
+        for call in calls:
+            del self.open[call.future]
+        return calls, worker.begin_first()
+
+    def _fail(self, call: Call, error: BaseException) -> None:
+        if self.open.pop(call.future, None) is not None:
+            with suppress(InvalidStateError):
+                call.future.set_exception(error)
+
+    # --- workers --------------------------------------------------------------------------------
+
+    def _end_workers(self, now: float) -> None:
+        """Retire, relieve, stop or kill each worker whose time has come."""
+        pool, is_done = self._pool, self._is_done()
+        for worker, process in list(self.processes.items()):
+            is_retired = is_done or now >= pool.retire_at(worker)
+            if is_retired or now >= min(pool.withdraw_at(worker), worker.overdue_at):
+                self._lock.run(self._take_back, worker)
+            if is_retired:
+                pool.on_ending(worker, now, self._grace_s)
+                process.retire()
+            # The worker begins no further call now, but the overdue one may just have ended.
+            while now >= worker.overdue_at and self._receive(worker):
+                pass
+            if now >= worker.overdue_at:
+                pool.on_stopped(worker, now)
+                process.kill(dumps_stack=True)
+            if now >= worker.kill_at:
+                if not worker.is_stopped and self.failure is None:
+                    LOG.warning("killing worker %d, which took %g s to exit", process.pid, EXIT_S)
+                worker.kill_at = inf
+                process.kill()
+
+    def _look_at_workers(self, now: float) -> None:
+        if is_time := now >= self._look_at:
+            self._look_at = now + LOOK_EVERY_S
+        for worker, process in list(self.processes.items()):
+            if (is_time or not process.is_connected) and process.has_ended():
+                self._on_exit(worker, process)
+            elif is_time:
+                process.kill_if_still_frozen()
+
+    def _on_exit(self, worker: Worker, process: WorkerProcess) -> None:
+        while self._receive(worker):
+            pass
+        cause, stack = process.cause(), process.stack()
+        call = self._lock.run(self._remove, worker, process)
+        if not process.is_ready:
+            reason = process.start_error or f"the process {cause}{self.sender.hint}\n{stack}"
+            self._on_failed_start(worker, reason.rstrip(), process.exit_code in _SENT_BY_OTHERS)
+        elif call is not None:
+            self._fail(call, error_of(call, cause, stack, self.failure))
+        elif process.exit_code and self.failure is None:
+            LOG.warning("worker %d %s; no call has failed", process.pid, cause)
+
+    def _remove(self, worker: Worker, process: WorkerProcess) -> Call | None:
+        # A call that was stopped is charged even if it had not begun, or it might never end.
+        most = max(0, len(worker.calls) - worker.is_stopped)
+        self._pool.on_withdrawn(worker, process.withdraw(most))
+        self.processes.pop(worker).close()
+        return self._pool.on_exit(worker, monotonic()) if process.is_ready else None
+
+    def _on_failed_start(self, worker: Worker, reason: str, may_be_chance: bool) -> None:
+        self._lock.run(self._pool.on_failed_start, worker, monotonic(), may_be_chance)
+        if self._pool.is_broken:
+            self.failure = self.failure or BrokenProcessPool(f"the workers cannot start: {reason}")
+        elif not self._is_done():
+            LOG.warning("a worker cannot start: %s", reason)
+
+
+def _mark_running(call: Call | None) -> None:
+    """Not under the lock: a signal handler may wait for that while its thread holds the future."""
+    if call is not None:
+        with suppress(RuntimeError):  # the program has settled it
+            call.future.set_running_or_notify_cancel()
+
+
+def _settle(future: CallFuture[Any], outcome: Any) -> None:
+    try:
+        value, traceback = loads(outcome)
+        if traceback is not None:
+            cause = _RemoteTraceback(f'\n"""\n{traceback}"""')  # type: ignore[arg-type]
+            object.__setattr__(value, "__cause__", cause)  # the exception may be frozen
+    except BaseException as error:  # code of the program runs in here
+        value, traceback = error, ""
+    with suppress(InvalidStateError):  # the program has settled it
+        (future.set_result if traceback is None else future.set_exception)(value)

@@ -1,0 +1,188 @@
+"""Pickle the calls of an ``Executor`` and their outcomes.
+
+Pickled data can have the process that reads it run any code. So only an Executor and its own
+workers use this module, over sockets that have no address.
+"""
+
+import pickle
+import sys
+from collections.abc import Callable, Container
+from contextlib import suppress
+from functools import cache
+from importlib.util import find_spec
+from multiprocessing.reduction import ForkingPickler
+from types import FunctionType, ModuleType, WrapperDescriptorType
+from typing import Any
+from zlib import crc32
+
+from balancer.executor.channel import SMALL_BYTES, Message, SharedFile
+
+PROTOCOL = 5
+MAPPED_BYTES = 1024 * 1024
+"""The receiver maps the memory of an array from this size on. A process can have few mappings."""
+MAIN_NAMES = ("__main__", "__mp_main__")
+CachedFunction: type = type(cache(len))
+DEFINITIONS = (FunctionType, type, CachedFunction)
+"""What pickle sends by its name."""
+Reducers = dict[type, Callable[[Any], Any]]
+
+
+class Sender:
+    """How one side pickles: by name where the other side knows the name, else by value."""
+
+    epoch: int | None = None
+    """None for outcomes. What calls have stored in a worker is dropped when this grows."""
+
+    def __init__(self, reducers: Reducers | None = None) -> None:
+        self.reducers = {} if reducers is None else reducers
+
+    def is_known(self, definition: Any) -> bool:
+        """Return True if the other side has this function or class of the main module."""
+        return True
+
+    def dumps(self, value: Any) -> Message:
+        try:
+            return to_message(self.by_name, value)
+        except Exception:
+            if not has_cloudpickle():
+                raise
+        return to_message(self.by_value, value)
+
+    def by_name(self, file: Any, take_buffer: Any) -> pickle.Pickler:
+        pickler = _NamePickler(file, PROTOCOL, True, take_buffer)
+        pickler.sender = self
+        pickler.dispatch_table.update(self.reducers)
+        return pickler
+
+    def by_value(self, file: Any, take_buffer: Any, epoch: int | None = None) -> pickle.Pickler:
+        from balancer.executor.by_value import ValuePickler
+
+        return ValuePickler(file, take_buffer, self, self.epoch if epoch is None else epoch)
+
+
+class _NamePickler(ForkingPickler):
+    sender: Sender
+
+    def reducer_override(self, value: Any) -> Any:
+        """Pickle calls this for all but built-in values."""
+        if not issubclass(type(value), DEFINITIONS):
+            return reduce_exception(value, self.dispatch_table)
+        name = value.__qualname__
+        if "<" in name or (value.__module__ in MAIN_NAMES and not self.sender.is_known(value)):
+            raise pickle.PicklingError(
+                f"workers cannot import {name!r}: define it at the top of a module or above  if "
+                "__name__ == '__main__':  or install cloudpickle (failover-cluster[notebook])"
+            )
+        return NotImplemented
+
+
+class _Pieces(list[Any]):
+    """A file that keeps what pickle writes. Large bytes arrive as they are, without a copy."""
+
+    write = list.append
+    buffers: tuple[memoryview, ...] = ()
+
+    def is_small(self, buffer: pickle.PickleBuffer) -> bool:
+        """Keep a large buffer, which pickle then leaves out."""
+        if is_large := buffer.raw().nbytes >= MAPPED_BYTES:
+            self.buffers += (buffer.raw(),)
+        return not is_large
+
+    def views(self) -> list[memoryview]:
+        return [pickle.PickleBuffer(piece).raw() for piece in self]
+
+
+def to_message(new_pickler: Callable[[Any, Any], Any], value: Any) -> Message:
+    new_pickler(pieces := _Pieces(), pieces.is_small).dump(value)
+    if len(pieces) == 1 and len(pieces[0]) <= SMALL_BYTES and not pieces.buffers:
+        return pieces[0]  # type: ignore[no-any-return]
+    with suppress(OSError):
+        return SharedFile.of([pieces.views(), *([buffer] for buffer in pieces.buffers)])
+    # There is no room for a file, so the socket carries everything.
+    new_pickler(pieces := _Pieces(), None).dump(value)
+    return b"".join(pieces.views())
+
+
+def loads(message: Message) -> Any:
+    if isinstance(message, bytes):
+        return pickle.loads(message)  # noqa: S301
+    pickled, *buffers = message.parts()
+    return pickle.loads(pickled, buffers=buffers)  # noqa: S301
+
+
+def checksum(value: Any, opaque: Container[type] = ()) -> int:
+    """Return a number that changes with the content of the value, for use in this process only.
+
+    Only the identity counts of code, of memory maps and of objects of the ``opaque`` types.
+    """
+    pickler = _ContentPickler(pieces := _Pieces(), PROTOCOL)
+    pickler.opaque = opaque
+    pickler.dispatch_table = sys.modules["cloudpickle"].Pickler.dispatch_table
+    with suppress(Exception):
+        pickler.dump(value)
+    return hash(tuple(map(crc32, pieces.views())))
+
+
+class _ContentPickler(pickle.Pickler):
+    opaque: Container[type]
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = type(value)
+        if kind is CachedFunction:
+            return str, ((value.__wrapped__, value.cache_info().currsize),)
+        if kind is FunctionType:  # a new function may get the id of an old one
+            return str, ((id(value), hash(value.__code__)),)
+        is_opaque = issubclass(kind, type | ModuleType) or kind.__name__ == "memmap"
+        if value is not str and (is_opaque or kind in self.opaque):
+            return str, (id(value),)
+        return NotImplemented
+
+
+class Deferred:
+    """Pickles as the result of a call, which the process that loads it makes."""
+
+    def __init__(self, function: Callable[..., Any], *args: Any) -> None:
+        self._reduced = function, args
+
+    def __reduce__(self) -> Any:
+        return self._reduced
+
+
+def has_cloudpickle() -> bool:
+    return sys.modules.get("cloudpickle") is not None or find_spec("cloudpickle") is not None
+
+
+# --- exceptions -----------------------------------------------------------------------------------
+
+
+def reduce_exception(error: Any, reducers: Reducers) -> Any:
+    """Reduce an exception so that loading calls neither its ``__init__`` nor its ``__setattr__``.
+
+    Pickle would call ``__init__`` with ``args``, which are often not its arguments. Return
+    NotImplemented for other values, and for exceptions that say how to pickle them.
+    """
+    kind = type(error)
+    if not issubclass(kind, BaseException) or kind in reducers:
+        return NotImplemented
+    methods = kind.__reduce__, kind.__reduce_ex__, kind.__setstate__
+    if any(isinstance(method, FunctionType) for method in methods):
+        return NotImplemented
+    maker, args, *state = error.__reduce__()
+    if maker is not kind:
+        return NotImplemented
+    own = object.__getstate__(error) if getattr(kind, "__slots__", None) else None
+    attributes = dict(*state) | (own[1] if isinstance(own, tuple) else {})
+    return _new_exception, (kind, args), attributes, None, None, _set_attributes
+
+
+def _new_exception(kind: type[BaseException], args: tuple[Any, ...]) -> BaseException:
+    bases = (base for base in kind.__mro__ if issubclass(base, BaseException))
+    native: Any = next(one for one in bases if isinstance(one.__init__, WrapperDescriptorType))
+    error: BaseException = native.__init__.__objclass__.__new__(kind, *args)
+    native.__init__(error, *args)
+    return error
+
+
+def _set_attributes(error: BaseException, attributes: dict[str, Any]) -> None:
+    for name, value in attributes.items():
+        object.__setattr__(error, name, value)

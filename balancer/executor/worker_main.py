@@ -1,0 +1,160 @@
+"""What a worker process of an ``Executor`` runs.
+
+The worker begins a call only after it has read that call's ticket, which is its number, from a
+socket. The Executor can read from the same socket. So it can withdraw calls that it has sent, and
+it knows after a crash whether a call had begun.
+"""
+
+import faulthandler
+import os
+import select
+import signal
+import socket
+import struct
+import sys
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from importlib.machinery import ModuleSpec
+from logging import getLogger
+from multiprocessing import parent_process, spawn
+from time import sleep
+from traceback import format_exception
+from typing import Any
+
+from balancer import parent_death
+from balancer.executor import worker_globals
+from balancer.executor.channel import Channel, Message
+from balancer.executor.pickling import Reducers, Sender, loads
+from balancer.worker.exception_text import describe
+
+TICKET = struct.Struct("q")
+DUMP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
+"""Has a worker report its stack and die, without a core dump."""
+AFTER_INTERRUPT_S = 0.2
+"""After Ctrl-C, the program gets this long to cancel the calls that would begin next."""
+
+_descriptors: list[int] = []
+_main_attributes: dict[str, Any] = {}
+
+
+def prepare(descriptors: list[int], variables: dict[str, str], skipped: dict[str, str]) -> None:
+    """Set up a new worker before multiprocessing imports the main module, which may take long.
+
+    ``skipped`` says how it would do so, if it must not. It imports no main module twice.
+    """
+    _descriptors[:] = descriptors
+    for descriptor in descriptors:
+        os.set_inheritable(descriptor, False)
+    os.environ.update(variables)
+    # The Executor reads this pipe only after the worker's death. So any event is its own death.
+    stack_pipe = descriptors[2]
+    os.set_blocking(stack_pipe, False)
+    parent_death.kill_on_hangup(stack_pipe, os.getpid())
+    (hangup := select.poll()).register(stack_pipe, select.POLLERR)
+    if hangup.poll(0):
+        os._exit(1)
+    faulthandler.enable(stack_pipe, all_threads=False)
+    faulthandler.register(DUMP_SIGNAL, stack_pipe, all_threads=False, chain=True)
+    if skipped:
+        main = vars(sys.modules["__main__"])
+        _main_attributes.update(__file__=main.get("__file__"), __spec__=main["__spec__"])
+        main["__file__"] = skipped.get("init_main_from_path")
+        main["__spec__"] = ModuleSpec(skipped.get("init_main_from_name", ""), None)
+
+
+def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None) -> None:
+    """Run the initializer, then calls, until there are no more tickets.
+
+    ``forked`` has the descriptors, variables and initializer of a forked worker. Any other has
+    called ``prepare`` already, and its first message is the initializer.
+    """
+    if forked:
+        prepare(forked[0], forked[1], {})
+    if sys.platform != "linux" and (parent := parent_process()):
+        parent_death.watch(parent.sentinel)
+    vars(sys.modules["__main__"]).update(_main_attributes)
+    _main_attributes.clear()
+    # Python forgets the path of a script when its last line has run, and so does multiprocessing.
+    spawn.prepare(imports)
+    worker = _Worker(reducers)
+    with suppress(KeyboardInterrupt, EOFError):  # between calls, these only end the worker
+        worker.serve((lambda: forked[2]) if forked else lambda: loads(worker.next_message()))
+
+
+class _Worker:
+    def __init__(self, reducers: Reducers | None) -> None:
+        calls, self._tickets = (socket.socket(fileno=end) for end in _descriptors[:2])
+        for end in (calls, self._tickets):
+            end.settimeout(None)
+            os.register_at_fork(after_in_child=end.close)  # a call may fork
+        os.register_at_fork(after_in_child=faulthandler.disable)
+        self._channel, self._sender, self._pid = Channel(calls), Sender(reducers), os.getpid()
+        self._received: deque[Message] = deque()
+
+    def serve(self, get_initializer: Callable[[], Any]) -> None:
+        try:
+            failure = self._initialize(get_initializer)
+            self._channel.send([failure.encode()])
+            expected = 0
+            while not failure and (ticket := self._tickets.recv(TICKET.size)):
+                (number,) = TICKET.unpack(ticket)
+                for _ in range(number - expected):  # these were withdrawn
+                    self.next_message()
+                expected = number + 1
+                self._channel.send([self._run(self.next_message())])
+        finally:
+            # The socket closes with the process, which tells the Executor that it has ended.
+            self._channel.socket.detach()
+            self._tickets.close()
+
+    def _initialize(self, get_initializer: Callable[[], Any]) -> str:
+        """Run the initializer. Return why it has failed, or an empty text."""
+        try:
+            worker_globals.before_call()
+            if initializer := get_initializer():
+                _call(initializer[0], initializer[1], {})
+        except (Exception, SystemExit) as error:
+            getLogger("concurrent.futures").critical("Exception in initializer:", exc_info=True)
+            return describe(error)
+        worker_globals.after_call()
+        return ""
+
+    def next_message(self) -> Message:
+        while not self._received:
+            self._received += self._channel.receive()
+        return self._received.popleft()
+
+    def _run(self, message: Message) -> Message:
+        """Return the pickled pair of the result and None, or of an exception and its traceback."""
+        try:
+            result = _call(*loads(message))
+            if os.getpid() != self._pid:
+                os._exit(0)  # the function returned in a child that it forked
+            return self._sender.dumps((result, None))
+        # SystemExit, too, is the answer to the call and not the end of the worker.
+        except BaseException as error:
+            if os.getpid() != self._pid:
+                raise
+            if isinstance(error, KeyboardInterrupt):
+                sleep(AFTER_INTERRUPT_S)
+            return self._dumps_error(error)
+        finally:
+            worker_globals.after_call()
+
+    def _dumps_error(self, error: BaseException) -> Message:
+        """Pickle the exception, or only its text if it could not be loaded."""
+        frames = error.__traceback__
+        while frames and frames.tb_next and frames.tb_frame.f_globals is globals():
+            frames = frames.tb_next
+        text = "".join(format_exception(type(error), error, frames))
+        with suppress(Exception):
+            loads(message := self._sender.dumps((error, text)))
+            return message
+        substitute = RuntimeError(f"{describe(error)} (which cannot be pickled)")
+        return self._sender.dumps((substitute, text))
+
+
+def _call(function: Callable[..., Any], args: Any, kwargs: dict[str, Any]) -> Any:
+    worker_globals.before_call()
+    return function(*args, **kwargs)

@@ -1,0 +1,191 @@
+"""A worker process of an ``Executor``, as the Executor sees it."""
+
+import os
+import signal
+import socket
+import sys
+import weakref
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from itertools import takewhile
+from multiprocessing import connection, current_process, get_context, reduction, spawn
+from operator import getitem, methodcaller
+from typing import Any, NamedTuple
+
+from balancer.executor import worker_main
+from balancer.executor.call_sender import CallSender, how_to_import_main
+from balancer.executor.channel import NO_SIGPIPE, SMALL_BYTES, Channel, Message
+from balancer.executor.pickling import Deferred, Reducers
+from balancer.executor.worker_main import DUMP_SIGNAL, TICKET
+from balancer.process_state import descendants, exit_cause, is_frozen
+
+
+class Start(NamedTuple):
+    """What each worker starts with."""
+
+    context: Any
+    method: str
+    initializer: tuple[Callable[..., object], tuple[Any, ...]] | None
+    variables: dict[str, str]
+    joblib: tuple[Reducers, Reducers] | None
+    """The reducers of the joblib backend, for calls and for outcomes."""
+
+
+class WorkerProcess:
+    """A ``multiprocessing.Process`` with its channel, its tickets and the pipe for its stack."""
+
+    def __init__(self, start: Start, sender: CallSender, slot: int) -> None:
+        """Start the process, and return before it is ready."""
+        self.is_connected, self.is_ready, self.start_error = True, False, ""
+        self._tickets_sent, self._was_frozen, self._is_retired = 0, False, False
+        with ExitStack() as theirs, ExitStack() as ours:
+            own_end, their_end = socket.socketpair()
+            self.channel = Channel(ours.enter_context(own_end))
+            ends: list[Any] = [theirs.enter_context(their_end)]
+            self._tickets, self._unread = map(ours.enter_context, socket.socketpair())
+            reader, writer = connection.Pipe(duplex=False)
+            self._stack = ours.enter_context(reader)
+            ends += theirs.enter_context(self._unread.dup()), theirs.enter_context(writer)
+            self._unread.settimeout(None)
+            own_end.setblocking(False)
+            os.set_blocking(reader.fileno(), False)
+            _all.add(self)
+            variables = start.variables | {"WORKER_NUMBER": str(slot)}
+            self.process = self._start(start, sender, [end.fileno() for end in ends], variables)
+            ours.pop_all()
+        self.pid: int = self.process.pid
+
+    def _start(self, start: Start, sender: CallSender, ends: list[int], variables: Any) -> Any:
+        """Start a process that first calls ``worker_main.prepare``."""
+
+        def setup() -> Any:
+            # Only now do locks and queues let themselves be pickled. They go over the channel,
+            # because ``start`` would wait for ever if the process died before it has read all.
+            self.channel.send([sender.dumps_initializer(start.initializer)])
+            passed = [Deferred(methodcaller("detach"), reduction.DupFd(end)) for end in ends]
+            find_package = Deferred(spawn.prepare, {"sys_path": sys.path})
+            return find_package, Deferred(worker_main.prepare, passed, variables, skipped)
+
+        skipped = {} if sender.imports or start.method == "fork" else how_to_import_main()
+        # From Python 3.14 on, a fork server would import the script that workers must not import.
+        context = get_context("spawn") if "init_main_from_path" in skipped else start.context
+        forked = (ends, variables, start.initializer) if start.method == "fork" else None
+        args = forked, sender.imports, start.joblib and start.joblib[1]
+        process = context.Process(target=worker_main.serve, args=args, daemon=False)
+        name, process.name = process.name, _NameWithSetup(process.name)
+        process.name.setup = None if forked else setup
+        with ExitStack() as undo:
+            if current_process().daemon:  # its children must not outlive it, and ours do not
+                current_process().daemon = False
+                undo.callback(setattr, current_process(), "daemon", True)
+            process.start()
+        process.name = name
+        return process
+
+    def send(self, calls: list[Message]) -> None:
+        """Send calls, and a ticket for each."""
+        self.channel.send(calls)
+        numbers = range(self._tickets_sent, self._tickets_sent + len(calls))
+        self._tickets.sendall(b"".join(map(TICKET.pack, numbers)), NO_SIGPIPE)
+        self._tickets_sent += len(calls)
+
+    def receive(self) -> list[Message] | None:
+        """Read once, and return the outcomes, or None if there is nothing to read."""
+        self.channel.flush()
+        try:
+            messages: list[Any] = self.channel.receive()
+        except (BlockingIOError, EOFError) as error:
+            self.is_connected &= not isinstance(error, EOFError)
+            return None
+        if messages and not self.is_ready:
+            self.start_error = messages.pop(0).decode()
+            self.is_ready = not self.start_error
+        return messages
+
+    def withdraw(self, most: int) -> int:
+        """Take back at most so many tickets that the worker has not read. Return their number."""
+        try:
+            unread = self._unread.recv(SMALL_BYTES, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return 0
+        count = min(len(unread) // TICKET.size, most)
+        if (left := unread[: len(unread) - count * TICKET.size]) and not self._is_retired:
+            self._tickets.sendall(left, NO_SIGPIPE)
+        return count
+
+    def retire(self) -> None:
+        """Have the worker end after the calls that it has tickets for."""
+        if not self._is_retired:
+            self._is_retired = True
+            self._tickets.shutdown(socket.SHUT_WR)
+            self.send_signal(signal.SIGCONT)  # it may be frozen
+
+    def kill(self, *, dumps_stack: bool = False) -> None:
+        """Kill the worker, and the processes that its calls have started."""
+        started = list(descendants(self.pid))
+        if self.send_signal(DUMP_SIGNAL if dumps_stack else signal.SIGKILL):
+            for pid in started:
+                with suppress(OSError):
+                    os.kill(pid, signal.SIGKILL)
+
+    def kill_if_still_frozen(self) -> None:
+        """Kill the process if it is frozen now, and was at the previous call of this method."""
+        was_frozen, self._was_frozen = self._was_frozen, is_frozen(self.pid)
+        if was_frozen and self._was_frozen:
+            self.kill()
+
+    def send_signal(self, number: int) -> bool:
+        """Return False if the process has ended."""
+        with suppress(ProcessLookupError):
+            if self.exit_code is None:
+                os.kill(self.pid, number)
+                return True
+        return False
+
+    @property
+    def exit_code(self) -> int | None:
+        with suppress(ValueError):  # the program has closed the process after its end
+            return self.process.exitcode  # type: ignore[no-any-return]
+        return 1
+
+    def has_ended(self) -> bool:
+        """If the program ignores SIGCHLD, there is never an exit code."""
+        return not self.send_signal(0) and (
+            self.exit_code is not None or bool(connection.wait([self.process.sentinel], 0))
+        )
+
+    def cause(self) -> str:
+        """Return how the process has ended, for example ``was killed by SIGSEGV``."""
+        code = self.exit_code
+        return "has died" if code is None else "was " * (code < 0) + exit_cause(code)
+
+    def stack(self) -> str:
+        """Return the frames of the call, as faulthandler has written them at the worker's death."""
+        dump = b""
+        with suppress(BlockingIOError):
+            dump = os.read(self._stack.fileno(), SMALL_BYTES)
+        frames = (line for line in dump.decode(errors="replace").splitlines() if line[:2] == "  ")
+        return "\n".join(takewhile(lambda frame: worker_main.__file__ not in frame, frames))
+
+    def close(self) -> None:
+        """Close the Executor's ends. On Linux this kills the process, if it still runs."""
+        for end in (self.channel.socket, self._tickets, self._unread, self._stack):
+            end.close()
+
+
+class _NameWithSetup(str):
+    """The name of a process, which carries what ``setup`` returns when it is first pickled.
+
+    multiprocessing has no hook before the import of the main module, but it loads the name first.
+    """
+
+    setup: Callable[[], Any] | None
+
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        setup, self.setup = self.setup, None
+        return getitem, ((setup and setup(), str(self)), 1)
+
+
+_all: "weakref.WeakSet[WorkerProcess]" = weakref.WeakSet()
+# A forked child closes its copies, so that the workers end with their Executor alone.
+os.register_at_fork(after_in_child=lambda: list(map(WorkerProcess.close, list(_all))))

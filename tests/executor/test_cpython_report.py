@@ -1,0 +1,22 @@
+"""The program that runs CPython's tests fails if it has done less than it should."""
+
+import pytest
+
+from tests.executor.cpython import report
+
+KNOWN = "ExecutorTest.test_killed_child"
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "passed_min", "exit_code"),
+    [
+        ({"a": "passed", "b": "skipped", KNOWN: "exit code 1"}, 1, 0),
+        ({"a": "passed", "b": "skipped", KNOWN: "exit code 1"}, 2, 1),
+        ({}, 0, 1),
+        ({"a": "skipped"}, 0, 1),
+        ({"a": "exit code 1"}, 0, 1),
+        ({KNOWN: "passed"}, 0, 1),
+    ],
+)
+def test_the_exit_code(outcomes, passed_min, exit_code):
+    assert report(outcomes, passed_min) == exit_code

@@ -1,0 +1,253 @@
+"""Which functions go by value, and which globals they then see. Each test runs a real script."""
+
+import subprocess
+import sys
+from textwrap import dedent, indent
+
+import pytest
+
+from tests.support.waiting import PATIENCE_S
+
+pytestmark = pytest.mark.system
+
+TOP = """
+import functools, logging, multiprocessing, os, sys
+from balancer import Executor
+log = logging.getLogger(__name__)
+MISSING = object()
+level, model, limit, table, nested = 1, None, 10, {}, {"db": {"port": 1}}
+
+class Settings:
+    rate = 1
+    def scaled(self):
+        return self.rate * limit
+
+settings = Settings()
+settings.size = 1
+
+def prepare():
+    global level
+    level = settings.size = 7
+    table["rate"] = 3
+    nested["db"]["port"] = 2
+    Settings.rate = 4
+
+def get_level():
+    return level
+
+def has_loaded():
+    global model
+    was_missing, model = model is None, "weights"
+    return was_missing
+
+def is_default(value=MISSING):
+    return value is MISSING
+
+@functools.cache
+def fibonacci(n):
+    return n if n < 2 else fibonacci(n - 1) + fibonacci(n - 2)
+
+def cached():
+    before = fibonacci.cache_info().currsize
+    return before, fibonacci(20)
+"""
+BODY = """
+limit = 20
+context = multiprocessing.get_context(sys.argv[1])
+with Executor(1, context, initializer=prepare) as executor:
+    run = lambda function: executor.submit(function).result()
+    assert (run(get_level), run(lambda: get_level()), run(lambda: level)) == (7, 7, 7)
+    assert run(lambda: (table["rate"], nested["db"]["port"], Settings.rate)) == (3, 2, 4)
+    assert run(lambda: settings.size) == 7
+    assert [run(has_loaded), run(lambda: has_loaded()), run(lambda: model)] == [1, 0, "weights"]
+    assert [run(is_default) for _ in range(2)] == [True, True]
+    assert [run(cached) for _ in range(2)] == [(0, 6765), (21, 6765)]
+    by_name = run(Settings().scaled)
+    assert run(lambda: limit) == 20
+    assert run(Settings().scaled) == run(lambda: Settings().scaled()) == by_name
+    assert type(run(Settings)) is Settings and Settings.rate == 1
+    assert Settings.scaled.__globals__ is globals()
+
+    level, table["rate"] = 8, 9
+    assert run(lambda: (level, table["rate"])) == (8, 9)
+    def get_level():
+        return "new"
+    assert run(get_level) == "new"
+    abs = 5
+    assert run(lambda: abs) == 5
+    del abs
+    assert run(lambda: abs(-2)) == 2
+print("checked")
+"""
+GUARDED = TOP + 'if __name__ == "__main__":' + indent(BODY, "    ")
+
+
+def output_of(folder, files, *arguments, **options):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(exist_ok=True)
+        (folder / name).write_text(dedent(text))
+    options |= {"cwd": folder, "capture_output": True, "text": True, "timeout": PATIENCE_S}
+    shown = subprocess.run([sys.executable, *arguments], **options)
+    return shown.stdout + shown.stderr
+
+
+@pytest.mark.parametrize("method", ["spawn", "forkserver", "fork"])
+@pytest.mark.parametrize("script", [GUARDED, TOP + BODY], ids=["guarded", "unguarded"])
+def test_a_script(tmp_path, script, method):
+    assert output_of(tmp_path, {"job.py": script}, "job.py", method) == "checked\n"
+
+
+def test_a_prompt(tmp_path):
+    assert output_of(tmp_path, {}, "-", "spawn", input=TOP + BODY) == "checked\n"
+
+
+@pytest.mark.parametrize(
+    ("path", "module", "script"),
+    [
+        ("tool/__main__.py", "tool", GUARDED),
+        ("job.py", "job", GUARDED),
+        ("job.py", "job", TOP + BODY),
+    ],
+    ids=["package", "guarded", "unguarded"],
+)
+def test_a_module_that_runs_as_a_program(tmp_path, path, module, script):
+    assert output_of(tmp_path, {path: script}, "-m", module, "spawn") == "checked\n"
+
+
+def test_a_lambda_of_another_module_sees_what_the_initializer_set_there(tmp_path):
+    files = {
+        "prices.py": """
+            rate, fee = 1, 0
+            def set_rate(value):
+                global rate
+                rate = value
+            def price_of(amount):
+                return lambda: amount * rate + fee
+        """,
+        "job.py": """
+            import prices
+            from balancer import Executor
+            prices.fee = 1
+            with Executor(1, initializer=prices.set_rate, initargs=(5,)) as executor:
+                print(executor.submit(prices.price_of(2)).result())
+        """,
+    }
+    assert output_of(tmp_path, files, "job.py") == "11\n"
+
+
+def test_a_replacement_gets_the_same_globals_as_the_worker_before_it(tmp_path):
+    script = """
+        from balancer import Executor
+        rate = 1
+        def prepare():
+            global rate
+            rate = 2
+        with Executor(1, initializer=prepare, max_tasks_per_child=2) as executor:
+            for number in range(5):
+                print(executor.submit(lambda: rate).result(), end=" ")
+                if number == 2:
+                    rate = 3
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "2 2 2 3 3 "
+
+
+@pytest.mark.parametrize(
+    ("line", "is_guard"),
+    [
+        ("if '__main__' == __name__:", True),
+        ("if __name__ in ('__main__',) and True:", True),
+        ("is_main = __name__ == '__main__'\nif is_main:", True),
+        ("match __name__:\n  case '__main__':", True),
+        ("# if __name__ == '__main__':\nif type(1).__name__ == 'int':", False),
+    ],
+)
+def test_workers_import_only_a_script_with_a_guard(tmp_path, line, is_guard):
+    script = f"import balancer\nprint('top')\n{line}\n    balancer.Executor(1).submit(int)"
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "top\n" * (1 + is_guard)
+
+
+@pytest.mark.parametrize(
+    ("body", "advice"),
+    [
+        ("executor.submit(int).result()", "put what the script does under  if __name__"),
+        ("if __name__ == '__main__':\n executor.submit(lambda: 1).result()", "[notebook]"),
+        ("if __name__ == '__main__':\n def f(): ...\n executor.submit(f).result()", "above  if"),
+    ],
+)
+def test_without_cloudpickle_the_error_says_what_helps(tmp_path, body, advice):
+    top = "import sys\nsys.modules['cloudpickle'] = None\nfrom balancer import Executor\n"
+    top += "executor = Executor()\n"
+    assert advice in output_of(tmp_path, {"job.py": top + body}, "job.py")
+
+
+def test_joblib_imports_the_script_only_for_a_global_that_cannot_be_sent(tmp_path):
+    script = """
+        import threading, balancer.joblib_backend
+        from joblib import Parallel, delayed, parallel_config
+        lock, rate = threading.Lock(), 1
+        print("top", flush=True)
+        def get_rate():
+            return rate
+        def is_locked():
+            return lock.locked()
+        if __name__ == "__main__":
+            rate = 2
+            with parallel_config("balancer", n_jobs=2):
+                for function in (get_rate, is_locked):
+                    print(Parallel()([delayed(function)()]), flush=True)
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "top\n[2]\ntop\n[False]\n"
+
+
+def test_only_what_is_defined_below_the_guard_goes_by_value(tmp_path):
+    script = """
+        import balancer
+        rate = 1
+        def f():
+            return rate
+        try:
+            if __name__ == "__main__":
+                rate = 2
+                def g():
+                    return rate
+                with balancer.Executor(1) as executor:
+                    for f in [executor.submit(f).result(), executor.submit(g).result()]:
+                        print(f)
+        finally:
+            pass
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "1\n2\n"
+
+
+def test_a_change_after_the_initializer_counts_although_no_function_was_sent_before(tmp_path):
+    script = """
+        import balancer
+        rates = {}
+        def prepare():
+            rates["tea"] = 5
+        if __name__ == "__main__":
+            with balancer.Executor(1, initializer=prepare) as executor:
+                executor.submit(int).result()
+                rates["tea"] = 7
+                print(executor.submit(lambda: rates["tea"]).result())
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "7\n"
+
+
+def test_each_use_of_joblib_keeps_only_what_the_initializer_has_stored(tmp_path):
+    script = """
+        import balancer.joblib_backend
+        from joblib import Parallel, delayed, parallel_config
+        model, offset = None, 0
+        def prepare():
+            global offset
+            offset = 100
+        def predict():
+            global model
+            model = model or weight
+            return model + offset
+        with parallel_config("balancer", n_jobs=2, initializer=prepare):
+            for weight in (2, 3, 4):
+                print(*set(Parallel()(delayed(predict)() for _ in range(9))))
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "102\n103\n104\n"
