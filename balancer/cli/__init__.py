@@ -1,5 +1,5 @@
 """The command line: ``run_cluster.py`` and its commands."""
 
-from balancer.supported_systems import refuse_windows
+from balancer.process.supported_systems import refuse_windows
 
 refuse_windows(is_command=True)

@@ -8,13 +8,13 @@ from typing import Any, NamedTuple, NoReturn
 
 from balancer.cli import compiled_check
 from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, OPERANDS, USAGE
-from balancer.command_name import PROGRAM, PYTHON, TO_TYPE, how_to_install
 from balancer.config.checked_values import ConfigError
 from balancer.config.option_record import Option
 from balancer.config.options import OPTIONS
 from balancer.config.pools import POOL_KEYS
 from balancer.config.value_types import SWITCH
-from balancer.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, short_message
+from balancer.text.command_name import PROGRAM, PYTHON, TO_TYPE, how_to_install
+from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, short_message
 
 VERSION = "0.1.0"
 OK, FAILED, BAD_CONFIGURATION, INTERRUPTED = 0, 1, 2, 130

@@ -5,12 +5,12 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
-from balancer.bench.payload import default_payload, from_file_or_size, from_json
-from balancer.bench.schedule import CONCURRENCY_DEFAULT, Plan
 from balancer.cli.arguments import parse_command
+from balancer.cli.bench.payload import default_payload, from_file_or_size, from_json
+from balancer.cli.bench.schedule import CONCURRENCY_DEFAULT, Plan
 from balancer.config.checked_values import ConfigError
 from balancer.config.value_types import ADDRESS, COUNT, DURATION, duration
-from balancer.printable_text import quoted
+from balancer.text.printable_text import quoted
 
 RATE_MAX_PER_S = 1_000_000.0
 KILL_EVERY_MIN_S = 0.1

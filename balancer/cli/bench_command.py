@@ -8,22 +8,22 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from time import monotonic
 
-from balancer.bench.load_generator import LoadGenerator
-from balancer.bench.progress import Progress
-from balancer.bench.recorder import RunStats
-from balancer.bench.report import render
-from balancer.bench.result import Result, Run, result
-from balancer.bench.schedule import Plan, schedule_of
-from balancer.bench.worker_killer import WorkerKiller
 from balancer.cli.arguments import FAILED, INTERRUPTED, OK, fail
+from balancer.cli.bench.load_generator import LoadGenerator
+from balancer.cli.bench.progress import Progress
+from balancer.cli.bench.recorder import RunStats
+from balancer.cli.bench.report import render
+from balancer.cli.bench.result import Result, Run, result
+from balancer.cli.bench.schedule import Plan, schedule_of
+from balancer.cli.bench.worker_killer import WorkerKiller
 from balancer.cli.bench_arguments import BenchArguments, parse_bench
 from balancer.cli.cluster_commands import fail_without_cluster
 from balancer.cli.shared_options import select_cluster
-from balancer.command_name import TO_TYPE
 from balancer.config.checked_values import ConfigError
 from balancer.config.file_and_environment import read_file, read_texts
 from balancer.control.queries import NotRunning, ask
-from balancer.keys.key_file import KeyFile, KeyFileError
+from balancer.net.keys.key_file import KeyFile, KeyFileError
+from balancer.text.command_name import TO_TYPE
 
 
 def bench(argv: Sequence[str], environ: Mapping[str, str]) -> int:

@@ -6,16 +6,16 @@ from typing import TYPE_CHECKING
 from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, OK
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
-from balancer.printable_text import printable_block, printable_line, short_message
+from balancer.text.printable_text import printable_block, printable_line, short_message
 
 if TYPE_CHECKING:
-    from balancer.launcher.handler_check import CheckResult
+    from balancer.launcher.reload.handler_check import CheckResult
 
 
 def check_handlers(config: Config) -> int:
     """Import every handler in a trial process and print a line for each. Tracebacks go to
     stderr."""
-    from balancer.launcher.handler_check import check
+    from balancer.launcher.reload.handler_check import check
 
     results = check(config, _show_output)
     lines = {result.handler: _line(result) for result in results}

@@ -11,7 +11,6 @@ from balancer.cli.arguments import FAILED, INTERRUPTED, OK, fail, parse_command
 from balancer.cli.events_command import add_events_options, show_events
 from balancer.cli.shared_options import add_json, count, print_json, select_cluster
 from balancer.cli.trace_command import add_trace_options, show_traces
-from balancer.command_name import TO_TYPE
 from balancer.config.cluster import Config
 from balancer.control.discovery import hidden_directory_of, other_user_of
 from balancer.control.queries import (
@@ -22,7 +21,8 @@ from balancer.control.queries import (
     why_not_ready,
 )
 from balancer.control.status_text import render
-from balancer.printable_text import printable_line
+from balancer.text.command_name import TO_TYPE
+from balancer.text.printable_text import printable_line
 
 STOP_MARGIN_S = 15.0
 """Time that a launcher may need after its drain_timeout to end every process."""

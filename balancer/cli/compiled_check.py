@@ -12,7 +12,7 @@ from importlib.util import find_spec
 _ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 _PACKAGES = ("balancer",)
 _WHAT_TO_DO = (
-    "compile again (see balancer/docs/performance.md), or rm balancer/*.so balancer/*/*.so"
+    "compile again (see balancer/docs/performance.md), or find balancer -name '*.so' -delete"
 )
 _SHARED = "__mypyc"
 """End of the name of the module that all compiled modules share. It has no source of its own."""
@@ -20,7 +20,7 @@ _SHARED = "__mypyc"
 
 def is_used() -> bool:
     """Return True if this Python loads the compiled modules."""
-    spec = find_spec("balancer.core.queue")
+    spec = find_spec("balancer.core.requests.queue")
     return spec is not None and (spec.origin or "").endswith(tuple(EXTENSION_SUFFIXES))
 
 

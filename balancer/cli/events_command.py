@@ -9,7 +9,7 @@ from typing import Any
 from balancer.cli.arguments import OK
 from balancer.cli.shared_options import add_json, add_last
 from balancer.control.queries import follow
-from balancer.printable_text import printable_line
+from balancer.text.printable_text import printable_line
 
 LAST_EVENTS = 10
 EVENTS_MAX = 2000

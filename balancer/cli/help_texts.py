@@ -1,6 +1,6 @@
 """The list of commands, and the texts of ``--help``."""
 
-from balancer.command_name import PROGRAM
+from balancer.text.command_name import PROGRAM
 
 COMMANDS = {
     "check": "Check the configuration and import every handler, without starting anything.",

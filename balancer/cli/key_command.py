@@ -6,8 +6,8 @@ import sys
 from contextlib import suppress
 
 from balancer.cli.arguments import OK, parse_command
-from balancer.keys.curve import new_secret
-from balancer.keys.key_file import KEY_COMMAND, format_line
+from balancer.net.keys.curve import new_secret
+from balancer.net.keys.key_file import KEY_COMMAND, format_line
 
 
 def print_key(argv: list[str]) -> int:

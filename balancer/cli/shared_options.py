@@ -7,7 +7,7 @@ from typing import Any
 
 from balancer.config.cluster import load_name_and_directory
 from balancer.control.discovery import look_first_in
-from balancer.printable_text import quoted
+from balancer.text.printable_text import quoted
 
 
 def select_cluster(flags: Mapping[str, str], environ: Mapping[str, str]) -> str:

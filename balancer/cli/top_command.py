@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 
 from balancer.cli.arguments import parse_command, ways_to_install
 from balancer.cli.shared_options import select_cluster
-from balancer.command_name import TO_TYPE
 from balancer.config.checked_values import ConfigError
 from balancer.config.value_types import duration
+from balancer.text.command_name import TO_TYPE
 
 INTERVAL_MIN_S = 0.1
 INTERVAL_S = 1.0
@@ -22,7 +22,7 @@ def top(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     name = select_cluster(flags, environ)
     _refuse_without_terminal(environ)
     try:
-        from balancer.top.app import run
+        from balancer.cli.top.app import run
     except ModuleNotFoundError as error:
         if error.name != "rich":
             raise

@@ -8,7 +8,7 @@ from balancer.cli.arguments import FAILED, OK, fail
 from balancer.cli.events_command import time_of_day
 from balancer.cli.shared_options import add_json, add_last, print_json
 from balancer.control.queries import ask
-from balancer.printable_text import printable_line, quoted
+from balancer.text.printable_text import printable_line, quoted
 
 LAST_TRACES = 20
 TRACES_MAX = 100

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from balancer.supported_systems import refuse_windows
+from balancer.process.supported_systems import refuse_windows
 
 if TYPE_CHECKING:
     from balancer.client.async_client import AsyncClient

@@ -14,16 +14,16 @@ from types import TracebackType
 from typing import Any, Unpack
 
 from balancer.client.async_map import AsyncMap
-from balancer.client.asyncio_connection import AsyncCall, CallTask, LoopConnection
 from balancer.client.calls import CallOptions, Request
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S
-from balancer.client.dialer import KeyPath
+from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, LoopConnection
+from balancer.client.connection.dialer import KeyPath
 from balancer.client.map_window import WINDOW, Plan, storing
 from balancer.client.named_calls import CallableByName, SuggestsNamedCalls
 from balancer.client.streams import StreamSteps, async_pieces_of
 from balancer.client.wrong_statements import NeedsAsyncWith
 from balancer.errors import error_for
-from balancer.timeout_argument import checked_seconds
+from balancer.text.timeout_argument import checked_seconds
 from balancer.wire.reply import Reply
 
 

@@ -8,8 +8,8 @@ from itertools import islice
 from time import monotonic
 from typing import Any
 
-from balancer.client.asyncio_connection import AsyncCall
 from balancer.client.calls import Request
+from balancer.client.connection.asyncio_connection import AsyncCall
 from balancer.client.map_window import Plan
 from balancer.errors import outcome
 

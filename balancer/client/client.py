@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any, Unpack
 
 from balancer.client.calls import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
 from balancer.client.calls import Call, CallOptions, Request
-from balancer.client.dialer import KeyPath
+from balancer.client.connection.dialer import KeyPath
+from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.map_window import WINDOW, Plan, storing
 from balancer.client.named_calls import CallableByName, SuggestsNamedCalls
 from balancer.client.streams import StreamSteps, pieces_of
-from balancer.client.thread_connection import SharedConnection, Waiter
 from balancer.client.wrong_statements import NeedsWith
 from balancer.errors import error_for, outcome
-from balancer.timeout_argument import checked_seconds
+from balancer.text.timeout_argument import checked_seconds
 from balancer.wire.reply import Reply
 
 if TYPE_CHECKING:

@@ -15,9 +15,15 @@ from typing import Any, NoReturn
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, Client
 from balancer.client.key_arguments import add_key_options
 from balancer.client.reply_text import body_text, json_text, reply_details, reply_json
-from balancer.printable_text import excerpt, printable_block, printable_line, quoted, short_message
-from balancer.saved_text import check_line, lookalike_hint, read_lines
-from balancer.units import format_duration_s, parse_duration_s
+from balancer.text.printable_text import (
+    excerpt,
+    printable_block,
+    printable_line,
+    quoted,
+    short_message,
+)
+from balancer.text.saved_text import check_line, lookalike_hint, read_lines
+from balancer.text.units import format_duration_s, parse_duration_s
 from balancer.wire.reply import Reply
 
 EXIT_FAILED = 1

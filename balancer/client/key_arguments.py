@@ -39,7 +39,7 @@ def _is_key_file(path: str) -> bool:
     not connect without encryption."""
     if not os.path.isfile(path):
         return False
-    from balancer.keys.key_file import FILE_BYTES_MAX, FORMAT
+    from balancer.net.keys.key_file import FILE_BYTES_MAX, FORMAT
 
     with suppress(OSError), open(path, "rb") as file:
         return FORMAT.encode() in file.read(FILE_BYTES_MAX).replace(b"\0", b"")  # also UTF-16

@@ -8,7 +8,7 @@ import sys
 from dataclasses import asdict, replace
 from typing import Any
 
-from balancer.printable_text import printable_block
+from balancer.text.printable_text import printable_block
 from balancer.values.payloads import plain_form
 from balancer.wire.reply import Reply
 

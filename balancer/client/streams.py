@@ -12,13 +12,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from balancer.client.calls import Request
-from balancer.client.thread_connection import SharedConnection, Waiter
+from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.errors import error_for
 from balancer.wire.client_request import encode_payload
 from balancer.wire.reply import Reply
 
 if TYPE_CHECKING:
-    from balancer.client.asyncio_connection import LoopConnection
+    from balancer.client.connection.asyncio_connection import LoopConnection
 
 ID_BYTES = 8
 ONE, PIECE, END = 200, 206, 204

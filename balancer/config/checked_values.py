@@ -3,7 +3,7 @@
 from typing import Any
 
 from balancer.config.value_types import SWITCH, ValueType
-from balancer.printable_text import quoted, short_message
+from balancer.text.printable_text import quoted, short_message
 
 
 class ConfigError(ValueError):

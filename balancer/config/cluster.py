@@ -17,8 +17,8 @@ from balancer.config.web_access import check_web_access
 from balancer.config.worker_variables import Variables
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy
-from balancer.keys.key_file import read_secrets
-from balancer.units import format_duration_s
+from balancer.net.keys.key_file import read_secrets
+from balancer.text.units import format_duration_s
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,9 +9,9 @@ from balancer.config.misspelt_names import check_keys, check_variables
 from balancer.config.options import OPTIONS
 from balancer.config.pools import POOL_KEYS, read_pool
 from balancer.config.value_types import HANDLER
-from balancer.printable_text import PATH_CHARACTERS_MAX, excerpt
-from balancer.saved_text import check_line, lookalike_hint, read_lines
-from balancer.units import format_size_bytes
+from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
+from balancer.text.saved_text import check_line, lookalike_hint, read_lines
+from balancer.text.units import format_size_bytes
 
 FILE_BYTES_MAX = 4 << 20
 

@@ -6,7 +6,7 @@ from typing import Any
 from balancer.config.checked_values import ConfigError
 from balancer.config.option_record import VARIABLE_PREFIX
 from balancer.config.options import OPTIONS
-from balancer.printable_text import quoted
+from balancer.text.printable_text import quoted
 
 _VARIABLES = {option.variable for option in OPTIONS} | {"CLUSTER_HANDLERS"}
 _ALMOST = 0.8

@@ -14,7 +14,12 @@ from balancer.config.addresses import (
     read_web_address,
 )
 from balancer.config.name_formats import read_handler, read_name, read_route
-from balancer.units import format_duration_s, format_size_bytes, parse_duration_s, parse_size_bytes
+from balancer.text.units import (
+    format_duration_s,
+    format_size_bytes,
+    parse_duration_s,
+    parse_size_bytes,
+)
 
 WORKERS_MAX = 4096
 BATCH_MAX = 1024

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from balancer.config.addresses import is_loopback
 from balancer.config.checked_values import ConfigError
-from balancer.keys.token_file import read_tokens
+from balancer.net.keys.token_file import read_tokens
 
 
 def check_web_access(
@@ -26,7 +26,7 @@ def check_web_access(
         if token is not None:
             read_tokens(token)
         if tls_cert is not None and tls_key is not None:
-            from balancer.keys.certificate import Certificate  # OpenSSL takes long to load
+            from balancer.net.keys.certificate import Certificate  # OpenSSL takes long to load
 
             Certificate(tls_cert, tls_key)
     except ValueError as error:

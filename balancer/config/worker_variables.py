@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from balancer.config.checked_values import ConfigError
 from balancer.config.misspelt_names import check_keys
-from balancer.printable_text import quoted
+from balancer.text.printable_text import quoted
 
 Variables = tuple[tuple[str, str], ...]
 """The names and values of environment variables."""

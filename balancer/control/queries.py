@@ -13,7 +13,7 @@ request                                       reply
 ``restart_older``: ``worker``, ``since``;     ``done``; ``since``: an instant, with which to ask
 both may be null                              again until ``done`` is true
 ``scale``: ``pool``, ``workers``              the same
-``trace``: ``request``, or ``last`` and       ``requests``: see ``balancer.server.traces``
+``trace``: ``request``, or ``last`` and       ``requests``: see ``balancer.server.reports.traces``
 ``troubled``
 ``events``: ``last``, ``follow``              an ``event`` for each; then ``events`` with ``count``,
                                               or with ``follow`` each new ``event`` until the

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence, Set
 from typing import Any
 
-from balancer.printable_text import printable_block, printable_line
+from balancer.text.printable_text import printable_block, printable_line
 
 WHY_CHARACTERS_MAX = 80
 _COLUMNS = (

@@ -8,24 +8,24 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from balancer.core import events as ev
-from balancer.core.attempts import Attempts
-from balancer.core.cancellation import Cancellation
 from balancer.core.events import Action, Event, Reason
-from balancer.core.failover import Failover
-from balancer.core.hedging import Hedging
 from balancer.core.limits import Limits
-from balancer.core.overflow import Overflow
-from balancer.core.pool import Pool, Pools
+from balancer.core.outcomes.cancellation import Cancellation
+from balancer.core.outcomes.failover import Failover
+from balancer.core.outcomes.streams import Streams
+from balancer.core.outcomes.timeouts import Timeouts
+from balancer.core.outcomes.workers import Workers
 from balancer.core.pool_settings import NO_SETTINGS, PoolSettings
-from balancer.core.queue import Queue
-from balancer.core.request_lifecycle import Request
-from balancer.core.requests import Requests
-from balancer.core.retry_budget import RetryBudget
-from balancer.core.scheduler import Scheduler
-from balancer.core.streams import Streams
-from balancer.core.timeouts import Timeouts
+from balancer.core.pools.pool import Pool, Pools
+from balancer.core.requests.queue import Queue
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.requests import Requests
+from balancer.core.requests.retry_budget import RetryBudget
+from balancer.core.scheduling.attempts import Attempts
+from balancer.core.scheduling.hedging import Hedging
+from balancer.core.scheduling.overflow import Overflow
+from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.timers import Alarm
-from balancer.core.workers import Workers
 
 Handler = Callable[[Any, float], None]
 

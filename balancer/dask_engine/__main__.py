@@ -9,7 +9,7 @@ import warnings
 
 from balancer.dask_engine.engine import Engine
 from balancer.dask_engine.launcher_link import LauncherLink
-from balancer.parent_death import attach_to_launcher
+from balancer.process.parent_death import attach_to_launcher
 
 
 async def _run(connection: socket.socket) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 
 from balancer.control.channel import Message
 from balancer.dask_engine.agent_process import AgentProcess
-from balancer.launcher.child_process import NoProcess
+from balancer.process.child_process import NoProcess
 
 PROTOCOL = 1
 """The version of the messages between the engine and the agent."""

@@ -12,10 +12,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from balancer.control.channel import Message
-from balancer.launcher.child_process import Process
-from balancer.launcher.release_link import Release
-from balancer.launcher.worker_arguments import STOP_SIGNAL
-from balancer.launcher.worker_process import ABORT_GRACE_S
+from balancer.launcher.workers.worker_arguments import STOP_SIGNAL
+from balancer.launcher.workers.worker_process import ABORT_GRACE_S
+from balancer.process.child_process import Process
+from balancer.process.release_link import Release
 
 READ_BYTES = 1 << 20
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from balancer.dask_engine.host import Host
 from balancer.dask_engine.project_code import Version
-from balancer.launcher.worker_arguments import limit_arguments
+from balancer.launcher.workers.worker_arguments import limit_arguments
 
 _ids = count(1)
 

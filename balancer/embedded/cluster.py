@@ -19,7 +19,7 @@ from balancer.control.runtime_directory import path_of
 from balancer.embedded.function_names import check_name
 from balancer.embedded.handler_names import name_of, refuse_during_import
 from balancer.embedded.launcher_process import LauncherProcess
-from balancer.timeout_argument import checked_seconds
+from balancer.text.timeout_argument import checked_seconds
 from balancer.wire.reply import Reply
 
 if TYPE_CHECKING:

@@ -54,7 +54,7 @@ def share_script(spec: str) -> None:
 def refuse_during_import() -> None:
     """Raise UnguardedScript in a worker process that imports the script that started it. The script
     would start clusters without end."""
-    handler_import = sys.modules.get("balancer.worker.handler_import")
+    handler_import = sys.modules.get("balancer.worker.loading.handler_import")
     if handler_import is not None and handler_import.is_importing:
         raise handler_import.UnguardedScript(
             "each worker process imports this script, which would start another cluster: in a web "

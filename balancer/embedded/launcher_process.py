@@ -14,8 +14,8 @@ from typing import IO, Any
 
 from balancer.config.cluster import Config, to_json
 from balancer.errors import ClusterFailed
-from balancer.launcher.child_process import python
-from balancer.printable_text import marked_lines, printable_block
+from balancer.process.child_process import python
+from balancer.text.printable_text import marked_lines, printable_block
 
 LOG = logging.getLogger("balancer")
 KILL_GRACE_S = 5.0

@@ -14,10 +14,10 @@ from balancer.client.streams import StreamSteps
 from balancer.config.cluster import Config
 from balancer.config.pools import with_reported_routes
 from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater, WorkerReply
-from balancer.core.later_retries import FIRST_DELAY_S
-from balancer.core.pool import Pools
-from balancer.core.requests import explain_empty_result
-from balancer.core.routes import Routes
+from balancer.core.outcomes.later_retries import FIRST_DELAY_S
+from balancer.core.pools.pool import Pools
+from balancer.core.pools.routes import Routes
+from balancer.core.requests.requests import explain_empty_result
 from balancer.embedded.handler_names import share_script
 from balancer.values.payloads import unpack_typed
 from balancer.wire import reply_encoding, worker_messages

@@ -4,6 +4,6 @@ Its thread (``manager.py``) does what ``core/executor_pool.py`` decides. There i
 balancer process: each worker is connected to that thread by sockets without an address.
 """
 
-from balancer.supported_systems import refuse_windows
+from balancer.process.supported_systems import refuse_windows
 
 refuse_windows()

@@ -18,9 +18,9 @@ from time import monotonic
 from typing import Any, Never, ParamSpec, TypeVar
 
 from balancer.config.worker_count import thread_limits, usable_cpus
-from balancer.descriptor_limit import raise_descriptor_limit
 from balancer.executor.call_future import CallFuture
-from balancer.timeout_argument import checked_seconds
+from balancer.process.descriptor_limit import raise_descriptor_limit
+from balancer.text.timeout_argument import checked_seconds
 
 P = ParamSpec("P")
 T = TypeVar("T")

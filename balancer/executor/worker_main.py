@@ -22,10 +22,10 @@ from time import sleep
 from traceback import format_exception
 from typing import Any
 
-from balancer import parent_death
 from balancer.executor import worker_globals
 from balancer.executor.channel import Channel, Message
 from balancer.executor.pickling import Reducers, Sender, loads
+from balancer.process import parent_death
 from balancer.worker.exception_text import describe
 
 TICKET = struct.Struct("q")

@@ -17,7 +17,7 @@ from balancer.executor.call_sender import CallSender, how_to_import_main
 from balancer.executor.channel import NO_SIGPIPE, SMALL_BYTES, Channel, Message
 from balancer.executor.pickling import Deferred, Reducers
 from balancer.executor.worker_main import DUMP_SIGNAL, TICKET
-from balancer.process_state import descendants, exit_cause, is_frozen
+from balancer.process.process_state import descendants, exit_cause, is_frozen
 
 
 class Start(NamedTuple):

@@ -2,10 +2,10 @@
 
 import os
 
-from balancer.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.event_loop import Alarm
 from balancer.launcher.service_manager import notify_ready, take_notify_address
+from balancer.process.descriptor_limit import raise_descriptor_limit, shortage_warning
+from balancer.process.event_loop import Alarm
 
 QUIET_START_S = 2.0
 """The log is held back for this long, unless a worker gets ready or a traceback is logged. A start

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from balancer.config.cluster import Config
 from balancer.control.channel import Message
 from balancer.control.runtime_directory import RuntimeDirectory
-from balancer.launcher.endpoint_lists import EndpointLists
-from balancer.launcher.event_loop import Loop
 from balancer.launcher.log import Console
-from balancer.launcher.release_link import Release, ReleaseLink
+from balancer.launcher.services.endpoint_lists import EndpointLists
+from balancer.process.event_loop import Loop
+from balancer.process.release_link import Release, ReleaseLink
 
 POOL_FAILED, BAD_CONFIGURATION, CANNOT_BIND = 1, 2, 3
 """Exit codes of a cluster that has failed."""

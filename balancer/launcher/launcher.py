@@ -12,33 +12,33 @@ import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from balancer.command_name import PROGRAM
 from balancer.config.cluster import Config
 from balancer.control.channel import Message
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.announcements import Announcements
-from balancer.launcher.balancer_process import BalancerProcess
-from balancer.launcher.config_reload import Reload
+from balancer.launcher.commands.control_server import ControlServer
+from balancer.launcher.commands.worker_commands import CommandRefused, Operations
 from balancer.launcher.context import (
     BAD_CONFIGURATION,
     CANNOT_BIND,
     POOL_FAILED,
     LauncherContext,
 )
-from balancer.launcher.control_server import ControlServer
-from balancer.launcher.curve_process import CurveProcess
-from balancer.launcher.dashboard_process import DashboardProcess
-from balancer.launcher.dask_process import DaskProcess
-from balancer.launcher.dns_process import DnsProcess
-from balancer.launcher.event_loop import Loop
-from balancer.launcher.http_process import HttpProcess
 from balancer.launcher.log import Console, as_json
+from balancer.launcher.reload.config_reload import Reload
+from balancer.launcher.reload.source_watcher import missing_package
+from balancer.launcher.services.balancer_process import BalancerProcess
+from balancer.launcher.services.curve_process import CurveProcess
+from balancer.launcher.services.dashboard_process import DashboardProcess
+from balancer.launcher.services.dask_process import DaskProcess
+from balancer.launcher.services.dns_process import DnsProcess
+from balancer.launcher.services.http_process import HttpProcess
 from balancer.launcher.shutdown import Shutdown
-from balancer.launcher.source_watcher import missing_package
 from balancer.launcher.terminal import Terminal
-from balancer.launcher.worker_commands import CommandRefused, Operations
-from balancer.launcher.worker_supervisor import WorkerSupervisor
-from balancer.printable_text import printable_line
+from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.process.event_loop import Loop
+from balancer.text.command_name import PROGRAM
+from balancer.text.printable_text import printable_line
 
 
 def run(

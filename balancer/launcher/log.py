@@ -10,10 +10,10 @@ import time
 from datetime import UTC, datetime
 from typing import Any
 
-from balancer.launcher.event_feed import Feed
+from balancer.launcher.commands.event_feed import Feed
 from balancer.launcher.log_buffer import LogBuffer
-from balancer.parent_death import own_descriptors
-from balancer.printable_text import marked_lines, printable_block, printable_line
+from balancer.process.parent_death import own_descriptors
+from balancer.text.printable_text import marked_lines, printable_block, printable_line
 
 LINE_CHARACTERS_MAX = 8192
 _WHY_DROPPED = "the buffer was full; print less, or read the log faster"

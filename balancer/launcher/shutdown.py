@@ -1,11 +1,11 @@
 """Shut down the cluster: drain it, shorten the drain, or kill it; on request or after a failure."""
 
 from balancer.config.cluster import Config
-from balancer.launcher.balancer_process import BalancerProcess
-from balancer.launcher.config_reload import Reload
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.event_loop import Alarm
-from balancer.launcher.worker_supervisor import WorkerSupervisor
+from balancer.launcher.reload.config_reload import Reload
+from balancer.launcher.services.balancer_process import BalancerProcess
+from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.process.event_loop import Alarm
 
 SECOND_STOP_S = 3.0
 """Time that requests get after a second Ctrl-C. The third one kills everything."""

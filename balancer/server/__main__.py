@@ -8,9 +8,9 @@ import socket
 import sys
 
 from balancer.config.cluster import from_json
-from balancer.memory_allocator import keep_freed_memory
-from balancer.parent_death import attach_to_launcher
-from balancer.server.listener import CannotBind
+from balancer.net.listener import CannotBind
+from balancer.process.memory_allocator import keep_freed_memory
+from balancer.process.parent_death import attach_to_launcher
 from balancer.server.loop import LauncherGone, Server
 
 EXIT_CANNOT_BIND = 3

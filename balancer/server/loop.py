@@ -28,14 +28,14 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from balancer.descriptor_limit import raise_descriptor_limit
-from balancer.server import log_messages
-from balancer.server.endpoint_slots import EndpointSlots
-from balancer.server.listener import CannotBind, descriptors_for_clients
-from balancer.server.log_messages import LogMessage
-from balancer.server.monitoring import Monitoring
+from balancer.net.listener import CannotBind, descriptors_for_clients
+from balancer.process.descriptor_limit import raise_descriptor_limit
+from balancer.server.links.endpoint_slots import EndpointSlots
+from balancer.server.links.worker_link import ASKED_FOR_REPLACEMENT
+from balancer.server.reports import log_messages
+from balancer.server.reports.log_messages import LogMessage
+from balancer.server.reports.monitoring import Monitoring
 from balancer.server.transport import Transport
-from balancer.server.worker_link import ASKED_FOR_REPLACEMENT
 
 SOCKETS_MAX = 64 + 2 * 3 * WORKERS_MAX
 """Most ZeroMQ sockets at a time. Each worker needs three: a REQ, its monitor, and the other end of

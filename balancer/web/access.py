@@ -10,8 +10,8 @@ from hashlib import sha256
 from time import monotonic
 
 from balancer.control.channel import Message, encode_message
-from balancer.keys.certificate import Certificate
-from balancer.keys.token_file import read_tokens
+from balancer.net.keys.certificate import Certificate
+from balancer.net.keys.token_file import read_tokens
 
 LOG_INTERVAL_S = 60.0
 REREAD_INTERVAL_S = 0.25

@@ -12,9 +12,9 @@ import socket
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from balancer.command_name import how_to_install
 from balancer.control.channel import Message, encode_message
-from balancer.parent_death import attach_to_launcher
+from balancer.process.parent_death import attach_to_launcher
+from balancer.text.command_name import how_to_install
 from balancer.web.access import Access
 from balancer.web.address import Address, known_hosts, receive_listener
 

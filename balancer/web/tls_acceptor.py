@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 
-from balancer.keys.certificate import Certificate
+from balancer.net.keys.certificate import Certificate
 from balancer.web.access import WarningLog
 
 HANDSHAKES_MAX = 256

@@ -24,19 +24,19 @@ from typing import NoReturn
 
 import zmq
 
-from balancer import parent_death
-from balancer.memory_allocator import keep_freed_memory
-from balancer.printable_text import quoted, short_message
-from balancer.units import parse_size_bytes
+from balancer.process import parent_death
+from balancer.process.memory_allocator import keep_freed_memory
+from balancer.text.printable_text import quoted, short_message
+from balancer.text.units import parse_size_bytes
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
 from balancer.worker.handler import Handler, current_request, load
-from balancer.worker.handler_import import UnguardedScript, UnknownHandler, import_handler
-from balancer.worker.inbox import Inbox, Poll
-from balancer.worker.project_modules import HiddenModule, install
+from balancer.worker.loading.handler_import import UnguardedScript, UnknownHandler, import_handler
+from balancer.worker.loading.project_modules import HiddenModule, install
 from balancer.worker.recycling import RecycleLimits
-from balancer.worker.rep_socket import RepSocket
 from balancer.worker.request_loop import serve
+from balancer.worker.sockets.inbox import Inbox, Poll
+from balancer.worker.sockets.rep_socket import RepSocket
 from balancer.worker.stop_signal import StopSignal, set_signal_handler
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
@@ -116,8 +116,9 @@ def main() -> int:
 
 def _become_supervisor(options: argparse.Namespace) -> None:
     """Replace this process, so that the supervisor keeps neither libzmq nor our modules loaded."""
-    runner = os.path.join(os.path.dirname(parent_death.__file__), "launcher", "run_module.py")
-    supervisor = [sys.executable, "-P", runner, "balancer.remote_worker", json.dumps(vars(options))]
+    runner = os.path.join(os.path.dirname(parent_death.__file__), "run_module.py")
+    module = "balancer.remote.supervisor"
+    supervisor = [sys.executable, "-P", runner, module, json.dumps(vars(options))]
     os.execv(sys.executable, [*supervisor, sys.executable, *sys.orig_argv[1:]])
 
 
@@ -163,9 +164,9 @@ def _run(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> i
 
 
 def _run_with_key(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> int:
-    from balancer.keys.key_file import KeyFileError  # Most workers have no key.
-    from balancer.keys.self_test import Unprotected
-    from balancer.worker.keyed_server import KeyedServer
+    from balancer.net.keys.key_file import KeyFileError  # Most workers have no key.
+    from balancer.net.keys.self_test import Unprotected
+    from balancer.worker.sockets.keyed_server import KeyedServer
 
     with (
         zmq.Context() as context,
@@ -298,7 +299,7 @@ def _address_problem(text: str, key: str | None) -> str:
         return "" if is_valid else "is not tcp://HOST:PORT, which --key needs"
     if re.fullmatch(r"ipc://.+|tcp://(127\.[0-9.]+|localhost|\[::1\]):([0-9]+|\*)", text):
         return ""
-    from balancer.keys.key_file import KEY_COMMAND
+    from balancer.net.keys.key_file import KEY_COMMAND
 
     return (
         "is neither ipc://PATH nor tcp://127.0.0.1:PORT (workers listen locally without a key); "

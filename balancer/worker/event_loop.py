@@ -15,7 +15,7 @@ from functools import cache
 from inspect import isawaitable
 from typing import Any
 
-from balancer.printable_text import printable_line
+from balancer.text.printable_text import printable_line
 from balancer.worker.exception_text import describe
 
 

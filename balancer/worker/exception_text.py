@@ -76,7 +76,7 @@ _OUR_MODULES = {
     "balancer.worker.__main__",
     "balancer.worker.event_loop",
     "balancer.worker.responses",
-    "balancer.worker.handler_import",
+    "balancer.worker.loading.handler_import",
     "balancer.worker.handler",
     "balancer.worker.request_loop",
     "balancer.worker.result_packing",

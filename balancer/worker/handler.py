@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from balancer.handler_exceptions import BadRequest as BadRequest
 from balancer.handler_exceptions import Decline as Decline
 from balancer.handler_exceptions import Retry as Retry
-from balancer.printable_text import printable_line
+from balancer.text.printable_text import printable_line
 from balancer.worker.exception_text import ERROR_CHARS_MAX, describe
-from balancer.worker.handler_import import import_handler, routes_of, takes_batches
-from balancer.worker.return_statements import (
+from balancer.worker.loading.handler_import import import_handler, routes_of, takes_batches
+from balancer.worker.loading.return_statements import (
     is_async,
     never_returns_a_value,
     yields,

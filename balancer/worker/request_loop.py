@@ -25,7 +25,6 @@ from balancer.wire.encoding import LARGE_BYTES, unpack
 from balancer.wire.stream_frames import frame_of, pack_one
 from balancer.worker import fork_guard
 from balancer.worker.handler import Current, Handler, current_request
-from balancer.worker.inbox import Inbox
 from balancer.worker.recycling import RecycleLimits, requests_in
 from balancer.worker.responses import (
     TEXTS,
@@ -38,6 +37,7 @@ from balancer.worker.responses import (
     reply_to_too_large,
     reply_to_unpackable,
 )
+from balancer.worker.sockets.inbox import Inbox
 
 
 def serve(

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from balancer.printable_text import printable_block, printable_line
+from balancer.text.printable_text import printable_block, printable_line
 from balancer.values.payloads import unpack_value
 from balancer.values.unsendable import Unsendable
 from balancer.wire import encoding, worker_messages

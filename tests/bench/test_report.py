@@ -5,12 +5,12 @@ from typing import Any
 
 import pytest
 
-from balancer.bench.number_format import bar, duration, heights, number
-from balancer.bench.progress import progress_line
-from balancer.bench.recorder import RunStats
-from balancer.bench.report import render
-from balancer.bench.result import Run, result
-from balancer.bench.schedule import OpenLoop, Plan, schedule_of
+from balancer.cli.bench.progress import progress_line
+from balancer.cli.bench.recorder import RunStats
+from balancer.cli.bench.report import render
+from balancer.cli.bench.result import Run, result
+from balancer.cli.bench.schedule import OpenLoop, Plan, schedule_of
+from balancer.text.number_format import bar, duration, heights, number
 from balancer.wire.reply import Reply, Try
 
 KEYS = """

@@ -2,7 +2,7 @@
 
 import math
 
-from balancer.bench.schedule import BURST_MAX, ClosedLoop, OpenLoop, Plan, schedule_of
+from balancer.cli.bench.schedule import BURST_MAX, ClosedLoop, OpenLoop, Plan, schedule_of
 
 
 def test_a_closed_loop_fills_up_what_has_ended() -> None:

@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
 from tests.benchmarks.onlookers import onlookers
 from tests.benchmarks.plans import Outcome, Plan
 from tests.benchmarks.processes import Peer, PeerFailed, deadline, peer

@@ -10,8 +10,8 @@ from typing import Any
 import msgpack
 import zmq
 
-from balancer.keys.curve import protect_client
-from balancer.keys.key_file import read_secrets
+from balancer.net.keys.curve import protect_client
+from balancer.net.keys.key_file import read_secrets
 from tests.benchmarks.load import ANSWER_TIMEOUT_S, Tally, serve_plans
 from tests.benchmarks.plans import Plan
 from tests.benchmarks.processes import die_with

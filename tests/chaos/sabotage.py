@@ -38,8 +38,8 @@ _HURRY = Edit("tests/chaos/run.py", "\nGOODS = 1000\n", "\nGOODS = 200\n")
 """What is to be found is found before the last good requests, or by a few of them."""
 _IMPATIENT = Edit("tests/chaos/run.py", "HEAL_TIMEOUT_S = 15.0", "HEAL_TIMEOUT_S = 4.0")
 _JOBS = "tests/chaos/jobs.py"
-_FAILOVER = "balancer/core/failover.py"
-_FRONTEND = "balancer/server/frontend.py"
+_FAILOVER = "balancer/core/outcomes/failover.py"
+_FRONTEND = "balancer/server/clients/frontend.py"
 
 SABOTAGES: dict[str, Sabotage] = {
     "two-replies": Sabotage(
@@ -94,7 +94,7 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit("tests/chaos/request_kinds.py", "0.005, dice.random() < 0.3", "0.005, True"),
             Edit(
-                "balancer/core/request_lifecycle.py",
+                "balancer/core/requests/request_lifecycle.py",
                 "self.once and why not in SAFE_FOR_ONCE",
                 "False",
             ),
@@ -130,7 +130,7 @@ SABOTAGES: dict[str, Sabotage] = {
         "empty",
         (
             Edit(
-                "balancer/core/requests.py",
+                "balancer/core/requests/requests.py",
                 "        deadline = now + timeout_s\n",
                 "        deadline = now + timeout_s + 2.0\n",
             ),
@@ -187,14 +187,14 @@ SABOTAGES: dict[str, Sabotage] = {
     "never-restarted": Sabotage(
         "C11",
         "kill",
-        (Edit("balancer/launcher/restart_policy.py", "return 0.0", "return 3600.0"), _IMPATIENT),
+        (Edit("balancer/process/restart_policy.py", "return 0.0", "return 3600.0"), _IMPATIENT),
     ),
     "never-dialed-again": Sabotage(
         "C11",
         "kill",
         (
             Edit(
-                "balancer/launcher/worker_slot.py",
+                "balancer/launcher/workers/worker_slot.py",
                 "(self.pool, process.routes)\n        self.processes.connect(process)\n",
                 "(self.pool, process.routes)\n"
                 "        if not self.death_record.restarts or self.name[-1] != '1':\n"

@@ -20,12 +20,12 @@ from balancer.cli import cluster_commands
 from balancer.cli.arguments import VERSION
 from balancer.cli.cluster_commands import not_running, show_status, stop
 from balancer.cli.main import main
-from balancer.command_name import TO_TYPE
 from balancer.config.cluster import Config
 from balancer.config.options import OPTIONS
 from balancer.control import runtime_directory
 from balancer.control.channel import listen
 from balancer.control.runtime_directory import RuntimeDirectory
+from balancer.text.command_name import TO_TYPE
 from tests.control.test_status_text import status, worker
 from tests.support.cluster import command_here
 from tests.support.processes import PROJECT

@@ -15,7 +15,7 @@ from tests.support.cluster import command_here
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
-SOURCE = "balancer/core/queue.py"
+SOURCE = "balancer/core/requests/queue.py"
 
 
 @pytest.fixture
@@ -58,7 +58,7 @@ def test_what_has_changed_since_is_not_started(copy: Path, words: tuple[str, ...
     assert done.stderr == (
         f"run_cluster.py: error: {SOURCE} has changed since it was compiled: "
         "compile again (see balancer/docs/performance.md), "
-        "or rm balancer/*.so balancer/*/*.so\n"
+        "or find balancer -name '*.so' -delete\n"
     )
 
 
@@ -78,12 +78,12 @@ def test_what_another_python_compiled_or_all_have_in_common_is_nobodys_concern(c
 
 
 def test_a_changed_worker_is_found_out_too(copy: Path) -> None:
-    source = copy / "balancer" / "worker" / "inbox.py"
-    source.parent.mkdir()
+    source = copy / "balancer" / "worker" / "sockets" / "inbox.py"
+    source.parent.mkdir(parents=True)
     source.touch()
     source.with_suffix(".so").touch()
     change(source)
-    assert compiled_check.complaint().startswith("balancer/worker/inbox.py has changed")
+    assert compiled_check.complaint().startswith("balancer/worker/sockets/inbox.py has changed")
 
 
 def test_where_it_was_installed_nobody_changes_anything(copy: Path) -> None:

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from balancer.client import thread_connection
+from balancer.client.connection import thread_connection
 from tests.support.waiting import NEVER_S
 
 

@@ -14,9 +14,10 @@ from typing import Any
 
 import pytest
 
-from balancer.client import Client, calls, thread_connection
-from balancer.client.reconnect_policy import LOSSES_MAX
-from balancer.client.thread_connection import SLEEP_MAX_S, Waiter
+from balancer.client import Client, calls
+from balancer.client.connection import thread_connection
+from balancer.client.connection.reconnect_policy import LOSSES_MAX
+from balancer.client.connection.thread_connection import SLEEP_MAX_S, Waiter
 from balancer.core.events import FailedTry, Reason, Why
 from balancer.errors import (
     ClusterError,

@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 import zmq
 
-from balancer.client.dealer import Dealer
+from balancer.client.connection.dealer import Dealer
 from tests.client.alarms import Interrupted
 from tests.support.waiting import wait_until
 

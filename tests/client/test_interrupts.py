@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from balancer.client import Client, reconnect_policy
+from balancer.client import Client
+from balancer.client.connection import reconnect_policy
 from balancer.client.interruptible_lock import InterruptibleLock
 from tests.client.alarms import (
     CtrlC,

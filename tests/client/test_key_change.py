@@ -4,8 +4,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from balancer.client import Client, dialer
-from balancer.keys.curve import new_secret
+from balancer.client import Client
+from balancer.client.connection import dialer
+from balancer.net.keys.curve import new_secret
 from tests.curve_gateway.conftest import LONG_LIMITS
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster

@@ -10,9 +10,9 @@ import pytest
 
 import balancer
 from balancer.client import AsyncClient, Client
-from balancer.client.connection import Connection
+from balancer.client.connection.connection import Connection
 from balancer.errors import KeyRefused
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
 from tests.client.test_command_arguments import run
 from tests.client.test_connection import advance_until, reply_at_the_deadline, submit
 from tests.curve_gateway.conftest import keyed_cluster

@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 import pytest
 
 from balancer.client import Client
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
 from tests.curve_gateway.conftest import LONG_LIMITS
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from balancer.bench import schedule, worker_killer
+from balancer.cli.bench import schedule, worker_killer
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import running

@@ -16,7 +16,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
 
-MODULE = "balancer.dashboard"
+MODULE = "balancer.web.dashboard"
 
 
 @pytest.fixture

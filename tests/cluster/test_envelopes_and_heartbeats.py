@@ -7,10 +7,10 @@ import pytest
 import zmq
 from msgpack import packb, unpackb
 
-from balancer.server.client_heartbeats import ClientHeartbeats
-from balancer.wire.zmtp_client import encode_message
-from balancer.wire.zmtp_handshake import Peer
-from balancer.wire.zmtp_heads import encode_command
+from balancer.server.clients.client_heartbeats import ClientHeartbeats
+from balancer.wire.zmtp.zmtp_client import encode_message
+from balancer.wire.zmtp.zmtp_handshake import Peer
+from balancer.wire.zmtp.zmtp_heads import encode_command
 from tests.server.dealer import GREETING, READY
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster

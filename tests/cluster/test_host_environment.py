@@ -7,7 +7,7 @@ import pytest
 
 import balancer
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory, control_path, path_of
-from balancer.descriptor_limit import DESCRIPTORS_MAX
+from balancer.process.descriptor_limit import DESCRIPTORS_MAX
 from tests.cluster.steps import WORK
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here

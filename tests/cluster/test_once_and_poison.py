@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from balancer.client import Client
-from balancer.launcher.restart_policy import FAILED_STARTS_MAX
+from balancer.process.restart_policy import FAILED_STARTS_MAX
 from tests.cluster.steps import WORK, paused, wait_for_queue, wait_until_all
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster

@@ -2,7 +2,7 @@
 
 import sys
 
-from balancer.launcher.release_link import ReleaseLink
+from balancer.process.release_link import ReleaseLink
 from tests.support.cluster import command_here
 
 

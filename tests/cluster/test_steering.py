@@ -11,7 +11,7 @@ import pytest
 
 from balancer import Client
 from balancer.control.queries import ask
-from balancer.printable_text import quoted
+from balancer.text.printable_text import quoted
 from tests.chaos.processes import children_of
 from tests.support.clients import Record, asker
 from tests.support.cluster import Cluster, command_here

@@ -33,7 +33,7 @@ NO_HEARTBEAT_TIMEOUT = """
 import sys
 
 if "balancer.server" in sys.orig_argv:
-    from balancer.server import worker_socket
+    from balancer.server.links import worker_socket
 
     worker_socket.HEARTBEAT_TIMEOUT_MS = 600_000
 """

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from balancer.command_name import TO_TYPE
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, from_json, load, load_name_and_directory, to_json
 from balancer.config.option_record import Option
@@ -14,7 +13,8 @@ from balancer.config.pools import Pool
 from balancer.config.print_config import to_toml
 from balancer.config.worker_count import usable_cpus
 from balancer.core.limits import Limits
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
+from balancer.text.command_name import TO_TYPE
 from tests.keys.files import write_keys
 
 JOB = "jobs:resize"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.core.batch_budget import ServiceTime
+from balancer.core.pools.batch_budget import ServiceTime
 
 
 def test_before_the_first_reply_one_request_fits() -> None:

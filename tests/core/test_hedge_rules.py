@@ -2,8 +2,8 @@
 
 import pytest
 
-from balancer.core.hedge_rules import BURST, SAMPLES, UPDATE_EVERY, HedgeRules
 from balancer.core.limits import HEDGE_P95
+from balancer.core.pools.hedge_rules import BURST, SAMPLES, UPDATE_EVERY, HedgeRules
 from balancer.core.timers import Deadlines
 
 

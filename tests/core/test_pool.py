@@ -5,8 +5,8 @@ from collections.abc import Callable
 import pytest
 
 from balancer.core.events import Event, SlotAdded, WorkerId
-from balancer.core.pool import Member, Pools
-from balancer.core.worker_states import WORKER_TRANSITIONS, Signal, State
+from balancer.core.pools.pool import Member, Pools
+from balancer.core.pools.worker_states import WORKER_TRANSITIONS, Signal, State
 from tests.core.story import (
     Story,
     answer,

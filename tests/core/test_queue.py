@@ -1,7 +1,7 @@
 """Waiting: the order, the bounds, and how long."""
 
-from balancer.core.queue import Queue
-from balancer.core.request_lifecycle import Request
+from balancer.core.requests.queue import Queue
+from balancer.core.requests.request_lifecycle import Request
 from tests.core.story import Story, answer, comes_up, dies, empty, leaves, request, undelivered
 
 

@@ -5,8 +5,8 @@ from collections.abc import Callable
 import pytest
 
 from balancer.core.events import Event, RequestId, Why, WorkerId
-from balancer.core.request_lifecycle import Request
-from balancer.core.request_phases import TRANSITIONS, Phase, Signal
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.request_phases import TRANSITIONS, Phase, Signal
 from tests.core.story import (
     Story,
     answer,

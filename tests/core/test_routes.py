@@ -7,10 +7,10 @@ import pytest
 
 from balancer.core.events import Reconfigured, SlotAdded, SlotRetired
 from balancer.core.limits import Limits
-from balancer.core.pool import Pools
 from balancer.core.pool_settings import PoolSettings
-from balancer.core.routes import ROUTES_KEPT_MAX, Routes
-from balancer.core.session_affinity import Affinity
+from balancer.core.pools.pool import Pools
+from balancer.core.pools.routes import ROUTES_KEPT_MAX, Routes
+from balancer.core.pools.session_affinity import Affinity
 from tests.core.story import Story, answer, comes_up, dies, empty, request
 
 

@@ -7,7 +7,7 @@ import pytest
 from balancer.core.events import Batching, Reconfigured, Sticky
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import PoolSettings
-from balancer.core.session_affinity import Affinity, own_order
+from balancer.core.pools.session_affinity import Affinity, own_order
 from tests.core.story import Story, answer, comes_up, dies, empty, garbled, leaves, request
 
 KEYS = [Affinity(f"user-{number}", may_wait=True).key_hash for number in range(10_000)]

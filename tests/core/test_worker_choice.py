@@ -4,11 +4,11 @@ import pytest
 
 from balancer.core.events import Batching, Outcome, Reconfigured, SlotAdded
 from balancer.core.limits import Limits
-from balancer.core.pool import Member, Pool
 from balancer.core.pool_settings import Policy, PoolSettings
-from balancer.core.request_lifecycle import Request
-from balancer.core.retry_budget import RetryBudget
-from balancer.core.worker_choice import AwaitWorker, GiveUp, choose
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.retry_budget import RetryBudget
+from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
 from tests.core.story import (
     POOL,
     Story,

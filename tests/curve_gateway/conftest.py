@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import pytest
 import zmq
 
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster
 from tests.support.waiting import PATIENCE_S

@@ -4,7 +4,7 @@ import socket
 from contextlib import closing, suppress
 from selectors import DefaultSelector
 
-from balancer.curve_gateway.byte_stream import ByteStream
+from balancer.net.byte_stream import ByteStream
 from tests.support.waiting import PATIENCE_S
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
 from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys
 from tests.support.proxy import Proxy

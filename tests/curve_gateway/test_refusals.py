@@ -6,9 +6,9 @@ from contextlib import ExitStack, suppress
 import pytest
 import zmq
 
-from balancer.curve_gateway.gateway import HANDSHAKES_MAX
-from balancer.keys.curve import new_secret
-from balancer.wire.curve_handshake import GREETING
+from balancer.net.keys.curve import new_secret
+from balancer.remote.gateway.gateway import HANDSHAKES_MAX
+from balancer.wire.zmtp.curve_handshake import GREETING
 from tests.curve_gateway.conftest import keyed_cluster
 from tests.curve_gateway.jobs import is_served, receive, send
 from tests.keys.files import write_keys

@@ -8,10 +8,10 @@ from unittest.mock import Mock
 import pytest
 import zmq
 
-from balancer.curve_gateway.curve_router import GatewayContext
-from balancer.curve_gateway.tunnel import Tunnel
-from balancer.launcher.event_loop import Loop
-from balancer.wire.zmtp_client import OPENING, encode_message, encode_opening
+from balancer.process.event_loop import Loop
+from balancer.remote.gateway.curve_router import GatewayContext
+from balancer.remote.gateway.tunnel import Tunnel
+from balancer.wire.zmtp.zmtp_client import OPENING, encode_message, encode_opening
 from tests.support.waiting import PATIENCE_S, wait_until
 
 MESSAGE_BYTES_MAX = 100

@@ -12,8 +12,8 @@ from tests.support.http import HttpClient
 from tests.support.processes import PROJECT
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-POLL_INTERVAL = "balancer.dashboard.cluster_watcher.POLL_INTERVAL_S"
-REPLY_TIMEOUT = "balancer.dashboard.cluster_watcher.REPLY_TIMEOUT_S"
+POLL_INTERVAL = "balancer.web.dashboard.cluster_watcher.POLL_INTERVAL_S"
+REPLY_TIMEOUT = "balancer.web.dashboard.cluster_watcher.REPLY_TIMEOUT_S"
 REQUEST_TIMEOUT = "balancer.web.connection_limits.LimitedProtocol.request_timeout_s"
 READER_TIMEOUT = "balancer.web.connection_limits.LimitedProtocol.stalled_reader_timeout_s"
 CONSTANTS = {
@@ -21,8 +21,8 @@ CONSTANTS = {
     REPLY_TIMEOUT: NEVER_S,
     REQUEST_TIMEOUT: NEVER_S,
     READER_TIMEOUT: NEVER_S,
-    "balancer.dashboard.cluster_watcher.ACTION_TIMEOUT_S": NEVER_S,
-    "balancer.dashboard.recent_history.FRESH_S": NEVER_S,
+    "balancer.web.dashboard.cluster_watcher.ACTION_TIMEOUT_S": NEVER_S,
+    "balancer.web.dashboard.recent_history.FRESH_S": NEVER_S,
 }
 """The dashboard of a test polls often, and no timeout ends unless the test shortens it."""
 
@@ -40,7 +40,7 @@ class Dashboard(HttpClient):
         self.url = f"http://{self.host}/"
         self._configuration = {"op": "configure", "name": cluster, "token": token, "hosts": []}
         self._configuration |= more
-        self._module = ["balancer.dashboard"]
+        self._module = ["balancer.web.dashboard"]
         if constants is not None:
             self._module = ["tests.dashboard.with_constants", json.dumps(CONSTANTS | constants)]
 

@@ -15,12 +15,12 @@ from prometheus_client.openmetrics.parser import (
 )
 from prometheus_client.parser import text_string_to_metric_families
 
-from balancer.core.worker_states import State
-from balancer.dashboard.metric_values import REASONS, STATES
-from balancer.dashboard.metrics import METRICS, StatusCollector, documentation_table
-from balancer.dashboard.public_fields import public_status
-from balancer.histogram import Histogram
-from balancer.launcher.restart_policy import RestartCause
+from balancer.control.histogram import Histogram
+from balancer.core.pools.worker_states import State
+from balancer.process.restart_policy import RestartCause
+from balancer.web.dashboard.metric_values import REASONS, STATES
+from balancer.web.dashboard.metrics import METRICS, StatusCollector, documentation_table
+from balancer.web.dashboard.public_fields import public_status
 from tests.control.fake_cluster import pool, status, worker
 from tests.support.processes import PROJECT
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from balancer.dashboard.recent_history import RecentHistory
+from balancer.web.dashboard.recent_history import RecentHistory
 from tests.control.fake_cluster import status, worker
 
 

@@ -5,8 +5,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from balancer.dashboard.cluster_watcher import POLL_INTERVAL_MIN_S
-from balancer.dashboard.event_stream import VIEWERS_MAX
+from balancer.web.dashboard.cluster_watcher import POLL_INTERVAL_MIN_S
+from balancer.web.dashboard.event_stream import VIEWERS_MAX
 from tests.control.fake_cluster import FakeCluster, event, worker
 from tests.dashboard.running import POLL_INTERVAL, Dashboard, Reader
 from tests.support.waiting import NEVER_S, wait_until

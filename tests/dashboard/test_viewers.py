@@ -2,7 +2,7 @@
 
 import asyncio
 
-from balancer.dashboard.event_stream import BACKLOG_MAX, Viewers, encode
+from balancer.web.dashboard.event_stream import BACKLOG_MAX, Viewers, encode
 
 
 def test_whoever_reads_too_slowly_is_dropped_alone():

@@ -11,4 +11,4 @@ if __name__ == "__main__":
         owner = pkgutil.resolve_name(path)
         assert hasattr(owner, attribute), name
         setattr(owner, attribute, value)
-    runpy.run_module("balancer.dashboard", run_name="__main__")
+    runpy.run_module("balancer.web.dashboard", run_name="__main__")

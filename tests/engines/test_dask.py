@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from balancer.dask_engine.project_code import CODE_BYTES_MAX
-from balancer.keys.key_file import create_key_file, read_secrets
+from balancer.net.keys.key_file import create_key_file, read_secrets
 from tests.cluster import jobs
 from tests.engines.dask_commands import runs_handler, scheduler_command, worker_command
 from tests.support.clients import Record, asker

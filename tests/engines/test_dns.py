@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.keys.key_file import create_key_file
+from balancer.net.keys.key_file import create_key_file
 from tests.engines.test_endpoints import EMPTY_POOL, set_endpoints, slots
 from tests.hosts.network import Network, why_unavailable
 from tests.support.clients import asker

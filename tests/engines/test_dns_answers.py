@@ -5,7 +5,7 @@ from itertools import count, pairwise
 
 import pytest
 
-from balancer.launcher.dns_answers import KnownAddresses
+from balancer.launcher.services.dns_answers import KnownAddresses
 
 
 def addresses(number):

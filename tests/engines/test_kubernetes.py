@@ -18,7 +18,7 @@ import yaml
 
 from balancer.cli.arguments import parse_cluster
 from balancer.config.cluster import Config
-from balancer.keys.key_file import create_key_file
+from balancer.net.keys.key_file import create_key_file
 from tests.engines.test_dns import own_resolver
 from tests.hosts.network import Network, why_unavailable
 from tests.support.processes import PROJECT

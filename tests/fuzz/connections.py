@@ -17,7 +17,7 @@ from pathlib import Path
 from random import Random
 
 from balancer.client import Client
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
 from balancer.values.payloads import unpack_value
 from tests.fuzz import samples
 from tests.fuzz.broken_peers import KINDS, BrokenPeers

@@ -2,12 +2,12 @@
 
 from starlette.requests import Request
 
-from balancer.http_gateway.application import _pack
-from balancer.http_gateway.json_responses import Refusal
-from balancer.http_gateway.piece_formats import accepted_format
-from balancer.http_gateway.request_body import BodyMemory, read_payload
-from balancer.http_gateway.request_options import read_options
 from balancer.web.cross_site_guard import Guard
+from balancer.web.gateway.application import _pack
+from balancer.web.gateway.json_responses import Refusal
+from balancer.web.gateway.piece_formats import accepted_format
+from balancer.web.gateway.request_body import BodyMemory, read_payload
+from balancer.web.gateway.request_options import read_options
 from balancer.web.token_guard import _read_token
 from tests.fuzz.damage import cut, damage_bytes
 

@@ -7,8 +7,8 @@ from contextlib import contextmanager, suppress
 
 from zmq.utils import z85
 
-from balancer.keys.curve import public_key
-from balancer.keys.key_file import read_secrets
+from balancer.net.keys.curve import public_key
+from balancer.net.keys.key_file import read_secrets
 from tests.hosts.load import TEXT
 from tests.hosts.site import Worker, start_workers
 from tests.hosts.verdict import Effect

@@ -7,7 +7,7 @@ import time
 from collections import Counter
 from contextlib import contextmanager
 
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster
 from tests.support.waiting import PATIENCE_S, wait_until

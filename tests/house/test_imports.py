@@ -17,15 +17,22 @@ LOADS_NEITHER = {
     "run_cluster": "zmq msgpack asyncio rich",
     "balancer.launcher.launcher": "zmq msgpack asyncio",
     "balancer.worker.__main__": "asyncio tomllib dataclasses inspect balancer.core",
-    "balancer.remote_worker.__main__": "zmq asyncio",
+    "balancer.remote.supervisor.__main__": "zmq asyncio",
     "balancer.server.__main__": "asyncio tomllib",
-    "balancer.dashboard.__main__": "starlette uvicorn httptools prometheus_client",
-    "balancer.dashboard.web_server": "zmq msgpack tomllib workers",
-    "balancer.http_gateway.__main__": "starlette uvicorn httptools zmq msgpack",
+    "balancer.web.dashboard.__main__": "starlette uvicorn httptools prometheus_client",
+    "balancer.web.dashboard.web_server": "zmq msgpack tomllib workers",
+    "balancer.web.gateway.__main__": "starlette uvicorn httptools zmq msgpack",
 }
 """What a process must be able to start without: it costs time, or must not be forked."""
 
-ON_THE_PATH_OF_A_REQUEST = ("server", "zmq_socket", "unix_stream", "wire", "core")
+ON_THE_PATH_OF_A_REQUEST = (
+    "server",
+    "net.zmq_socket",
+    "net.unix_stream",
+    "net.listener",
+    "wire",
+    "core",
+)
 RUNS_WHAT_A_PEER_SENDS = {"recv_pyobj", "send_pyobj", "pickle", "eval", "exec"}
 
 SOURCES = {

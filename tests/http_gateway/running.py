@@ -43,7 +43,7 @@ class Gateway(HttpClient):
 
     def pid(self) -> int:
         """The process of the gateway, or 0."""
-        return pid_of(self.cluster, "balancer.http_gateway")
+        return pid_of(self.cluster, "balancer.web.gateway")
 
     def totals(self) -> dict[str, Any]:
         """The figures of the balancer. A status lacks them if the balancer answers late."""

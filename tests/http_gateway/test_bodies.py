@@ -12,9 +12,9 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from balancer.http_gateway.json_responses import Refusal
-from balancer.http_gateway.request_body import BINARY, BodyMemory, read_payload
 from balancer.web.connection_limits import LimitedProtocol, Server
+from balancer.web.gateway.json_responses import Refusal
+from balancer.web.gateway.request_body import BINARY, BodyMemory, read_payload
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.system

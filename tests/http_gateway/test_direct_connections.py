@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from balancer.client.calls import Call, Request
-from balancer.http_gateway.direct_connections import DirectConnections
+from balancer.web.gateway.direct_connections import DirectConnections
 from balancer.wire.reply import decode_reply
 from tests.support.cluster import Cluster
 from tests.support.waiting import PATIENCE_S

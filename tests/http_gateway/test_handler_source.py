@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.http_gateway.handler_source import Description, describe
+from balancer.web.gateway.handler_source import Description, describe
 
 LIST_OF_TEXT = {"type": "array", "items": {"type": "string"}}
 

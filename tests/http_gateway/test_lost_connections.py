@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from balancer.http_gateway.direct_connections import DirectConnections
+from balancer.web.gateway.direct_connections import DirectConnections
 from tests.support.waiting import PATIENCE_S
 
 

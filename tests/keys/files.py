@@ -1,6 +1,6 @@
 """Key files for tests."""
 
-from balancer.keys.key_file import format_line
+from balancer.net.keys.key_file import format_line
 
 
 def write_keys(path, *secrets):

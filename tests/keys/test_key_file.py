@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from balancer.keys.curve import new_secret
-from balancer.keys.key_file import KeyFile, KeyFileError, read_secrets
+from balancer.net.keys.curve import new_secret
+from balancer.net.keys.key_file import KeyFile, KeyFileError, read_secrets
 from tests.keys.files import write_keys
 from tests.support.cluster import command_here, run_cluster_command
 

@@ -5,9 +5,9 @@ from contextlib import closing
 import pytest
 import zmq
 
-from balancer.keys import self_test
-from balancer.keys.curve import Authenticator, new_secret, protect_client, protect_server
-from balancer.zmq_socket import Monitor
+from balancer.net.keys import self_test
+from balancer.net.keys.curve import Authenticator, new_secret, protect_client, protect_server
+from balancer.net.zmq_socket import Monitor
 from tests.support.waiting import wait_until
 
 SECRET, OTHER = new_secret(), new_secret()

@@ -9,9 +9,9 @@ import pytest
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
 from balancer.core.limits import Limits
-from balancer.launcher.balancer_process import BalancerProcess
-from balancer.launcher.event_loop import Loop
 from balancer.launcher.log import Console
+from balancer.launcher.services.balancer_process import BalancerProcess
+from balancer.process.event_loop import Loop
 from tests.server.peers import Peer, peer
 from tests.support.clients import asker
 from tests.support.ports import free_address

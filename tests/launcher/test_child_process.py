@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.launcher.child_process import OUTPUT_LINE_BYTES_MAX, OUTPUT_READ_BYTES, Process
+from balancer.process.child_process import OUTPUT_LINE_BYTES_MAX, OUTPUT_READ_BYTES, Process
 from tests.support.processes import PROJECT, is_alive, running
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.worker.worker_process import wait_until_gone
@@ -59,7 +59,7 @@ def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Parent]:
 
 LAUNCHER = """
 import selectors, signal, sys
-from balancer.launcher.child_process import Process
+from balancer.process.child_process import Process
 Process("orphan", sys.argv[1:], selectors.DefaultSelector(), print)
 signal.pause()
 """

@@ -8,7 +8,7 @@ from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
 from balancer.core.limits import Limits
-from balancer.launcher.config_reload import refuse_what_cannot_change
+from balancer.launcher.reload.config_reload import refuse_what_cannot_change
 
 OLD = Config(pools=(Pool(name="a", handler="m:a", workers=2), Pool(name="s", handler=None)))
 

@@ -5,9 +5,9 @@ from typing import Any, cast
 
 import pytest
 
-from balancer.launcher.death_record import DeathRecord
-from balancer.launcher.restart_policy import FAILED_STARTS_MAX, RestartCause
-from balancer.launcher.worker_process import WorkerProcess
+from balancer.launcher.workers.death_record import DeathRecord
+from balancer.launcher.workers.worker_process import WorkerProcess
+from balancer.process.restart_policy import FAILED_STARTS_MAX, RestartCause
 
 NOW = 1000.0
 OF_A_QUICK_DEATH_S = pytest.approx(0.1, rel=0.2)

@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from balancer.launcher import event_loop
-from balancer.launcher.event_loop import Alarm, Loop
+from balancer.process import event_loop
+from balancer.process.event_loop import Alarm, Loop
 from tests.support.waiting import PATIENCE_S, wait_until
 
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from balancer.launcher import handler_check
-from balancer.launcher.event_loop import Loop
-from balancer.launcher.handler_check import CheckResult, HandlersCheck
+from balancer.launcher.reload import handler_check
+from balancer.launcher.reload.handler_check import CheckResult, HandlersCheck
+from balancer.process.event_loop import Loop
 from tests.support.cluster import command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, running
@@ -301,7 +301,7 @@ def test_one_with_nothing_to_check_is_over_at_once(loop: Loop) -> None:
 def test_a_process_that_cannot_be_had_is_a_finding(here: Path) -> None:
     """There are descriptors enough for the loop, and for no process."""
     code = (
-        "import os, resource, sys\nfrom balancer.launcher.handler_check import check\n"
+        "import os, resource, sys\nfrom balancer.launcher.reload.handler_check import check\n"
         "from balancer.config.cluster import load\nconfig = load({}, ['jobs:handle'], {})\n"
         "free = os.dup(0); resource.setrlimit(resource.RLIMIT_NOFILE, (free + 5, free + 5))\n"
         "os.close(free)\n"

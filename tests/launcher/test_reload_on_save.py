@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from balancer.control.runtime_directory import path_of
-from balancer.launcher.saved_files import source_folders
+from balancer.launcher.reload.saved_files import source_folders
 from tests.support.clients import asker
 from tests.support.cluster import Cluster, command_here
 from tests.support.ports import free_address
@@ -203,7 +203,7 @@ def test_a_cluster_works_although_nothing_can_be_watched(cluster: Cluster, proje
 
 
 def pid_of_watcher(cluster: Cluster) -> int:
-    (pid,) = pids_with(b"balancer.launcher.saved_files", cluster)
+    (pid,) = pids_with(b"balancer.launcher.reload.saved_files", cluster)
     return pid
 
 

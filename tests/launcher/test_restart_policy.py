@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.launcher.restart_policy import (
+from balancer.process.restart_policy import (
     DELAY_MAX_S,
     FAILED_STARTS_WINDOW_S,
     FIRST_DELAY_S,

@@ -5,8 +5,8 @@ from typing import Any, cast
 
 import pytest
 
-from balancer.launcher.status import why_not, why_not_endpoint
-from balancer.launcher.worker_slot import WorkerSlot
+from balancer.launcher.commands.status import why_not, why_not_endpoint
+from balancer.launcher.workers.worker_slot import WorkerSlot
 
 NOW = 1000.0
 

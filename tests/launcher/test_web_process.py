@@ -4,10 +4,10 @@ from contextlib import closing
 from unittest.mock import Mock
 
 from balancer.config.cluster import Config
-from balancer.launcher import helper_process
-from balancer.launcher.child_process import NoProcess
-from balancer.launcher.restart_policy import DELAY_MAX_S, FAILED_STARTS_MAX
-from balancer.launcher.web_process import WebProcess
+from balancer.launcher.services import helper_process
+from balancer.launcher.services.web_process import WebProcess
+from balancer.process.child_process import NoProcess
+from balancer.process.restart_policy import DELAY_MAX_S, FAILED_STARTS_MAX
 
 
 def test_a_web_server_is_never_given_up(monkeypatch):

@@ -7,7 +7,7 @@ import pytest
 from balancer import Cluster, Executor
 from balancer.config import worker_count
 from balancer.config.cluster import from_options
-from balancer.launcher import worker_environment
+from balancer.launcher.workers import worker_environment
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.system

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from balancer.launcher.worker_reports import REPORT_BYTES_MAX, ReportParser
+from balancer.process.worker_reports import REPORT_BYTES_MAX, ReportParser
 
 READY = {"event": "ready", "endpoint": "ipc:///somewhere"}
 FAILED = {"event": "boot_error", "error": "ValueError: no", "traceback": "…"}

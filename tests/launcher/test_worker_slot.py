@@ -8,11 +8,11 @@ from unittest.mock import Mock
 import pytest
 
 from balancer.config.cluster import Config
-from balancer.launcher.child_process import NoProcess
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.event_loop import Loop
-from balancer.launcher.restart_policy import FAILED_STARTS_MAX
-from balancer.launcher.worker_slot import WorkerSlot
+from balancer.launcher.workers.worker_slot import WorkerSlot
+from balancer.process.child_process import NoProcess
+from balancer.process.event_loop import Loop
+from balancer.process.restart_policy import FAILED_STARTS_MAX
 
 
 class Log:

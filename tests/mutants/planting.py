@@ -95,9 +95,8 @@ def planted(mutant: Mutant) -> type[Dispatcher]:
     modules: dict[str, ModuleType] = {}
 
     def import_copy(name: str, *arguments: Any) -> ModuleType:
-        package, _, stem = name.rpartition(".")
-        file = f"{stem}.py"
-        if package != "balancer.core" or file in _SHARED:
+        file = name.removeprefix("balancer.core.").replace(".", "/") + ".py"
+        if not name.startswith("balancer.core.") or file in _SHARED:
             return __import__(name, *arguments)
         if file not in modules:
             module = modules[file] = ModuleType(name)

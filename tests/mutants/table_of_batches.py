@@ -3,7 +3,7 @@
 from tests.mutants.table_of_requests import Slips
 
 BATCHES: dict[str, Slips] = {
-    "batches.py": {
+    "scheduling/batches.py": {
         "who must go alone is taken along": (
             "            or other.must_run_alone\n",
             "",
@@ -69,13 +69,13 @@ BATCHES: dict[str, Slips] = {
             "",
         ),
     },
-    "queue.py": {
+    "requests/queue.py": {
         "the room is for one request of each worker": (
             "len(pools) * limits.batch_max if",
             "len(pools) if",
         ),
     },
-    "attempts.py": {
+    "scheduling/attempts.py": {
         "a batch is over with its first deadline": (
             "expires_at = max([one.expires_at for one in tries])",
             "expires_at = min([one.expires_at for one in tries])",
@@ -85,13 +85,13 @@ BATCHES: dict[str, Slips] = {
             "forwarded_to(worker, now, was_batched and request is not requests[0])",
         ),
     },
-    "wait_alarms.py": {
+    "scheduling/wait_alarms.py": {
         "nobody looks when the wait for company is over": (
             "pool.batch_wait_alarm = self._deadlines.set(ends_at, BatchWaitEnded(pool.name))",
             "pool.batch_wait_alarm = None",
         ),
     },
-    "scheduler.py": {
+    "scheduling/scheduler.py": {
         "whoever goes with others stays in the queue": (
             "queue.take_batch(requests, member.pool)",
             "queue.take_batch(requests[:-1], member.pool)",
@@ -110,7 +110,7 @@ BATCHES: dict[str, Slips] = {
             "        return is_worth_it and is_whole\n",
         ),
     },
-    "request_lifecycle.py": {
+    "requests/request_lifecycle.py": {
         "a wait for company takes all the time there is": (
             "min(wait_s, (ends_at - since) / 2)",
             "min(wait_s, ends_at - since)",
@@ -136,7 +136,7 @@ BATCHES: dict[str, Slips] = {
             "        self.must_run_alone = self.must_run_alone or self.strikes > 0\n",
         ),
     },
-    "workers.py": {
+    "outcomes/workers.py": {
         "a wrong number of replies is accepted": (
             "        if len(replies) != len(held.requests):\n",
             "        if len(replies) < len(held.requests):\n",
@@ -167,13 +167,13 @@ BATCHES: dict[str, Slips] = {
             "        member.alarm = None\n",
         ),
     },
-    "timeouts.py": {
+    "outcomes/timeouts.py": {
         "a worker killed with a batch is said to have one request": (
             "        requests = held.requests if held is not None else ()\n",
             "        requests = held.requests[:1] if held is not None else ()\n",
         ),
     },
-    "batch_budget.py": {
+    "pools/batch_budget.py": {
         "hardly anybody is to be told": (
             "(23, 29, 37)",
             "(23, 29, 41)",

@@ -3,7 +3,7 @@
 Slips = dict[str, tuple[str, str]]
 
 HEDGES: dict[str, Slips] = {
-    "hedging.py": {
+    "scheduling/hedging.py": {
         "a request is hedged while others wait": (
             "        if self._queue.count_in(pool) or left_s",
             "        if left_s",
@@ -31,7 +31,7 @@ HEDGES: dict[str, Slips] = {
             "            if pool.hedge_rules is not None:\n                continue\n",
         ),
     },
-    "hedge_rules.py": {
+    "pools/hedge_rules.py": {
         "a hedge costs one attempt less": (
             "        self._unspent -= self.tries_per_hedge\n",
             "        self._unspent -= self.tries_per_hedge - 1\n",
@@ -42,7 +42,7 @@ HEDGES: dict[str, Slips] = {
             "self.alarm is None",
         ),
     },
-    "request_lifecycle.py": {
+    "requests/request_lifecycle.py": {
         "a once request is hedged": (
             "or self.has_hung or self.once)",
             "or self.has_hung)",
@@ -68,11 +68,11 @@ HEDGES: dict[str, Slips] = {
             "            self.beside = other\n",
         ),
     },
-    "failover.py": {
+    "outcomes/failover.py": {
         "a third worker is asked when one of two has failed": (
             "        if request.worker is not None:\n            return\n        choice",
             "        choice",
         ),
     },
-    "requests.py": {},
+    "requests/requests.py": {},
 }

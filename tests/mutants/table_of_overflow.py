@@ -3,7 +3,7 @@
 from tests.mutants.table_of_requests import Slips
 
 OVERFLOW: dict[str, Slips] = {
-    "overflow.py": {
+    "scheduling/overflow.py": {
         "a request overflows though it may wait for the worker of its key": (
             "    elif affinity.may_wait:\n",
             "    elif affinity.may_wait is None:\n",
@@ -35,7 +35,7 @@ OVERFLOW: dict[str, Slips] = {
             "                actions +=",
         ),
     },
-    "scheduler.py": {
+    "scheduling/scheduler.py": {
         "a full queue refuses a request that could overflow": (
             "member = idle_elsewhere(request, choice) if isinstance(choice, Pool) else None",
             "member = None",

@@ -3,7 +3,7 @@
 from tests.mutants.table_of_requests import Slips
 
 OVERLOAD: dict[str, Slips] = {
-    "overload.py": {
+    "scheduling/overload.py": {
         "a request that cannot finish is tried first": (
             "        if len(hopeless) < len(line):\n",
             "        if len(hopeless) < 0:\n",
@@ -26,7 +26,7 @@ OVERLOAD: dict[str, Slips] = {
         ),
         "a request gives way after its deadline": (" and one.deadline > now]", "]"),
     },
-    "pool_load.py": {
+    "pools/pool_load.py": {
         "the longest duration decides what cannot finish": (
             "route: min(times_s)",
             "route: max(times_s)",

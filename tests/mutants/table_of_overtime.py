@@ -3,7 +3,7 @@
 from tests.mutants.table_of_requests import Slips
 
 OVERTIME: dict[str, Slips] = {
-    "request_lifecycle.py": {
+    "requests/request_lifecycle.py": {
         "a third worker gets a request that two are busy with": (
             "RUNS_MAX = 2\n",
             "RUNS_MAX = 3\n",
@@ -45,7 +45,7 @@ OVERTIME: dict[str, Slips] = {
             "        if is_done:",
         ),
     },
-    "failover.py": {
+    "outcomes/failover.py": {
         "a failure after work that is done is hidden": (
             "            request.done = None  # another",
             "            request.may_have_run = True  # another",
@@ -63,7 +63,7 @@ OVERTIME: dict[str, Slips] = {
             "is_strike = why is Why.TIMEOUT and request.phase is Phase.QUEUED",
         ),
     },
-    "scheduler.py": {
+    "scheduling/scheduler.py": {
         "a request that is waited for is refused for a full queue": (
             "            and not request.overdue\n",
             "",
@@ -77,13 +77,13 @@ OVERTIME: dict[str, Slips] = {
             "is_alive = bool(is_alive)",
         ),
     },
-    "attempts.py": {
+    "scheduling/attempts.py": {
         "a try has no more time than usual, whatever was learned": (
             "                expires_at = now + usual_s\n",
             "                pass\n",
         ),
     },
-    "policies.py": {
+    "pools/policies.py": {
         "turns are taken by the latest": (
             "        case Policy.ROUND_ROBIN:\n            return pool.idle.values()\n",
             "        case Policy.ROUND_ROBIN:\n            return reversed(pool.idle.values())\n",
@@ -97,7 +97,7 @@ OVERTIME: dict[str, Slips] = {
             "        other.mean_s *= 1.0\n",
         ),
     },
-    "worker_choice.py": {
+    "scheduling/worker_choice.py": {
         "work that is done is answered though another handler is busy with it": (
             "    if request.overdue:\n        return _AWAITS_OVERDUE\n    if is_down",
             "    if request.overdue and request.done is None:\n"
@@ -108,7 +108,7 @@ OVERTIME: dict[str, Slips] = {
             "",
         ),
     },
-    "assignment.py": {
+    "pools/assignment.py": {
         "an own short timeout does not free the worker": (
             "min(usual_s, own_s))",
             "usual_s)",
@@ -118,22 +118,22 @@ OVERTIME: dict[str, Slips] = {
             "return self.limits.overtime",
         ),
     },
-    "pool.py": {
+    "pools/pool.py": {
         "those that finish beside their slot are not counted": (
             "if one.held is not None and one.held.is_replaced]",
             "if one.held is None]",
         ),
     },
-    "requests.py": {
+    "requests/requests.py": {
         "a worker that no client waits for any more goes on": (
             "        if request.overdue:\n            self.recall_overdue(request)\n",
             "",
         ),
     },
-    "learned_timeout.py": {
+    "pools/learned_timeout.py": {
         "a try may take only as long as the longest": ("LONG_FACTOR = 2\n", "LONG_FACTOR = 1\n"),
     },
-    "timeouts.py": {
+    "outcomes/timeouts.py": {
         "a worker is killed that a client waits for": (
             "        if held is None or not any(\n",
             "        if held is None or held.is_replaced or not any(\n",
@@ -163,7 +163,7 @@ OVERTIME: dict[str, Slips] = {
             "is_overdue = held.has_overtime",
         ),
     },
-    "workers.py": {
+    "outcomes/workers.py": {
         "a request waits for a worker that has declined late": (
             "        if worker in request.overdue:\n",
             "        if worker in request.overdue and reply.outcome is not Outcome.EMPTY:\n",

@@ -3,7 +3,7 @@
 Slips = dict[str, tuple[str, str]]
 
 REQUESTS: dict[str, Slips] = {
-    "routes.py": {
+    "pools/routes.py": {
         "routes are ignored": (
             "        match = self._match(route)\n        if not match.sharing:",
             "        match = self._match(None)\n        if not match.sharing:",
@@ -21,7 +21,7 @@ REQUESTS: dict[str, Slips] = {
             "if False:",
         ),
     },
-    "requests.py": {
+    "requests/requests.py": {
         "a request that no pool serves is told that no worker is up": (
             "            reason, detail = Reason.NO_ROUTE, self.routes.explain(request.route)\n",
             "            detail = self.routes.explain(request.route)\n",
@@ -59,7 +59,7 @@ REQUESTS: dict[str, Slips] = {
             "Reason.EXHAUSTED if request.tried or request.once else Reason.NO_WORKERS",
         ),
     },
-    "once_ids.py": {
+    "requests/once_ids.py": {
         "a once name is not remembered": (
             "        self._ids[name] = request\n",
             "        self._ids.pop(name, None)\n",
@@ -69,7 +69,7 @@ REQUESTS: dict[str, Slips] = {
             "and self._ids.get(id) != request.id:",
         ),
     },
-    "suspect_requests.py": {
+    "requests/suspect_requests.py": {
         "a suspect goes beside another": (
             "        self._open.add(request.id)\n",
             "        self._open.discard(request.id)\n",
@@ -99,7 +99,7 @@ REQUESTS: dict[str, Slips] = {
             "return troubled > max(1, len(pool.members) // SHARE)",
         ),
     },
-    "request_lifecycle.py": {
+    "requests/request_lifecycle.py": {
         "a death excludes the slot": (
             "EXCLUDES_SLOT = {Why.EMPTY, Why.GARBLED, Why.TIMEOUT}",
             "EXCLUDES_SLOT = {Why.EMPTY, Why.GARBLED, Why.TIMEOUT, Why.DIED}",
@@ -125,7 +125,7 @@ REQUESTS: dict[str, Slips] = {
             "self.may_have_run = why in MAY_HAVE_RUN",
         ),
     },
-    "pool_queue.py": {
+    "requests/pool_queue.py": {
         "who comes back waits behind newcomers": (
             "(not request.attempts)",
             "(request.attempts > 0)",
@@ -140,7 +140,7 @@ REQUESTS: dict[str, Slips] = {
         ),
         "a low priority has every other turn": ("\nSHARE = 16\n", "\nSHARE = 2\n"),
     },
-    "turns.py": {
+    "requests/turns.py": {
         "a client is served twice in a row while another waits": (
             "        elif is_served and len(clients) > 1:\n",
             "        elif is_served and len(clients) > 2:\n",
@@ -150,7 +150,7 @@ REQUESTS: dict[str, Slips] = {
             "            if is_served and len(senders) > 2:\n",
         ),
     },
-    "queue.py": {
+    "requests/queue.py": {
         "priority is turned round": (
             "else 2 * request.priority + 1",
             "else 5 - 2 * request.priority",
@@ -164,7 +164,7 @@ REQUESTS: dict[str, Slips] = {
             ".length -= 1\n        self.size_bytes -= request.size_bytes // 2\n",
         ),
     },
-    "worker_choice.py": {
+    "scheduling/worker_choice.py": {
         "a pool's idle worker is asked again": (
             "                if member.slot not in excluded:\n                    return member",
             "                if member.slot not in excluded or request.attempts > 1:\n"
@@ -187,7 +187,7 @@ REQUESTS: dict[str, Slips] = {
             "return len(members) >= len(excluded) or",
         ),
     },
-    "retry_budget.py": {
+    "requests/retry_budget.py": {
         "company costs budget": (
             "    if request.was_batched:\n        return False\n",
             "",

@@ -3,7 +3,7 @@
 from tests.mutants.table_of_requests import Slips
 
 SCHEDULING: dict[str, Slips] = {
-    "scheduler.py": {
+    "scheduling/scheduler.py": {
         "who came together with others waits though somebody is free": (
             "            if pool is not choice:\n                self.serve_all(pool, now)\n",
             "",
@@ -37,7 +37,7 @@ SCHEDULING: dict[str, Slips] = {
             "        self.must_reschedule = False\n",
         ),
     },
-    "wait_alarms.py": {
+    "scheduling/wait_alarms.py": {
         "a grace is not ended when somebody is alive": (
             "                self._deadlines.cancel(request.grace_alarm)\n"
             "                request.grace_alarm = None\n",
@@ -48,7 +48,7 @@ SCHEDULING: dict[str, Slips] = {
             "        else:\n            self._deadlines.cancel(request.grace_alarm)\n",
         ),
     },
-    "failover.py": {
+    "outcomes/failover.py": {
         "a failed try strands its request": (
             "            self._scheduler.schedule(request, now, is_joining=True)\n\n"
             "    def answer_if_done",
@@ -71,7 +71,7 @@ SCHEDULING: dict[str, Slips] = {
             "False",
         ),
     },
-    "queue.py": {
+    "requests/queue.py": {
         "a group may hold one more than the queue": (
             "places = limits.queue_limit - len(self.places)\n",
             "places = limits.queue_limit - len(self.places) + 1\n",
@@ -95,7 +95,7 @@ SCHEDULING: dict[str, Slips] = {
             "extra = 0",
         ),
     },
-    "attempts.py": {
+    "scheduling/attempts.py": {
         "a try may outlive its request": (
             "            if deadline < expires_at:\n                expires_at = deadline\n",
             "",

@@ -3,7 +3,7 @@
 from tests.mutants.table_of_requests import Slips
 
 SESSIONS: dict[str, Slips] = {
-    "session_affinity.py": {
+    "pools/session_affinity.py": {
         "all keys prefer the same worker": (
             "_hash(key_hash + slot.encode())",
             "_hash(slot.encode())",
@@ -29,7 +29,7 @@ SESSIONS: dict[str, Slips] = {
             "Sticky.HIT",
         ),
     },
-    "scheduler.py": {
+    "scheduling/scheduler.py": {
         "who has waited for his worker is not sent to another": (
             "            self._queue.remove(request)\n"
             "            self._attempts.start(request, choice, now)\n",
@@ -53,7 +53,7 @@ SESSIONS: dict[str, Slips] = {
             "                if request.affinity is not None and False:\n",
         ),
     },
-    "wait_alarms.py": {
+    "scheduling/wait_alarms.py": {
         "the wait for a worker has no end": (
             "affinity.alarm = self._deadlines.set(ends_at, StickyWaitEnded(request.id))",
             "affinity.alarm = None",
@@ -63,19 +63,19 @@ SESSIONS: dict[str, Slips] = {
             "        if affinity.may_wait:\n            self._deadlines.cancel(affinity.alarm)\n",
         ),
     },
-    "attempts.py": {
+    "scheduling/attempts.py": {
         "after a failed attempt a request waits for its worker again": (
             "request.affinity.reset(may_wait=False)",
             "request.affinity.reset(may_wait=self.limits.sticky_wait_s != 0)",
         ),
     },
-    "routes.py": {
+    "pools/routes.py": {
         "sessions take turns among pools with weights": (
             "_starting_with(pool_of_key(affinity, match.sharing), match)",
             "_starting_with(self._turns.next(match.sharing), match)",
         ),
     },
-    "requests.py": {
+    "requests/requests.py": {
         "the wait for a worker outlives its request": (
             "            if request.affinity is not None:\n"
             "                self.deadlines.cancel(request.affinity.alarm)\n",

@@ -3,7 +3,7 @@
 from tests.mutants.table_of_requests import Slips
 
 SPOILT_WORKERS: dict[str, Slips] = {
-    "spoilt_workers.py": {
+    "outcomes/spoilt_workers.py": {
         "a success does not end the doubt": (
             "streaks.pop(member, None)",
             "streaks.get(member)",
@@ -19,7 +19,7 @@ SPOILT_WORKERS: dict[str, Slips] = {
             "is_news:",
         ),
     },
-    "error_streak.py": {
+    "pools/error_streak.py": {
         "errors of other workers count as successes": (
             "            self._others_errors += 1\n            return\n",
             "            self._others_errors += 0\n",
@@ -29,13 +29,13 @@ SPOILT_WORKERS: dict[str, Slips] = {
             "self._errors += 1",
         ),
     },
-    "request_lifecycle.py": {
+    "requests/request_lifecycle.py": {
         "a lost host is a strike": (
             "not self.was_batched and not is_silent",
             "not self.was_batched",
         ),
     },
-    "worker_choice.py": {
+    "scheduling/worker_choice.py": {
         "the next attempt stays on the lost host": (
             "            if request.lost_hosts:\n",
             "            if not request.lost_hosts:\n",

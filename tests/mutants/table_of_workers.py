@@ -3,7 +3,7 @@
 from tests.mutants.table_of_requests import Slips
 
 WORKERS: dict[str, Slips] = {
-    "workers.py": {
+    "outcomes/workers.py": {
         "an ejection ends without anybody hearing of it": (
             "        self._pools.move(member, Signal.READMITTED)\n"
             "        self._scheduler.reschedule_all(now)",
@@ -95,13 +95,13 @@ WORKERS: dict[str, Slips] = {
             "            member.ejections += 0\n",
         ),
     },
-    "worker_states.py": {
+    "pools/worker_states.py": {
         "requests wait for an ejected worker that is busy": (
             "    (State.EJECTED, Signal.FORWARDED): State.LAST_RESORT,\n",
             "    (State.EJECTED, Signal.FORWARDED): State.BUSY,\n",
         ),
     },
-    "worker_ejection.py": {
+    "pools/worker_ejection.py": {
         "the last that serves may be ejected": ("and pool.serving > 1", "and pool.serving > 0"),
         "more than half may be ejected": (
             "2 * (pool.ejected + 1) <= len(pool.members)",
@@ -120,7 +120,7 @@ WORKERS: dict[str, Slips] = {
             "limits.ejection_s * factor",
         ),
     },
-    "timeouts.py": {
+    "outcomes/timeouts.py": {
         "a timeout leaves those who wait where they are": (
             "        self._scheduler.must_reschedule = True\n\n    def on_hang_confirmed",
             "\n    def on_hang_confirmed",
@@ -147,13 +147,13 @@ WORKERS: dict[str, Slips] = {
             "",
         ),
     },
-    "assignment.py": {
+    "pools/assignment.py": {
         "a client's impatience kills workers": (
             "ends_at = self.started_at + (usual_s if own_s is None else min(usual_s, own_s))\n",
             "ends_at = self.expires_at\n",
         ),
     },
-    "pool.py": {
+    "pools/pool.py": {
         "the ejected are not counted back": (
             "(state is State.EJECTED) - (before is State.EJECTED)",
             "state is State.EJECTED",

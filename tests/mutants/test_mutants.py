@@ -10,7 +10,9 @@ from tests.simulation.simulator import play
 
 pytestmark = pytest.mark.system
 
-NOTHING = Mutant("nothing", "suspect_requests.py", "\nUNUSUAL = 10\n", "\nUNUSUAL = 5 + 5\n")
+NOTHING = Mutant(
+    "nothing", "requests/suspect_requests.py", "\nUNUSUAL = 10\n", "\nUNUSUAL = 5 + 5\n"
+)
 
 
 def in_each_expiry(statement):

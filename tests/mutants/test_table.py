@@ -20,4 +20,4 @@ def test_each_mutant_has_a_name_of_its_own_and_a_seed():
 @pytest.mark.parametrize("old", ["no such text", "return", "\nUNUSUAL = 10\n"])
 def test_a_mutant_that_does_not_apply_is_told(old):
     with pytest.raises(DoesNotApply):
-        planted(Mutant("it", "suspect_requests.py", old, "\nUNUSUAL = = 10\n"))
+        planted(Mutant("it", "requests/suspect_requests.py", old, "\nUNUSUAL = = 10\n"))

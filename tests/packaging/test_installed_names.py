@@ -25,7 +25,8 @@ def handle(request):
 """
 ASK = """
 import sys
-from balancer.worker import handler, project_modules
+from balancer.worker import handler
+from balancer.worker.loading import project_modules
 sys.path.insert(0, "")
 project_modules.install()
 about = lambda: handler.Current("r1", 1, 0.0)
@@ -127,7 +128,7 @@ def test_the_older_names_go_on_working(python: Path, tmp_path: Path) -> None:
 
 def test_a_clone_runs_the_demo_that_it_shows(tmp_path: Path) -> None:
     """The editable install copies the folder ``workers``, but changes happen in the clone."""
-    install = "from balancer.worker import project_modules; project_modules.install()"
+    install = "from balancer.worker.loading import project_modules; project_modules.install()"
     code = f"{install}; import workers.demo; print(workers.demo.__file__)"
     assert run(Path(sys.executable), tmp_path, "-c", code) == (0, f"{PROJECT}/workers/demo.py")
 

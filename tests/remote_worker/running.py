@@ -6,7 +6,7 @@ import sys
 from contextlib import contextmanager
 
 from balancer import Client
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
 from tests.keys.files import write_keys
 from tests.support.cluster import Cluster
 from tests.support.processes import PROJECT

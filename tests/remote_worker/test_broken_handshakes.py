@@ -8,11 +8,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from balancer.remote_worker import handshake
-from balancer.remote_worker.connections import Connections
-from balancer.wire.curve_handshake import GREETING, INVALID, OPENING_BYTES, WRONG_KEY
+from balancer.remote.supervisor import handshake
+from balancer.remote.supervisor.connections import Connections
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp_heads import encode_command
+from balancer.wire.zmtp.curve_handshake import GREETING, INVALID, OPENING_BYTES, WRONG_KEY
+from balancer.wire.zmtp.zmtp_heads import encode_command
 from tests.support.waiting import PATIENCE_S
 
 OPENING = (GREETING + b"\x04\xc8\x05HELLO").ljust(OPENING_BYTES, b"\0")

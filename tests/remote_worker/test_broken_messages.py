@@ -6,7 +6,7 @@ import msgpack
 import pytest
 import zmq
 
-from balancer.keys.curve import protect_client
+from balancer.net.keys.curve import protect_client
 from tests.remote_worker.running import SECRET, linked
 from tests.support.waiting import PATIENCE_S, wait_until
 

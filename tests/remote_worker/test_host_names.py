@@ -6,8 +6,8 @@ import threading
 
 import pytest
 
-from balancer.server import host_names
-from balancer.server.host_names import HostNames
+from balancer.server.links import host_names
+from balancer.server.links.host_names import HostNames
 from tests.remote_worker.running import Worker, cluster_for, wait_for_links
 from tests.support.waiting import PATIENCE_S
 

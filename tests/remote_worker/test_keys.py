@@ -3,7 +3,7 @@
 import pytest
 import zmq
 
-from balancer.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret
 from tests.keys.files import write_keys
 from tests.remote_worker.running import SECRET, Worker, cluster_for, linked, wait_for_links
 from tests.support.waiting import wait_until

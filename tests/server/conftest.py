@@ -2,7 +2,8 @@
 
 import pytest
 
-from balancer.server import client_connection, handshakes, worker_socket
+from balancer.server.clients import client_connection, handshakes
+from balancer.server.links import worker_socket
 from tests.support.waiting import NEVER_S
 
 

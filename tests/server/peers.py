@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import zmq
 
-from balancer.unix_stream import Stream
+from balancer.net.unix_stream import Stream
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
 

@@ -11,12 +11,16 @@ from types import SimpleNamespace
 import pytest
 
 from balancer.core.events import ClientId
-from balancer.server import client_connection
-from balancer.server.client_connection import READ_BYTES, SMALL_ANSWER_BYTES, ClientConnection
+from balancer.server.clients import client_connection
+from balancer.server.clients.client_connection import (
+    READ_BYTES,
+    SMALL_ANSWER_BYTES,
+    ClientConnection,
+)
 from balancer.wire.encoding import LARGE_BYTES
-from balancer.wire.zmtp_frames import Message
-from balancer.wire.zmtp_handshake import Peer
-from balancer.wire.zmtp_heads import FRAMING, encode_command
+from balancer.wire.zmtp.zmtp_frames import Message
+from balancer.wire.zmtp.zmtp_handshake import Peer
+from balancer.wire.zmtp.zmtp_heads import FRAMING, encode_command
 from tests.server.dealer import GREETING, READY
 from tests.support.compiled import needs_plain_python
 from tests.support.waiting import wait_until

@@ -29,20 +29,20 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.limits import Limits
-from balancer.server import client_connection, client_heartbeats, frontend, handshakes
-from balancer.server.frontend import (
+from balancer.net.listener import NO_DESCRIPTORS_PAUSE_S, CannotBind
+from balancer.server.clients import client_connection, client_heartbeats, frontend, handshakes
+from balancer.server.clients.frontend import (
     BYTES_PER_MESSAGE,
     LEAST_SHARE,
     MESSAGES_PER_TURN,
     Frontend,
     once_id_digest,
 )
-from balancer.server.listener import NO_DESCRIPTORS_PAUSE_S, CannotBind
 from balancer.server.selector import PrioritySelector
 from balancer.wire import size_limits
 from balancer.wire.skipped_frames import CLAIM_BYTES_MAX
-from balancer.wire.zmtp_frames import Decoder
-from balancer.wire.zmtp_heads import OLD_FRAMING, encode_command
+from balancer.wire.zmtp.zmtp_frames import Decoder
+from balancer.wire.zmtp.zmtp_heads import OLD_FRAMING, encode_command
 from tests.server.arrivals import one_by_one
 from tests.server.dealer import GREETING, READY
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

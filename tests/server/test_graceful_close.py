@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from balancer.core.events import ClientId
-from balancer.server.client_connection import ClientConnection
-from balancer.server.graceful_close import drain_connections
-from balancer.wire.zmtp_handshake import Peer
-from balancer.wire.zmtp_heads import FRAMING
+from balancer.server.clients.client_connection import ClientConnection
+from balancer.server.clients.graceful_close import drain_connections
+from balancer.wire.zmtp.zmtp_handshake import Peer
+from balancer.wire.zmtp.zmtp_heads import FRAMING
 from tests.server.dealer import GREETING, READY
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from balancer.server import handshakes
-from balancer.server.listener import CannotBind, Listener, descriptors_for_clients
+from balancer.net.listener import CannotBind, Listener, descriptors_for_clients
+from balancer.server.clients import handshakes
 from tests.server.test_frontend import Loop
 from tests.support.waiting import PATIENCE_S, wait_until
 

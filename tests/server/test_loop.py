@@ -9,7 +9,7 @@ import pytest
 
 from balancer.core.events import WorkerId
 from balancer.core.limits import Limits
-from balancer.descriptor_limit import raise_descriptor_limit
+from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.server.loop import SOCKETS_MAX
 from balancer.server.transport import Transport
 from tests.support.processes import PROJECT
@@ -20,7 +20,7 @@ import json, socket, threading
 import zmq
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
-from balancer.server import worker_socket
+from balancer.server.links import worker_socket
 from balancer.server.loop import LauncherGone, Server
 
 worker_socket.HANDSHAKE_IVL_MS = worker_socket.HEARTBEAT_TIMEOUT_MS = 600_000

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from balancer.control.histogram import from_json, quantile_s
 from balancer.core import events as ev
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
@@ -31,13 +32,12 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.limits import Limits
-from balancer.histogram import from_json, quantile_s
 from balancer.launcher.log import shortened
-from balancer.server import traces
-from balancer.server.log_filter import LINES_BURST, LINES_PER_SECOND, Throttle
-from balancer.server.log_messages import LogMessage
-from balancer.server.monitoring import UNCOUNTED_MAX, Monitoring
-from balancer.server.traces import TRACES_MAX
+from balancer.server.reports import traces
+from balancer.server.reports.log_filter import LINES_BURST, LINES_PER_SECOND, Throttle
+from balancer.server.reports.log_messages import LogMessage
+from balancer.server.reports.monitoring import UNCOUNTED_MAX, Monitoring
+from balancer.server.reports.traces import TRACES_MAX
 
 NOW = 1_000.0
 A, B = WorkerId("a-1", 1), WorkerId("b-1", 1)

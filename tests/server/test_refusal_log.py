@@ -2,8 +2,8 @@
 
 import pytest
 
-from balancer.server import refusal_log
-from balancer.server.refusal_log import CAUSES_MAX, RefusalLog
+from balancer.server.clients import refusal_log
+from balancer.server.clients.refusal_log import CAUSES_MAX, RefusalLog
 from balancer.wire.encoding import WireError
 
 

@@ -14,9 +14,9 @@ import zmq
 
 from balancer.core.events import ClientGone, Reason, Refuse, RequestArrived
 from balancer.core.limits import Limits
-from balancer.server import returning_clients
-from balancer.wire.zmtp_frames import Decoder
-from balancer.wire.zmtp_heads import FRAMING, OLD_FRAMING, encode_command
+from balancer.server.clients import returning_clients
+from balancer.wire.zmtp.zmtp_frames import Decoder
+from balancer.wire.zmtp.zmtp_heads import FRAMING, OLD_FRAMING, encode_command
 from tests.server.dealer import GREETING
 from tests.server.test_frontend import Loop, answer_to
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

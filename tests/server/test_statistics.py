@@ -1,7 +1,7 @@
 """What is counted of many good answers at once is what each of them by itself would count."""
 
 from balancer.core.events import RequestId, WorkerId
-from balancer.server.statistics import Answered, Counters
+from balancer.server.reports.statistics import Answered, Counters
 
 A, B = WorkerId("a", 1), WorkerId("b", 1)
 NEW_A = WorkerId("a", 2)

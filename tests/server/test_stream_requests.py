@@ -4,7 +4,7 @@ from typing import Any
 
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Action, Event, PieceAsked
-from balancer.server.monitoring import Monitoring
+from balancer.server.reports.monitoring import Monitoring
 from tests.simulation.streaming import play_streaming
 from tests.support.compiled import needs_plain_python
 

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from balancer.chart_points import POINTS_MAX, ChartPoints
-from balancer.histogram import Histogram
+from balancer.control.chart_points import POINTS_MAX, ChartPoints
+from balancer.control.histogram import Histogram
 
 
 def status_of(

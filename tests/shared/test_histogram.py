@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from balancer.histogram import (
+from balancer.control.histogram import (
     LIMITS_S,
     Histogram,
     difference,

@@ -12,7 +12,7 @@ from tests.support.waiting import PATIENCE_S
 
 FAULTS = """
 import resource, sys
-from balancer.memory_allocator import keep_freed_memory
+from balancer.process.memory_allocator import keep_freed_memory
 
 def use():
     return [bytearray(1_000_000) for _ in range(8)]

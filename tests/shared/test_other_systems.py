@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from balancer.descriptor_limit import raise_descriptor_limit
+from balancer.process.descriptor_limit import raise_descriptor_limit
 from tests.control.fake_cluster import FakeCluster, worker
 from tests.support.cluster import run_cluster_command
 from tests.support.processes import PROJECT

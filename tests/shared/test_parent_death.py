@@ -66,7 +66,7 @@ def test_the_kernel_kills_a_child_that_holds_the_gil(pids: list[int]) -> None:
     launcher = launch(
         """
         import itertools, os
-        from balancer import parent_death
+        from balancer.process import parent_death
         parent_death.die_with_parent(PID)
         print(os.getpid(), flush=True)
         all(itertools.repeat(True))
@@ -82,7 +82,7 @@ def test_the_kernel_kills_a_child_that_is_frozen(pids: list[int]) -> None:
     launcher = launch(
         """
         import os, time
-        from balancer import parent_death
+        from balancer.process import parent_death
         parent_death.die_with_parent(PID)
         print(os.getpid(), flush=True)
         time.sleep(1000)
@@ -104,7 +104,7 @@ def test_the_thread_kills_the_group_that_it_leads(pids: list[int]) -> None:
     launcher = launch(
         """
         import os, subprocess, time
-        from balancer import parent_death
+        from balancer.process import parent_death
         parent_death.watch(FD)
         print(os.getpid(), subprocess.Popen(["sleep", "1000"]).pid, flush=True)
         time.sleep(1000)
@@ -120,7 +120,7 @@ def test_the_thread_kills_the_group_that_it_leads(pids: list[int]) -> None:
 def test_the_thread_spares_a_group_that_it_does_not_lead() -> None:
     code = """if True:
         import sys, time
-        from balancer import parent_death
+        from balancer.process import parent_death
         parent_death.watch(int(sys.argv[1]))
         print("watching", flush=True)
         time.sleep(1000)
@@ -144,7 +144,7 @@ def test_the_hang_up_takes_what_the_process_itself_started(pids: list[int]) -> N
     launcher = launch(
         """
         import itertools, os, subprocess
-        from balancer import parent_death
+        from balancer.process import parent_death
         parent_death.kill_group_on_hangup(FD)
         parent_death.watch(FD)
         parent_death.die_with_parent(PID)

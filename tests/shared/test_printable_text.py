@@ -1,6 +1,6 @@
 """Text of others: what can be read stays, what a terminal would obey does not."""
 
-from balancer.printable_text import printable_block, printable_line
+from balancer.text.printable_text import printable_block, printable_line
 
 
 def test_what_can_be_read_stays() -> None:

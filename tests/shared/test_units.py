@@ -4,7 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balancer.units import format_duration_s, format_size_bytes, parse_duration_s, parse_size_bytes
+from balancer.text.units import (
+    format_duration_s,
+    format_size_bytes,
+    parse_duration_s,
+    parse_size_bytes,
+)
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.unix_stream import BUFFER_BYTES, Stream, connect
+from balancer.net.unix_stream import BUFFER_BYTES, Stream, connect
 from balancer.wire.encoding import LARGE_BYTES
 from tests.support.waiting import PATIENCE_S
 
@@ -170,7 +170,7 @@ def test_a_default_timeout_of_user_code_does_not_count(pair: tuple[Stream, Strea
 def test_a_broken_pipe_that_user_code_made_deadly_kills_nobody() -> None:
     code = """
 import _socket, signal
-from balancer.unix_stream import Stream
+from balancer.net.unix_stream import Stream
 signal.signal(signal.SIGPIPE, signal.SIG_DFL)
 for size in (1, 1_000_000):
     ours, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 import zmq
 
-from balancer.zmq_socket import Monitor, has_message
+from balancer.net.zmq_socket import Monitor, has_message
 from tests.server.peers import descriptors
 from tests.support.waiting import PATIENCE_S, wait_until
 

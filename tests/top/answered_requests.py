@@ -3,7 +3,7 @@
 from collections import Counter
 
 from balancer.control.channel import Message
-from balancer.histogram import Histogram
+from balancer.control.histogram import Histogram
 from tests.control.fake_cluster import pool
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from balancer.chart_points import Point
-from balancer.top.header import bars, values_of
-from balancer.top.styled_text import age, count, escaped, latency, rate, time_of_day
+from balancer.cli.top.header import bars, values_of
+from balancer.cli.top.styled_text import age, count, escaped, latency, rate, time_of_day
+from balancer.control.chart_points import Point
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from balancer.wire.encoding import LARGE_BYTES, WireError
 from balancer.wire.envelope import RETURNED_FRAMES_MAX, count_frames
 from balancer.wire.skipped_frames import CLAIM_BYTES_MAX, TOO_LARGE
-from balancer.wire.zmtp_frames import FRAMES_PER_MESSAGE, Decoder, Message
-from balancer.wire.zmtp_heads import FRAMING, OLD_FRAMING, Framing, encode_command
+from balancer.wire.zmtp.zmtp_frames import FRAMES_PER_MESSAGE, Decoder, Message
+from balancer.wire.zmtp.zmtp_heads import FRAMING, OLD_FRAMING, Framing, encode_command
 
 SIZES = (0, 1, 2, 254, 255, 256, 65_535, 65_536, 300_000)
 FRAMES_MAX = 11

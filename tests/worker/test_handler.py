@@ -12,7 +12,7 @@ import pytest
 import workers
 from balancer.worker.__main__ import main
 from balancer.worker.handler import Current, Decline, Handler, load
-from balancer.worker.handler_import import UnknownHandler, import_handler, routes_of
+from balancer.worker.loading.handler_import import UnknownHandler, import_handler, routes_of
 from tests.cluster.jobs import Pictures, Together
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S

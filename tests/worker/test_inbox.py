@@ -16,16 +16,16 @@ import pytest
 import zmq
 
 from balancer.core.events import Outcome, WorkerReply
-from balancer.unix_stream import Stream, connect
+from balancer.net.unix_stream import Stream, connect
 from balancer.wire import encoding, worker_messages
 from balancer.wire.encoding import Blob
 from balancer.wire.stream_frames import encode
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
-from balancer.worker import rep_socket
 from balancer.worker.handler import Handler
-from balancer.worker.inbox import Inbox
-from balancer.worker.rep_socket import RepSocket
 from balancer.worker.request_loop import answer_single
+from balancer.worker.sockets import rep_socket
+from balancer.worker.sockets.inbox import Inbox
+from balancer.worker.sockets.rep_socket import RepSocket
 from balancer.worker.stop_signal import StopSignal
 from tests.support.processes import is_alive
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

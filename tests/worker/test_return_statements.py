@@ -11,7 +11,7 @@ from xmlrpc.client import ServerProxy
 
 import pytest
 
-from balancer.worker.return_statements import is_async, never_returns_a_value
+from balancer.worker.loading.return_statements import is_async, never_returns_a_value
 
 log: list[Any] = []
 
@@ -217,7 +217,7 @@ def test_an_async_function_is_found_inside_what_wraps_it() -> None:
 
 def test_no_source_is_needed() -> None:
     code = (
-        "from balancer.worker.return_statements import never_returns_a_value as never\n"
+        "from balancer.worker.loading.return_statements import never_returns_a_value as never\n"
         "def f(request): print(request)\n"
         "def g(request): return request\n"
         "assert never(f) and not never(g)"

@@ -27,7 +27,7 @@ from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 ANY_PORT = "tcp://127.0.0.1:*"
 WITHOUT_TIMEOUTS = f"""
 import runpy
-from balancer.worker import inbox, rep_socket
+from balancer.worker.sockets import inbox, rep_socket
 inbox.POLL_TIMEOUT_MS = rep_socket.LINGER_MS = rep_socket.HANDSHAKE_IVL_MS = {NEVER_S * 1000:.0f}
 runpy.run_module("workers", run_name="__main__")
 """

@@ -1,0 +1,96 @@
+"""Send requests when they are due and record their results, in one loop on one thread.
+
+The loop uses the client's connection directly, without a task, a future or a thread for each
+request. The connection still resends open requests if the balancer dies.
+"""
+
+import select
+from collections.abc import Callable
+from time import monotonic
+
+from balancer.cli.bench.recorder import RunStats
+from balancer.cli.bench.schedule import Plan, Schedule
+from balancer.client.calls import Call, Request
+from balancer.client.connection.connection import Connection
+
+TICK_S = 0.1
+
+
+class LoadGenerator:
+    """One run against one address."""
+
+    def __init__(
+        self,
+        address: str,
+        plan: Plan,
+        schedule: Schedule,
+        stats: RunStats,
+        started_at: float,
+        key: str | None = None,
+    ) -> None:
+        self._request = Request(plan.payload, plan.timeout_s)
+        self._schedule = schedule
+        self._stats = stats
+        self._started_at = started_at
+        # The owner of each call is the time at which it was due.
+        self._connection: Connection[float] = Connection([address], started_at, key)
+        self._next_tick_s = 0.0
+        self._is_stopped = False
+        self.is_unreachable = False
+        """True if no connection was established before the first request timed out."""
+        self.refusal: str | None = None
+        """The error text if the cluster has refused the key from the start."""
+
+    def stop(self) -> None:
+        """End the run soon, without waiting for open requests. Signal handlers may call this."""
+        self._is_stopped = True
+
+    def run(self, on_tick: Callable[[float], None]) -> float:
+        """Run until all requests have ended or ``stop`` is called. Return the duration in seconds.
+
+        ``on_tick`` is called about ten times a second.
+        """
+        connection, stats, schedule = self._connection, self._stats, self._schedule
+        while not self._is_stopped:
+            now = monotonic()
+            now_s = now - self._started_at
+            for due_s in schedule.due(now_s, stats.open_now):
+                connection.submit(self._request, due_s, now)
+                stats.sent += 1
+            connection.advance(now)
+            if now_s >= self._next_tick_s:
+                self._next_tick_s = now_s + TICK_S
+                on_tick(now_s)
+            if connection.ended:
+                self._handle_ended_calls()
+            elif not stats.open_now and schedule.is_over(now_s):
+                break
+            elif not connection.has_news():
+                self._sleep()
+        stats.record_interrupted()
+        connection.close()
+        return monotonic() - self._started_at
+
+    def _handle_ended_calls(self) -> None:
+        ended = self._connection.ended
+        at_s = monotonic() - self._started_at
+        while ended:
+            self._record(ended.popleft(), at_s)
+
+    def _record(self, call: Call[float], at_s: float) -> None:
+        reply = call.reply()
+        is_answer = isinstance(call.answer, bytes)
+        self._stats.record_end(at_s, at_s - call.owner, reply, is_answer=is_answer)
+        if reply.reason == "unreachable" and not self._stats.answered:
+            self.is_unreachable = True
+            self.stop()
+        elif reply.status == 401 and not self._stats.answered:
+            self.refusal = reply.error
+            self.stop()
+
+    def _sleep(self) -> None:
+        now_s = monotonic() - self._started_at
+        deadline_s = self._connection.next_deadline() - self._started_at
+        until_s = min(self._schedule.next_due_s(), deadline_s, self._next_tick_s)
+        # Not poll or epoll: their timeouts are whole milliseconds.
+        select.select(self._connection.filenos(), (), (), max(0.0, until_s - now_s))

@@ -1,0 +1,93 @@
+"""Kill the workers in turn, at fixed intervals.
+
+This runs on a thread of its own, so that the load is not delayed while the cluster is queried.
+"""
+
+import threading
+from collections import deque
+from collections.abc import Mapping, Sequence
+from itertools import count
+from time import monotonic
+from typing import Any
+
+from balancer.cli.bench.recorder import RunStats
+from balancer.control.queries import IN_ROTATION, NotRunning, ask
+
+NO_CLUSTER = "the cluster's launcher did not answer"
+NO_WORKER = "no worker was in rotation"
+NO_PROCESS = "the worker was gone before"
+ANSWER_TIMEOUT_S = 2.0
+
+Worker = Mapping[str, Any]
+
+
+class WorkerKiller:
+    """Kills the workers of the cluster ``name`` in turn. ``record_kills`` passes on the results."""
+
+    def __init__(self, name: str, every_s: float, duration_s: float, started_at: float) -> None:
+        self._name = name
+        self._every_s = every_s
+        self._duration_s = duration_s
+        self._started_at = started_at
+        self._last = ""
+        self._is_stopped = threading.Event()
+        self._done: deque[tuple[float, str]] = deque()
+        """The time of each attempt, and its error or "". The main thread removes them."""
+        self._thread = threading.Thread(target=self._run, daemon=True)
+
+    def start(self) -> None:
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Stop the thread. After this returns, no worker is killed."""
+        self._is_stopped.set()
+        self._thread.join()
+
+    def record_kills(self, stats: RunStats) -> None:
+        while self._done:
+            at_s, error = self._done.popleft()
+            if error:
+                stats.record_missed_kill(error)
+            else:
+                stats.record_kill(at_s)
+
+    def _run(self) -> None:
+        for number in count(1):
+            due_s = number * self._every_s
+            pause_s = self._started_at + due_s - monotonic()
+            # No kill at the end of the run: no requests would follow that could show its effect.
+            if due_s >= self._duration_s or self._is_stopped.wait(max(0.0, pause_s)):
+                return
+            error = self._kill_next()
+            self._done.append((monotonic() - self._started_at, error))
+
+    def _kill_next(self) -> str:
+        """Kill the next worker. Return "" on success, or the reason why it was not killed."""
+        try:
+            victim = next_victim(ask(self._name, "status", ANSWER_TIMEOUT_S)["workers"], self._last)
+            if victim is None:
+                return NO_WORKER
+            self._last = victim["name"]
+            return kill(self._name, victim["name"])
+        except NotRunning:
+            return NO_CLUSTER
+
+
+def next_victim(workers: Sequence[Worker], last: str) -> Worker | None:
+    """Return the next worker in rotation after ``last``, in the order of the cluster's status."""
+    names = [worker["name"] for worker in workers]
+    start = names.index(last) + 1 if last in names else 0
+    in_turn = [*workers[start:], *workers[:start]]
+    return next((w for w in in_turn if w["state"] in IN_ROTATION and w["pid"]), None)
+
+
+def kill(cluster: str, worker: str) -> str:
+    """Kill the worker with SIGKILL, and return "" or the reason why it was not killed.
+
+    The launcher sends the signal, so that its log names ``bench`` as the cause. Raises NotRunning
+    if there is no cluster.
+    """
+    reply = ask(cluster, "kill", ANSWER_TIMEOUT_S, worker=worker, by="bench")
+    if "error" in reply:
+        return str(reply["error"])
+    return "" if reply["changed"] else NO_PROCESS

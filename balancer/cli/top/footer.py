@@ -1,0 +1,135 @@
+"""Draw the lower part of the screen: recent events, notices and keys; and the help."""
+
+from collections.abc import Sequence
+
+from rich.cells import cell_len
+from rich.text import Text
+
+from balancer.cli.top.model import Message, Model
+from balancer.cli.top.styled_text import (
+    GAP,
+    MARGIN,
+    QUIET,
+    RIGHT_MARGIN,
+    STRONG,
+    TROUBLE,
+    WARNING,
+    escaped,
+    indented,
+    time_of_day,
+    wrapped,
+)
+from balancer.cli.top.worker_table import STYLES
+
+NOTICE_LINES_MAX = 3
+_LEVELS = {"warning": WARNING, "error": "red"}
+_NOTICES = {"done": "bold green", "error": TROUBLE, "plain": ""}
+_SOURCE_MIN, _SOURCE_MAX = 9, 16
+_KEYS = (
+    ("↑↓", "select"),
+    ("d", "drain"),
+    ("r", "restart"),
+    ("x", "kill"),
+    ("u", "ready"),
+    ("?", "help"),
+    ("q", "quit"),
+)
+
+
+def event_lines(model: Model, width: int, rows: int) -> list[Text]:
+    """Return the latest events in at most ``rows`` lines, the newest one last.
+
+    A long event takes two lines.
+    """
+    latest = list(model.events)[-rows:] if rows else []
+    sources = [cell_len(escaped(event.get("source", ""))) for event in latest]
+    source_width = min(max([_SOURCE_MIN, *sources]), _SOURCE_MAX)
+    lines: list[Text] = []
+    for event in reversed(latest):
+        lines[:0] = _lines_of_event(event, source_width, width, min(2, rows - len(lines)))
+        if len(lines) == rows:
+            break
+    return lines
+
+
+def _lines_of_event(event: Message, source_width: int, width: int, lines_max: int) -> list[Text]:
+    style = _LEVELS.get(str(event.get("level")), "")
+    source = Text(escaped(event.get("source", "")))
+    source.truncate(source_width, overflow="ellipsis", pad=True)
+    head = Text(" " * MARGIN).append(time_of_day(str(event.get("time", ""))), QUIET)
+    head.append("  ").append_text(source)
+    text = Text(escaped(event.get("text", "")), style)
+    used = head.cell_len
+    lines = wrapped(text, width - used, lines_max)
+    return [head.append_text(lines[0]), *(indented(line, used) for line in lines[1:])]
+
+
+def footer(model: Model, width: int, now: float) -> list[Text]:
+    """Return the question to confirm, the current notice, or the available keys."""
+    if model.unconfirmed is not None:
+        command = model.unconfirmed
+        asked = f"{command.op} {escaped(command.worker)}? y: yes, any other key: no"
+        return wrapped(Text(asked, style="bold yellow"), width, NOTICE_LINES_MAX)
+    if (notice := model.notice(now)) is not None:
+        text = Text(escaped(notice.text), style=_NOTICES[notice.kind])
+        return wrapped(text, width, NOTICE_LINES_MAX)
+    if model.is_help_shown:
+        return [Text(" " * MARGIN + "press any key to return", QUIET)]
+    return [_keys(width, _KEYS if model.workers else _KEYS[-2:])]
+
+
+def _keys(width: int, known: Sequence[tuple[str, str]]) -> Text:
+    """Return the available keys. On narrow terminals only the last ones are shown, because they are
+    the most important."""
+    for gap, names in ((GAP, known), (2, known), (2, known[1:]), (2, known[-2:])):
+        line = _named(names, gap)
+        if line.cell_len <= width - RIGHT_MARGIN:
+            return line
+    return line
+
+
+def _named(names: Sequence[tuple[str, str]], gap: int) -> Text:
+    line = Text(" " * MARGIN)
+    for place, (key, name) in enumerate(names):
+        line.append(" " * gap * (place > 0)).append(key, STRONG).append(f" {name}", QUIET)
+    return line
+
+
+_HELP_KEYS = (
+    ("↑ ↓  j k", "select a worker; also page up, page down, home, end"),
+    ("d", "drain it: finish its current request, then stop it"),
+    ("r", "restart it: the new process is ready before it stops"),
+    ("x  K", "kill it with SIGKILL; another worker gets its request"),
+    ("u", "start it again after it was drained or has failed"),
+    ("q", "quit; the cluster keeps running"),
+)
+_HELP_STATES = (
+    ("idle busy", "in rotation"),
+    ("starting connecting", "starting, not in rotation yet"),
+    ("overdue", "still busy with a request that has timed out"),
+    ("ejected", "out of rotation for a while after repeated failures"),
+    ("draining drained", "taken out of rotation by an operator"),
+    ("down failed", "no process; failed: not restarted, see u"),
+)
+_HELP_WIDTH = 22
+
+
+def help_lines() -> list[Text]:
+    """Explain the keys, the worker states and the columns."""
+    keys = [_line(Text(key, STRONG), meaning) for key, meaning in _HELP_KEYS]
+    states = [_line(_coloured(names), meaning) for names, meaning in _HELP_STATES]
+    failures = [
+        _line(Text("EMPTY", QUIET), "empty replies: the request went to another worker"),
+        _line(Text("TIMEOUT DIED GARBLED", QUIET), "timeouts, deaths and invalid replies"),
+        _line(Text("P50 P99", QUIET), "duration of its attempts: median, 99th percentile"),
+    ]
+    return [*keys, Text(), *states, Text(), *failures]
+
+
+def _coloured(names: str) -> Text:
+    return Text(" ").join(Text(name, STYLES[name]) for name in names.split())
+
+
+def _line(what: Text, meaning: str) -> Text:
+    what.truncate(_HELP_WIDTH, pad=True)
+    return Text(" " * MARGIN).append_text(what).append(meaning)

@@ -1,0 +1,189 @@
+"""Draw the upper part of the screen: the cluster's state, its figures and their graphs."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from rich.text import Text
+
+from balancer.cli.top.model import Model
+from balancer.cli.top.styled_text import (
+    GAP,
+    MARGIN,
+    QUIET,
+    RIGHT_MARGIN,
+    STRONG,
+    TROUBLE,
+    WARNING,
+    age,
+    count,
+    escaped,
+    flow,
+    justified,
+    latency,
+    pair,
+    plural,
+    rate,
+)
+from balancer.control.chart_points import Point
+from balancer.control.queries import IN_ROTATION
+from balancer.control.status_text import pool_lines
+
+_GRAPH_LABEL = 11
+_GRAPH_HIGHEST = 13
+
+
+def title(model: Model, width: int, now: float) -> Text:
+    """Return the line with the cluster's name, state, address and uptime."""
+    left = Text(" " * MARGIN).append(model.name, STRONG).append(" " * GAP)
+    left.append_text(_state(model, now))
+    if model.status is None:
+        return left
+    cluster = model.status["cluster"]
+    left.append(" " * GAP).append(escaped(cluster["bind"]))
+    return justified(left, pair("up", age(cluster["uptime_s"])), width)
+
+
+def _state(model: Model, now: float) -> Text:
+    silent_s = model.silent_s(now)
+    if silent_s is not None:
+        return Text(f"no answer for {age(silent_s)}", TROUBLE)
+    if model.status is None:
+        return Text("not running" if not model.is_waiting else "connecting", WARNING)
+    if model.status["cluster"]["draining"]:
+        return Text("draining", WARNING)
+    return Text("running", "green")
+
+
+def processes(model: Model, width: int) -> list[Text]:
+    """Return the number of workers in rotation and the pids of the launcher and the balancer."""
+    if model.status is None:
+        return []
+    cluster, workers = model.status["cluster"], model.workers
+    working = sum(worker["state"] in IN_ROTATION for worker in workers)
+    style = "" if working == len(workers) else WARNING
+    balancer = "down" if cluster["balancer_pid"] is None else str(cluster["balancer_pid"])
+    parts = [
+        pair("workers", f"{working} of {len(workers)} in rotation", style),
+        pair("launcher", str(cluster["launcher_pid"])),
+        pair("balancer", balancer, "" if cluster["balancer_pid"] is not None else TROUBLE),
+    ]
+    if cluster["balancer_restarts"]:
+        parts[-1].append(f", {plural(cluster['balancer_restarts'], 'restart')}", WARNING)
+    return flow(parts, width)
+
+
+def figures(model: Model, width: int) -> list[Text]:
+    """Return the queue length, the rate, the latency, the failovers and the answers by status."""
+    if model.status is None:
+        return []
+    queue, totals = model.status["queue"], model.status["totals"]
+    if not totals:
+        return [Text(" " * MARGIN + "no figures: the balancer does not answer", TROUBLE)]
+    is_full = queue["length"] >= queue["limit"]
+    parts = [
+        pair("queue", f"{count(queue['length'])} of {count(queue['limit'])}", TROUBLE * is_full),
+        pair("open", count(totals["open"])),
+        *_of_last_second(model),
+        pair("failovers", count(totals["failovers"])),
+        _answers(totals["by_status"]),
+    ]
+    return flow(parts, width)
+
+
+def _of_last_second(model: Model) -> Iterator[Text]:
+    point = model.history.points[-1] if model.history.points else None
+    yield pair("rate", rate(point.answers_per_s) if point else "·", STRONG)
+    yield pair("p50", latency(point.p50_ms if point else None))
+    yield pair("p99", latency(point.p99_ms if point else None))
+
+
+def _answers(by_status: Mapping[str, int]) -> Text:
+    """Return the number of answers by status, with errors highlighted."""
+    line = Text("answers", QUIET)
+    for code, number in sorted(by_status.items()):
+        line.append(f"  {escaped(code)} ", QUIET)
+        line.append(count(number), "green" if code.startswith("2") else WARNING)
+    return line if by_status else line.append(" none yet")
+
+
+def pools(model: Model) -> list[Text]:
+    """Return a table that compares the pools and an empty line, or nothing if there is only one."""
+    lines = pool_lines(model.status["pools"]) if model.status else []
+    table = [Text(" " * MARGIN + line, QUIET * (not place)) for place, line in enumerate(lines)]
+    return [*table, Text()] if table else []
+
+
+def graphs(model: Model, width: int, lines: int) -> list[Text]:
+    """Return the graphs of answers per second and latency, each ``lines`` high.
+
+    A wider terminal shows a longer time.
+    """
+    return [
+        *_graph(model, width, lines, "answers/s", "cyan", lambda point: point.answers_per_s, count),
+        *_graph(model, width, lines, "p99", "magenta", lambda point: point.p99_ms, latency),
+    ]
+
+
+def _graph(
+    model: Model,
+    width: int,
+    lines: int,
+    label: str,
+    style: str,
+    value_of: Callable[[Point], float | None],
+    shown: Callable[[float], str],
+) -> Iterator[Text]:
+    room = max(1, width - MARGIN - RIGHT_MARGIN - _GRAPH_LABEL - _GRAPH_HIGHEST)
+    values = values_of(model.history.points, value_of, model.interval_s, room)
+    highest = max((value for value in values if value is not None), default=None)
+    label_right = "" if highest is None else f"max {shown(highest)}"
+    for place, row in enumerate(bars(values, lines)):
+        line = Text(" " * MARGIN).append((label if not place else "").ljust(_GRAPH_LABEL), QUIET)
+        line.append(row.rjust(room), style)
+        yield line.append((label_right if not place else "").rjust(_GRAPH_HIGHEST), QUIET)
+
+
+BARS = "▁▂▃▄▅▆▇█"
+_GAP_MIN = 1.75
+"""Points that are more than this many polling intervals apart have a gap between them."""
+
+
+def values_of(
+    points: Sequence[Point],
+    value_of: Callable[[Point], float | None],
+    interval_s: float,
+    width: int,
+) -> list[float | None]:
+    """Return the last ``width`` values, the latest one last. Missing values are None."""
+    values: list[float | None] = []
+    later: Point | None = None
+    for point in reversed(points):
+        if later is not None and later.at - point.at > _GAP_MIN * interval_s:
+            missing = round((later.at - point.at) / interval_s) - 1
+            values += [None] * min(missing, width)
+        values.append(value_of(point))
+        later = point
+        if len(values) >= width:
+            break
+    return values[:width][::-1]
+
+
+def bars(values: Sequence[float | None], lines: int) -> list[str]:
+    """Return one bar for each value, in ``lines`` lines of text, the upper line first.
+
+    The highest value fills all lines. 0 is one eighth of a line high, all other values are higher.
+    """
+    highest = max((value for value in values if value is not None), default=0.0)
+    heights = [_height(value, highest, lines * len(BARS)) for value in values]
+    bottoms = range((lines - 1) * len(BARS), -1, -len(BARS))
+    return ["".join(_part(height - bottom) for height in heights) for bottom in bottoms]
+
+
+def _height(value: float | None, highest: float, full: int) -> int:
+    """Return the height of a bar in eighths of a line."""
+    if value is None:
+        return 0
+    return 1 if value <= 0 else max(2, round(value / highest * full))
+
+
+def _part(eighths: int) -> str:
+    return BARS[min(eighths, len(BARS)) - 1] if eighths > 0 else " "

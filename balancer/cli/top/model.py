@@ -1,0 +1,185 @@
+"""Hold the state of ``top`` and update it from replies, events and keys. Performs no I/O."""
+
+from collections import deque
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from balancer.cli.top.keys import COMMANDS, COMMANDS_TO_CONFIRM, STEPS
+from balancer.control.chart_points import ChartPoints
+
+Message = dict[str, Any]
+
+EVENTS_MAX = 100
+SILENCE_S = 2.5
+"""The launcher replies within a second, even while its balancer does not respond."""
+NOTICE_S = 12.0
+_FAR = 1_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """An action for one worker, chosen by the user."""
+
+    op: str
+    worker: str
+
+    @property
+    def message(self) -> Message:
+        return {"op": self.op, "worker": self.worker, "by": "top"}
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """A message to the user, shown for NOTICE_S."""
+
+    text: str
+    at: float
+    kind: str = "plain"
+    """``plain``, ``done`` or ``error``."""
+
+
+class Model:
+    """The state of ``top``. Callers pass the current time, so the model needs no clock."""
+
+    def __init__(self, name: str, interval_s: float) -> None:
+        self.name = name
+        self.interval_s = interval_s
+        self.status: Message | None = None
+        """The last status, or None without a connection to a cluster."""
+        self.history = ChartPoints()
+        self.events: deque[Message] = deque(maxlen=EVENTS_MAX)
+        self.selected = ""
+        """The name of the selected worker."""
+        self.unconfirmed: Command | None = None
+        """The command that is sent if the user confirms it."""
+        self.is_help_shown = False
+        self.has_quit = False
+        self.ended_at: float | None = None
+        """When the last cluster ended. None while one runs, and before the first one."""
+        self._place = 0
+        self._requested_at: float | None = None
+        self._running: Command | None = None
+        self._notice: Notice | None = None
+
+    # --- state ------------------------------------------------------------------------------------
+
+    @property
+    def workers(self) -> Sequence[Mapping[str, Any]]:
+        return self.status["workers"] if self.status else ()
+
+    @property
+    def selected_place(self) -> int:
+        """The index of the selected worker."""
+        return self._place
+
+    @property
+    def is_waiting(self) -> bool:
+        """True if a status was requested and has not arrived. No other one is requested then."""
+        return self._requested_at is not None
+
+    def silent_s(self, now: float) -> float | None:
+        """Return how long the status request has been open, or None if that is not too long."""
+        silence_s = 0.0 if self._requested_at is None else now - self._requested_at
+        return silence_s if silence_s > SILENCE_S else None
+
+    def notice(self, now: float) -> Notice | None:
+        """Return the notice to show now, if any."""
+        fresh = self._notice is not None and now - self._notice.at < NOTICE_S
+        return self._notice if fresh or self._running else None
+
+    # --- connection and messages ------------------------------------------------------------------
+
+    def on_connected(self) -> None:
+        """Forget the events of the last connection: the cluster sends its past events first."""
+        self.events.clear()
+        self.ended_at = self._requested_at = None
+
+    def on_status_requested(self, now: float) -> None:
+        """Start measuring the silence, unless an earlier request is still open."""
+        if self._requested_at is None:
+            self._requested_at = now
+
+    def on_disconnected(self, now: float) -> None:
+        """Handle a lost connection, or a failed attempt to connect."""
+        if self.status is not None:
+            self.ended_at = now
+        if self._running is not None:
+            command, self._running = self._running, None
+            self._show_notice(
+                now, f"the cluster ended before it answered: {command.op} {command.worker}", "error"
+            )
+        self.status = self._requested_at = self.unconfirmed = None
+
+    def on_message(self, now: float, message: Message) -> None:
+        """Handle a message from the cluster: a status, an event or the result of a command."""
+        match message:
+            case {"op": "status", "workers": _}:
+                self._on_status(now, message)
+            case {"op": "event", "is_repeat": True}:
+                pass  # the first request of the batch stands for the others
+            case {"op": "event"}:
+                self.events.append(message)
+            case {"error": error}:
+                self._running = None
+                self._show_notice(now, str(error), "error")
+            case {"did": did}:
+                self._running = None
+                self._show_notice(now, str(did), "done")
+
+    def _on_status(self, now: float, status: Message) -> None:
+        self.status, self._requested_at = status, None
+        self.history.add_status(now, status)
+        names = [worker["name"] for worker in status["workers"]]
+        if self.selected in names:
+            self._place = names.index(self.selected)
+        else:
+            self._select(self._place)
+
+    # --- keys -------------------------------------------------------------------------------------
+
+    def on_key(self, now: float, key: str) -> Command | None:
+        """Handle a key. Return the command to send, if any."""
+        self._notice = self._notice if self._running else None
+        if self.unconfirmed is not None:
+            return self._confirm(now, key)
+        if self.is_help_shown:
+            self.is_help_shown = False
+        elif key in COMMANDS_TO_CONFIRM:
+            self.unconfirmed = self._command(now, COMMANDS_TO_CONFIRM[key])
+        elif key in COMMANDS:
+            return self._send(now, self._command(now, COMMANDS[key]))
+        elif key in STEPS:
+            self._select(self._place + STEPS[key])
+        elif key in ("home", "end"):
+            self._select(0 if key == "home" else _FAR)
+        else:
+            self.is_help_shown = key == "?"
+            self.has_quit = key == "q"
+        return None
+
+    def _confirm(self, now: float, key: str) -> Command | None:
+        command, self.unconfirmed = self.unconfirmed, None
+        if command is not None and key == "y":
+            return self._send(now, command)
+        self._show_notice(now, "cancelled")
+        return None
+
+    def _command(self, now: float, op: str) -> Command | None:
+        if self.workers:
+            return Command(op, self.selected)
+        self._show_notice(now, f"there is no worker to {op}")
+        return None
+
+    def _send(self, now: float, command: Command | None) -> Command | None:
+        if command is not None:
+            self._running = command
+            self._show_notice(now, f"{command.op} {command.worker} …")
+        return command
+
+    def _select(self, place: int) -> None:
+        self._place = max(0, min(place, len(self.workers) - 1))
+        self.selected = self.workers[self._place]["name"] if self.workers else ""
+
+    def _show_notice(self, now: float, text: str, kind: str = "plain") -> None:
+        self._notice = Notice(text, now, kind)

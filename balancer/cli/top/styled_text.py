@@ -1,0 +1,135 @@
+"""Compose styled lines of text, and format numbers, durations and texts of other processes."""
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+
+from rich.text import Text
+
+from balancer.text.printable_text import printable_line
+
+MARGIN = 2
+"""Empty columns on the left. On the right fewer are enough, because few lines are that long."""
+RIGHT_MARGIN = 1
+GAP = 3
+
+QUIET = "bright_black"
+STRONG = "bold"
+WARNING = "yellow"
+TROUBLE = "bold red"
+
+
+def pair(label: str, value: str, style: str = "") -> Text:
+    """Return a pale label followed by its value."""
+    return Text.assemble((f"{label} ", QUIET), (value, style))
+
+
+def flow(parts: Iterable[Text], width: int) -> list[Text]:
+    """Place the parts side by side, as many as fit into each line."""
+    lines: list[Text] = []
+    for part in parts:
+        if lines and lines[-1].cell_len + GAP + part.cell_len <= width - RIGHT_MARGIN:
+            lines[-1].append(" " * GAP).append_text(part)
+        else:
+            lines.append(Text(" " * MARGIN).append_text(part))
+    return lines
+
+
+def justified(left: Text, right: Text, width: int) -> Text:
+    """Place one text at each end of the line. If both do not fit, leave out the right one."""
+    room = width - RIGHT_MARGIN - left.cell_len - right.cell_len
+    if room < GAP:
+        return left
+    return left.copy().append(" " * room).append_text(right)
+
+
+def wrapped(text: Text, width: int, lines_max: int) -> list[Text]:
+    """Wrap the text between words, into at most ``lines_max`` lines."""
+    room = max(1, width - MARGIN - RIGHT_MARGIN)
+    words, lines = text.plain.split(" "), [""]
+    for word in words:
+        longer = f"{lines[-1]} {word}".lstrip(" ")
+        if Text(longer).cell_len <= room or not lines[-1] or len(lines) == lines_max:
+            lines[-1] = longer
+        else:
+            lines.append(word)
+    return [Text(" " * MARGIN + line, style=text.style) for line in lines]
+
+
+def indented(line: Text, columns: int) -> Text:
+    return Text(" " * columns).append_text(line)
+
+
+def fitted(lines: Sequence[Text], width: int, number: int) -> list[Text]:
+    """Return exactly ``number`` lines of exactly ``width`` columns."""
+    result = [line.copy() for line in lines[:number]]
+    result += [Text() for _ in range(number - len(result))]
+    for line in result:
+        line.no_wrap, line.overflow = True, "crop"
+        line.truncate(max(1, width - RIGHT_MARGIN), overflow="ellipsis", pad=True)
+        line.pad_right(width - line.cell_len)
+    return result
+
+
+NOTHING = "·"
+
+
+def count(number: float) -> str:
+    """Format a number. Up to five digits are shown in full, larger numbers with k, M or G."""
+    for unit, size in (("G", 1e9), ("M", 1e6), ("k", 1e3)):
+        if abs(number) >= max(size, 1e5):
+            return (
+                f"{number / size:.1f}{unit}" if number < 10 * size else f"{number / size:.0f}{unit}"
+            )
+    return f"{number:,.0f}"
+
+
+def rate(number_per_s: float) -> str:
+    return f"{number_per_s:.1f}/s" if 0 < number_per_s < 9.95 else f"{count(number_per_s)}/s"
+
+
+def latency(duration_ms: float | None) -> str:
+    """Format the duration of a request, or return NOTHING if there is none."""
+    if duration_ms is None:
+        return NOTHING
+    if duration_ms >= 999.5:
+        return age(duration_ms / 1000)
+    if duration_ms >= 9.95:
+        return f"{duration_ms:.0f}ms"
+    return f"{duration_ms:.1f}ms" if duration_ms >= 0.95 else f"{duration_ms:.2f}ms"
+
+
+def age(duration_s: float) -> str:
+    """Format a duration with its two largest units."""
+    if duration_s < 0.9995:
+        return f"{duration_s * 1000:.0f}ms"
+    if duration_s < 9.95:
+        return f"{duration_s:.1f}s"
+    minutes, seconds = divmod(round(duration_s), 60)
+    hours, minutes = divmod(minutes, 60)
+    days, hours = divmod(hours, 24)
+    if days:
+        return f"{days}d {hours}h"
+    if hours:
+        return f"{hours}h {minutes}m"
+    return f"{minutes}m {seconds}s" if minutes else f"{seconds}s"
+
+
+def plural(number: int, noun: str) -> str:
+    return f"{count(number)} {noun}{'s' * (number != 1)}"
+
+
+def escaped(text: object) -> str:
+    """Return a text of another process as one line, with control characters escaped.
+
+    Of several lines, only the first one is returned, with the number of the others.
+    """
+    first, *rest = str(text).splitlines() or [""]
+    return printable_line(first) + (f" (and {plural(len(rest), 'line')})" if rest else "")
+
+
+def time_of_day(date: str) -> str:
+    """Return the time of an ISO date in the local time zone."""
+    try:
+        return datetime.fromisoformat(date).astimezone().strftime("%H:%M:%S")
+    except ValueError:
+        return "        "

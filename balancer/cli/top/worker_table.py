@@ -1,0 +1,232 @@
+"""Draw the table of workers, and the details of the selected worker below it."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from rich.text import Text
+
+from balancer.cli.top.model import Model
+from balancer.cli.top.styled_text import (
+    MARGIN,
+    NOTHING,
+    QUIET,
+    RIGHT_MARGIN,
+    STRONG,
+    TROUBLE,
+    WARNING,
+    age,
+    count,
+    escaped,
+    flow,
+    latency,
+    pair,
+)
+
+Worker = Mapping[str, Any]
+
+BETWEEN = 2
+FAILURES = ("empty", "timeout", "died", "garbled")
+STYLES = {
+    "idle": "green",
+    "busy": "cyan",
+    "starting": "blue",
+    "connecting": "blue",
+    "overdue": "magenta",
+    "ejected": "magenta",
+    "draining": "yellow",
+    "drained": "yellow",
+    "down": "bold red",
+    "failed": "bold red",
+}
+
+
+class Column(NamedTuple):
+    title: str
+    width: int
+    cell: Callable[[Worker], Text]
+    is_number: bool = False
+
+
+def number(value: float, style: str = "") -> Text:
+    """Return the number as text. 0 is a pale dot, so that other numbers stand out."""
+    return Text(count(value), style) if value else Text(NOTHING, QUIET)
+
+
+def reason(worker: Worker) -> str:
+    """Return why the worker is not in rotation, and how its last process died.
+
+    The death is left out if the first part mentions it already.
+    """
+    why, death = worker["why"], last_death(worker)
+    if not death or worker["last_death"] in why:
+        return escaped(why)
+    return escaped(f"{why}; {death}" if why else death)
+
+
+def last_death(worker: Worker) -> str:
+    if not worker["last_death"]:
+        return ""
+    ago_s = worker["last_death_age_s"]
+    ago = "" if ago_s is None else f", {age(ago_s).split()[0]} ago"
+    return f"{worker['last_death']}{ago}"
+
+
+def _state(worker: Worker) -> Text:
+    state = worker["state"]
+    return Text(escaped(state), STYLES.get(state, ""))
+
+
+def _request(worker: Worker) -> Text:
+    age_ms = worker["request_age_ms"]
+    return Text(NOTHING, QUIET) if age_ms is None else Text(age(age_ms / 1000))
+
+
+def _failures(worker: Worker) -> Text:
+    """Return the number of failures. Empty replies are not failures: a handler may return them."""
+    return number(sum(worker[kind] for kind in FAILURES if kind != "empty"), WARNING)
+
+
+def _counted(kind: str, style: str = "") -> Callable[[Worker], Text]:
+    return lambda worker: number(worker[kind], style)
+
+
+def _latency(quantile: str) -> Callable[[Worker], Text]:
+    def cell(worker: Worker) -> Text:
+        duration_ms = worker[quantile]
+        return Text(latency(duration_ms), QUIET if duration_ms is None else "")
+
+    return cell
+
+
+def _why(worker: Worker) -> Text:
+    return Text(
+        reason(worker), TROUBLE if worker["state"] == "failed" else QUIET * (not worker["why"])
+    )
+
+
+_STATE = Column("STATE", 10, _state)
+_REQUEST = Column("REQUEST", 7, _request, True)
+_SERVED = Column("SERVED", 7, _counted("served"), True)
+_FAILED = Column("FAILED", 6, _failures, True)
+_KINDS = [Column(kind.upper(), len(kind), _counted(kind, WARNING), True) for kind in FAILURES]
+_P50 = Column("P50", 6, _latency("p50_ms"), True)
+_P99 = Column("P99", 6, _latency("p99_ms"), True)
+_RESTARTS = Column("RESTARTS", 8, _counted("restarts"), True)
+_WHY = Column("WHY", 16, _why)
+
+# From the narrowest layout to the widest. The widest one that fits is used.
+_LAYOUTS: tuple[Sequence[Column], ...] = (
+    (_STATE,),
+    (_STATE, _REQUEST),
+    (_STATE, _REQUEST, _WHY),
+    (_STATE, _REQUEST, _SERVED, _WHY),
+    (_STATE, _REQUEST, _SERVED, _FAILED, _WHY),
+    (_STATE, _REQUEST, _SERVED, _FAILED, _P99, _WHY),
+    (_STATE, _REQUEST, _SERVED, _FAILED, _P99, _RESTARTS, _WHY),
+    (_STATE, _REQUEST, _SERVED, _FAILED, _P50, _P99, _RESTARTS, _WHY),
+    (_STATE, _REQUEST, _SERVED, *_KINDS, _P50, _P99, _RESTARTS, _WHY),
+)
+
+
+def columns(workers: Sequence[Worker], width: int) -> list[Column]:
+    """Return the columns that fit into ``width``, starting with the name.
+
+    The reason, if shown, is the last column and gets the remaining width.
+    """
+    longest = max((Text(escaped(worker["name"])).cell_len for worker in workers), default=0)
+    name = Column("WORKER", max(6, longest), lambda one: Text(escaped(one["name"])))
+    fitting = [name]
+    for layout in _LAYOUTS:
+        if _width_of([name, *layout]) <= width:
+            fitting = [name, *layout]
+    left_over = width - _width_of(fitting)
+    if fitting[-1] is _WHY:
+        fitting[-1] = _WHY._replace(width=_WHY.width + left_over)
+    return fitting
+
+
+def _width_of(some: Sequence[Column]) -> int:
+    return sum(column.width for column in some) + BETWEEN * (len(some) - 1)
+
+
+_MARK = "▸".ljust(MARGIN)
+
+
+def heading(model: Model, width: int, rows: int) -> Text:
+    """Return the column titles, and the range of visible workers if not all fit."""
+    line = _row(columns(model.workers, _room(width)), None)
+    if rows >= len(model.workers):
+        return line
+    first = first_row(model, rows)
+    part = f" {first + 1}-{first + rows} of {len(model.workers)}"
+    line.truncate(width - RIGHT_MARGIN - len(part), pad=True)
+    return line.append(part, QUIET)
+
+
+def first_row(model: Model, rows: int) -> int:
+    """Return the index of the first visible worker. The selected one is in the middle if
+    possible."""
+    return max(0, min(model.selected_place - rows // 2, len(model.workers) - rows))
+
+
+def table(model: Model, width: int, rows: int) -> list[Text]:
+    """Return at most ``rows`` lines with workers. The selected worker is always among them."""
+    fitting = columns(model.workers, _room(width))
+    first = first_row(model, rows)
+    seen = enumerate(model.workers[first : first + rows], first)
+    return [_row(fitting, worker, place == model.selected_place) for place, worker in seen]
+
+
+def _room(width: int) -> int:
+    return width - MARGIN - RIGHT_MARGIN
+
+
+def _row(fitting: Sequence[Column], worker: Worker | None, is_selected: bool = False) -> Text:
+    line = Text(_MARK if is_selected else " " * MARGIN, STRONG * is_selected)
+    for place, column in enumerate(fitting):
+        cell = Text(column.title, QUIET) if worker is None else column.cell(worker)
+        cell.truncate(column.width, overflow="ellipsis")
+        free = " " * (column.width - cell.cell_len)
+        line.append(" " * BETWEEN * (place > 0))
+        line = (
+            line.append(free).append_text(cell)
+            if column.is_number
+            else line.append_text(cell).append(free)
+        )
+    return line
+
+
+def details(model: Model, width: int) -> list[Text]:
+    """Return the selected worker's process, its figures and the full reason of its state."""
+    if not model.workers:
+        return []
+    worker = model.workers[model.selected_place]
+    why = reason(worker) or "in rotation"
+    return [
+        *flow(_process(worker), width)[:1],
+        *flow(_figures(worker), width)[:2],
+        Text(" " * MARGIN).append(why, WARNING if worker["why"] else QUIET),
+    ]
+
+
+def _process(worker: Worker) -> Iterator[Text]:
+    name = Text(escaped(worker["name"]), STRONG)
+    yield name.append(f"  {escaped(worker['state'])}", STYLES.get(worker["state"], ""))
+    if worker["request"] is not None:
+        since = worker["request_age_ms"]
+        yield pair(
+            "request",
+            escaped(worker["request"]) + ("" if since is None else f" for {age(since / 1000)}"),
+        )
+    yield pair("pid", "none" if worker["pid"] is None else str(worker["pid"]))
+    yield pair("restarts", count(worker["restarts"]))
+    yield pair("pool", escaped(worker["pool"]))
+    yield pair("endpoint", escaped(worker["endpoint"] or "none"))
+
+
+def _figures(worker: Worker) -> Iterator[Text]:
+    yield pair("served", count(worker["served"]))
+    failures = [f"{count(worker[kind])} {kind}" for kind in FAILURES if worker[kind]]
+    yield pair("failures", ", ".join(failures) or "none", WARNING if failures else "")
+    yield pair("p50", latency(worker["p50_ms"]))
+    yield pair("p99", latency(worker["p99_ms"]))

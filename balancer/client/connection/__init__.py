@@ -1,0 +1,1 @@
+"""One connection to a balancer: its sockets, its calls, and its use by threads or asyncio."""

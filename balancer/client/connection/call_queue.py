@@ -1,0 +1,154 @@
+"""The calls that have not been sent to a balancer yet."""
+
+from collections import OrderedDict, deque
+from collections.abc import Iterable, Iterator
+from typing import Generic
+
+from balancer.client.calls import (
+    DEFAULT_TIMEOUT_S,
+    LOST,
+    Call,
+    DefaultTimeout,
+    Owner,
+    Request,
+    hello_frames,
+)
+from balancer.client.connection.dealer import Dealer
+from balancer.client.error_replies import lost_reply, too_large_reply
+from balancer.wire.reply import Reply, Welcome
+
+HELLO_INTERVAL_S = 1.0
+"""Calls without a timeout repeat the hello at most this often, because a reload may change the
+cluster's deadline. They do not wait for the answer."""
+
+
+class CallQueue(Generic[Owner]):
+    """A queue of unsent calls.
+
+    Calls with ``once`` and large calls are held back until the balancer has answered a hello. That
+    answer contains the id of the cluster's run (``life``) and its ``max_body``. It also contains
+    its ``deadline``, so calls without a timeout wait for the first answer of each connection.
+    """
+
+    def __init__(self) -> None:
+        self.unsent: OrderedDict[bytes, Call[Owner]] = OrderedDict()
+        """Calls that can be sent now. An OrderedDict, because finding the first key of a plain dict
+        scans all removed entries."""
+        self.held: dict[bytes, Call[Owner]] = {}
+        """Calls that wait for the balancer's answer to the hello."""
+        self.cancelled: deque[Call[Owner]] = deque()
+        """Calls that were sent and then cancelled. Their balancer must still be told."""
+        self._welcome: Welcome | None = None
+        self._is_hello_sent = False
+        self._next_hello_at = 0.0
+        self._holds_all = False
+        """A call without a timeout is held, so later calls wait behind it to keep their order."""
+
+    def __bool__(self) -> bool:
+        return bool(self.unsent or self.held)
+
+    def wants_to_send(self) -> bool:
+        """Return True if there is a message to send as soon as the socket has room."""
+        is_hello_due = bool(self.held) and not self._is_hello_sent
+        return bool(self.unsent or self.cancelled) or is_hello_due
+
+    def add(self, call: Call[Owner]) -> None:
+        """Queue a call."""
+        request = call.request
+        lacks_deadline = self._welcome is None and _needs_only_deadline(request)
+        self._holds_all = lacks_deadline or (self._holds_all and bool(self.held))
+        (self.held if self._holds_all or request.needs_welcome else self.unsent)[call.id] = call
+
+    def remove(self, call: Call[Owner]) -> None:
+        """Remove a call, if it is queued."""
+        self.unsent.pop(call.id, None)
+        self.held.pop(call.id, None)
+
+    def reset(self, calls: Iterable[Call[Owner]]) -> None:
+        """Start again for a new connection: queue the ``calls`` that no socket carries."""
+        held: dict[bytes, Call[Owner]] = {}
+        unsent: OrderedDict[bytes, Call[Owner]] = OrderedDict()
+        holds_all = False
+        for call in calls:
+            if call.dealer is None:
+                holds_all = holds_all or _needs_only_deadline(call.request)
+                (held if holds_all or call.request.needs_welcome else unsent)[call.id] = call
+        # Assign both at the end, so that no call is lost if a signal handler raises an exception.
+        self.held, self.unsent, self._holds_all = held, unsent, holds_all
+        self._welcome, self._is_hello_sent = None, False
+
+    def set_welcome(self, welcome: Welcome | None) -> None:
+        """Store the balancer's answer to the hello. None means that the answer was lost; the hello
+        is then sent again."""
+        self._welcome = welcome or self._welcome
+        self._is_hello_sent = welcome is not None
+
+    def release(self, dealer: Dealer, now: float) -> Iterator[tuple[Call[Owner], Reply]]:
+        """Send the hello if necessary. Once it is answered, move the held calls to ``unsent``.
+
+        Yield each call that this balancer must not get, with the reply that ends it.
+        """
+        if not self._is_hello_sent:
+            self._is_hello_sent = self._send_hello(dealer, now)
+        if self._welcome is None:
+            return
+        cluster_run_id, max_body = self._welcome.cluster_run_id, self._welcome.max_body
+        for call in list(self.held.values()):
+            if max_body is not None and len(call.request.payload) > max_body:
+                yield call, too_large_reply(call, max_body)
+            elif call.request.once and call.may_have_run and call.cluster_run_id != cluster_run_id:
+                yield call, lost_reply(call, LOST)
+            else:
+                call.cluster_run_id = cluster_run_id
+                self.unsent[call.id] = call
+                self.held.pop(call.id, None)
+
+    def _send_hello(self, dealer: Dealer, now: float) -> bool:
+        self._next_hello_at = now + HELLO_INTERVAL_S
+        is_sent = dealer.send(hello_frames())
+        dealer.is_half_sent = False
+        return is_sent
+
+    def send_unsent(self, dealer: Dealer, now: float) -> None:
+        """Send unsent calls until the socket has no more room."""
+        needs_deadline = False
+        while self.unsent:
+            call = next(iter(self.unsent.values()))
+            if type(call.request.timeout_s) is DefaultTimeout and self._welcome is not None:
+                needs_deadline = True
+                if self._welcome.deadline_s > DEFAULT_TIMEOUT_S:
+                    call.extend(self._welcome.deadline_s)
+            if now < call.deadline and call.dealer is None:
+                frames, had_run = call.frames(now), call.may_have_run
+                # Set this before the attempt: a message that was interrupted while it was sent may
+                # have been delivered.
+                dealer.is_half_sent = True
+                call.dealer, call.may_have_run = dealer, True
+                if not dealer.send(frames):
+                    if not dealer.is_broken:
+                        call.dealer, call.may_have_run = None, had_run
+                        dealer.is_half_sent = False
+                    return
+            self.unsent.pop(call.id, None)
+        if needs_deadline and now >= self._next_hello_at:
+            self._send_hello(dealer, now)
+
+    def send_cancelled(self, dealer: Dealer) -> None:
+        """Tell the balancer which calls were cancelled, until the socket has no more room. The
+        balancer of an earlier connection cannot be told."""
+        while self.cancelled:
+            call = self.cancelled[0]
+            if call.dealer is dealer and not dealer.send(call.cancel_frames()):
+                dealer.is_half_sent = False
+                return
+            self.cancelled.popleft()
+
+    def half_sent(self, dealer: Dealer) -> list[Call[Owner]]:
+        """Return the calls that a signal handler interrupted while they were sent."""
+        return [call for call in self.unsent.values() if call.dealer is dealer]
+
+
+def _needs_only_deadline(request: Request) -> bool:
+    """Return True if the call waits for the hello only because it has no timeout. A call that waits
+    for another reason may be overtaken."""
+    return type(request.timeout_s) is DefaultTimeout and not request.needs_welcome

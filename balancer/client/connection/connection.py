@@ -1,0 +1,293 @@
+"""One connection to a balancer with many requests in flight. No method blocks, so threads and event
+loops can each wait in their own way.
+
+A request is given to a socket only after the ZMTP handshake. A request that was never given to a
+socket is therefore certain not to have run. When a connection ends, the client opens a new socket,
+to the next address if there are several, and sends the unanswered requests again.
+
+A call with ``once`` is sent again only to the same run of the same cluster, which recognizes its id
+and knows whether it may have run. It is therefore sent on no connection before the balancer has
+told its cluster's run id (``life``) in answer to a hello. A large call waits for that answer, too,
+because it contains max_body: a payload far above that limit would end the connection for all calls.
+So does a call without a timeout, which may take the cluster's deadline.
+
+The balancer of a stopping cluster refuses new requests and still answers those it has accepted. Its
+connection is kept for these answers, and a new one is opened for all other calls. The same is done
+with a connection on which a signal handler interrupted the sending of a message, and with one
+whose key has a successor.
+"""
+
+import itertools
+from collections import deque
+from collections.abc import Sequence
+from os import getpid
+from typing import Generic
+
+from balancer.client.calls import DRAINING, HELLO_ID, LOST, REFUSAL_BYTES, Call, Owner, Request
+from balancer.client.connection.call_deadlines import CallDeadlines
+from balancer.client.connection.call_queue import CallQueue
+from balancer.client.connection.dealer import Dealer
+from balancer.client.connection.dialer import Dialer, KeyPath
+from balancer.client.error_replies import (
+    CLOSED,
+    cancelled_reply,
+    lost_reply,
+    refused_reply,
+    timed_out_reply,
+    unreachable_reply,
+)
+from balancer.wire.reply import Reply, read_welcome
+
+
+class Connection(Generic[Owner]):
+    """A connection that only one thread uses at a time.
+
+    Call ``advance`` when a descriptor of ``filenos`` is readable, when ``next_deadline`` has come,
+    or when ``has_news`` returns True. Sleep in between.
+    """
+
+    def __init__(self, address: str | Sequence[str], now: float, key: KeyPath = None) -> None:
+        """Start to connect. Raise TypeError or ValueError if an address or the key is invalid.
+        Whether a balancer is running shows later."""
+        self._dialer = Dialer(address, key, now)
+        self._reconnect, self._sockets = self._dialer.policy, self._dialer.sockets
+        self._pid = getpid()
+        self._check_silence_at = None if key is None else now
+        self._ids = itertools.count(1)
+        self._calls: dict[bytes, Call[Owner]] = {}
+        self._queue: CallQueue[Owner] = CallQueue()
+        self._deadlines = CallDeadlines(self._calls)
+        self._retired: dict[Dealer, deque[Call[Owner]]] = {}
+        """Sockets on which nothing more is sent, each with the calls that its balancer accepted."""
+        self.ended: deque[Call[Owner]] = deque()
+        """Ended calls that must still be reported to their owners. They are kept here because a
+        signal handler may raise an exception in the middle of ``advance``. This may cost a
+        connection, but no answer is lost. The order of the steps in this class serves the same
+        purpose."""
+        self.streams: set[int] = set()
+        """The ``id()`` of the first request of each open stream. A stream ends with its socket."""
+        self.is_closed = False
+        self.generation = 1
+        """Changes with the sockets. A new one may have the descriptor number of an old one."""
+        self._dealer: Dealer | None = self._dialer.open_first(now)
+
+    # --- questions of the event loop ------------------------------------------------------------
+
+    def filenos(self) -> tuple[int, ...]:
+        """Return the descriptors to poll for input."""
+        dealers = [*self._retired] if self._dealer is None else [self._dealer, *self._retired]
+        return tuple(fileno for dealer in dealers for fileno in dealer.filenos())
+
+    def has_news(self) -> bool:
+        """Return True if ``advance`` has work to do although no descriptor is readable."""
+        if self._retired and any(d.has_news(wants_to_send=False) for d in self._retired):
+            return True
+        if self._dealer is None:
+            return False
+        if self._dealer.is_half_sent:
+            return True
+        return self._dealer.has_news(wants_to_send=self._queue.wants_to_send())
+
+    def next_deadline(self) -> float:
+        """Return when ``advance`` must be called even if nothing arrives; it may be infinite."""
+        end_at = self._deadlines.next_at()
+        if self._check_silence_at is not None and self._calls:
+            end_at = min(end_at, self._check_silence_at)
+        if self._dealer is None and self._queue:
+            return min(end_at, self._reconnect.next_at)
+        if self._dealer is not None and not self._dealer.is_ready and self._calls:
+            return min(end_at, self._reconnect.times_out_at)
+        return end_at
+
+    @property
+    def is_foreign(self) -> bool:
+        """Return True if this process is a fork of the one that opened the connection."""
+        return getpid() != self._pid
+
+    def check_process(self) -> None:
+        """Raise RuntimeError if the connection belongs to another process."""
+        if getpid() != self._pid:
+            raise RuntimeError(
+                "a client cannot be used after a fork: create one in the child process"
+            )
+
+    # --- calls and progress ---------------------------------------------------------------------
+
+    def submit(self, request: Request, owner: Owner, now: float) -> Call[Owner]:
+        """Queue a request. Call ``advance`` next to send it."""
+        id = next(self._ids).to_bytes(8, "big")
+        call = Call(id, request, now + request.timeout_s, owner)
+        self._calls[id] = call
+        self._queue.add(call)
+        self._deadlines.add(call)
+        return call
+
+    def forget(self, call: Call[Owner]) -> None:
+        """Drop a call. Its answer, if one arrives, is ignored."""
+        self._calls.pop(call.id, None)
+        self._queue.remove(call)
+
+    def calls_of(self, owner: Owner) -> list[Call[Owner]]:
+        """Return the open calls of this owner."""
+        return [call for call in self._calls.values() if call.owner is owner]
+
+    def cancel(self, call: Call[Owner]) -> None:
+        """End a call, and ask the balancer to stop its work. Call ``advance`` next."""
+        if call.id in self._calls:
+            if call.is_sent:
+                self._queue.cancelled.append(call)
+            self._end(call, cancelled_reply(call))
+
+    def advance(self, now: float) -> None:
+        """Read, reconnect, send and expire calls, without blocking. Then look into ``ended``."""
+        if self.is_closed:
+            return
+        if self._check_silence_at is not None and now >= self._check_silence_at:
+            self._check_silence(now)
+        if self._retired:
+            for dealer in list(self._retired):
+                self._read_retired(dealer)
+        if self._dealer is not None:
+            self._read_current(self._dealer, now)
+        if self._dealer is None and self._queue and now >= self._reconnect.next_at:
+            self._dealer = self._dialer.open_next(now)
+            self.generation += 1
+        if self._dealer is not None and self._dealer.is_ready and not self._dealer.is_half_sent:
+            if self._queue.held:
+                for call, reply in self._queue.release(self._dealer, now):
+                    self._end(call, reply)
+            if self._queue.unsent:
+                self._queue.send_unsent(self._dealer, now)
+            if self._queue.cancelled:
+                self._queue.send_cancelled(self._dealer)
+        for call in self._deadlines.due(now):
+            self._end(call, self._expired(call))
+
+    def close(self) -> None:
+        """Close the sockets and end all open calls."""
+        self.is_closed = True
+        for call in list(self._calls.values()):
+            self._end(call, lost_reply(call, CLOSED))
+        self._retired, self._dealer = {}, None
+        self.generation += 1
+        self._sockets.end()
+
+    # --- replies --------------------------------------------------------------------------------
+
+    def _read_current(self, dealer: Dealer, now: float) -> None:
+        """Read from the current socket. Replace it if it is lost, refuses calls or is half sent."""
+        drains = self._receive(dealer)
+        dealer.read_events()
+        if dealer.is_broken or (not dealer.is_ready and now >= self._reconnect.times_out_at):
+            # A reply may have arrived just before the connection ended.
+            self._receive(dealer)
+            if self._dialer.record_end(dealer, now):
+                for call in [call for call in self._calls.values() if call.dealer is None]:
+                    self._end(call, refused_reply(call, self._dialer.refusals))
+            self._handle_loss(dealer)
+        elif drains:
+            self._reconnect.schedule_after_refusal(now)
+            self._retire(dealer)
+        elif dealer.is_half_sent:
+            for call in self._queue.half_sent(dealer):
+                self._end_or_requeue(call)
+            self._reconnect.next_at = now
+            self._retire(dealer)
+        elif dealer.secret and self._dialer.has_newer_key(dealer, now) and not self._is_streaming():
+            self._reconnect.repeat_address(now)
+            self._retire(dealer)
+
+    def _is_streaming(self) -> bool:
+        queued = itertools.chain(self._queue.unsent.values(), self._queue.held.values())
+        return bool(self.streams - {id(call.request) for call in queued})
+
+    def _read_retired(self, dealer: Dealer) -> None:
+        """Read from a socket that gets no more calls. Close it when all its calls have ended."""
+        self._receive(dealer)
+        dealer.read_events()
+        if dealer.is_broken:
+            self._receive(dealer)
+            self._handle_loss(dealer)
+            return
+        taken = self._retired[dealer]
+        while taken and (taken[0].dealer is not dealer or taken[0].id not in self._calls):
+            taken.popleft()
+        if not taken:
+            self._close_dealer(dealer)
+
+    def _receive(self, dealer: Dealer) -> bool:
+        """Read all replies. Return True if a call was refused because the cluster is stopping."""
+        drains = False
+        for frames in dealer.messages():
+            call = self._calls.get(frames[0])
+            if call is None:
+                if frames[0] == HELLO_ID and dealer is self._dealer:
+                    self._queue.set_welcome(read_welcome(frames[2]) if len(frames) == 3 else None)
+            elif len(frames) != 3:
+                self._end_or_requeue(call)
+            elif frames[2].find(DRAINING, 0, REFUSAL_BYTES) >= 0 and call.was_refused(frames[2]):
+                self._queue.add(call)
+                drains = True
+            else:
+                self._end(call, frames[2])
+        return drains
+
+    def _end(self, call: Call[Owner], answer: bytes | Reply) -> None:
+        call.answer = answer
+        self.ended.append(call)
+        self.forget(call)
+
+    def _expired(self, call: Call[Owner]) -> bytes | Reply:
+        """Return the reply that best explains why the call got no answer in time."""
+        if call.refusal is not None and not call.is_sent:
+            return call.refusal
+        if call.is_sent or (self._dealer is not None and self._dealer.is_ready):
+            return timed_out_reply(call)
+        return unreachable_reply(call, self._reconnect.addresses, self._dialer.refusals)
+
+    # --- connecting -----------------------------------------------------------------------------
+
+    def _check_silence(self, now: float) -> None:
+        from balancer.net.keys.silence import (
+            CHECK_INTERVAL_S,  # a client without a key starts faster
+        )
+
+        self._check_silence_at = now + CHECK_INTERVAL_S
+        for dealer in filter(None, [self._dealer, *self._retired]):
+            dealer.check_silence()
+
+    def _retire(self, dealer: Dealer) -> None:
+        """Stop sending on this socket, but keep it open for the answers to accepted calls."""
+        self._queue.reset(self._calls.values())
+        self._retired[dealer] = deque(c for c in self._calls.values() if c.dealer is dealer)
+        self._dealer = None
+        self.generation += 1
+
+    def _handle_loss(self, dealer: Dealer) -> None:
+        """Handle a lost connection: queue its calls again, or end them after too many losses."""
+        for call in [call for call in self._calls.values() if call.dealer is dealer]:
+            self._end_or_requeue(call)
+            if call.losses >= call.request.losses_max:
+                self._end(call, lost_reply(call, LOST))
+        if dealer is self._dealer:
+            self._queue.reset(self._calls.values())
+        self._close_dealer(dealer)
+
+    def _end_or_requeue(self, call: Call[Owner]) -> None:
+        """Handle a call that will get no answer on its connection. Queue it for the next one, or
+        end it if it must not run twice and the cluster cannot tell whether it has run."""
+        call.dealer = None
+        call.losses += 1
+        can_recognize = call.cluster_run_id and call.request.request_id is not None
+        if call.request.once and not can_recognize:
+            self._end(call, lost_reply(call, LOST))
+        else:
+            self._queue.add(call)
+
+    def _close_dealer(self, dealer: Dealer) -> None:
+        # In this order: if a signal handler interrupts this, ``close()`` still closes the socket.
+        self._retired.pop(dealer, None)
+        if dealer is self._dealer:
+            self._dealer = None
+        self.generation += 1
+        self._sockets.close(dealer)

@@ -1,0 +1,119 @@
+"""Open the connections of a client: to each address in turn, and there with each secret in turn."""
+
+import os
+from collections.abc import Sequence
+
+import zmq
+
+from balancer.client.connection.dealer import Dealer
+from balancer.client.connection.reconnect_policy import HINT, ReconnectPolicy
+from balancer.client.connection.sockets import Sockets
+from balancer.client.error_replies import describe_refusals
+from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
+
+KeyPath = str | os.PathLike[str] | None
+KEY_CHECK_INTERVAL_S = 1.0
+REFUSED_KEY_PAUSE_S = 5.0
+"""Time until a new key is tried again at a cluster that did not have it yet."""
+
+
+class Dialer:
+    """Chooses the address and the secret, and keeps track of refused handshakes."""
+
+    def __init__(self, address: str | Sequence[str], key: KeyPath, now: float) -> None:
+        """Raise TypeError or ValueError if there is no address, or the key file cannot be used."""
+        self.policy = ReconnectPolicy(address, now)
+        self._keys = None
+        if key is not None:
+            from balancer.net.keys.key_file import KeyFile  # a client without a key starts faster
+
+            self._keys = KeyFile(key)
+        self.sockets = Sockets()
+        self.refusals: dict[str, str] = {}
+        """The reason for each address that has refused its latest handshake."""
+        self._refused_secrets: set[bytes | None] = set()
+        """Those that the current address has refused."""
+        self._refusals_in_a_row = 0
+        self._is_first = True
+        self._check_key_at = now
+
+    def open_first(self, now: float) -> Dealer:
+        """Start to connect. Raise ValueError if one of the addresses is invalid."""
+        try:
+            for other in self.policy.addresses[1:]:
+                self.sockets.close(self._open(other))
+            return self._open(self.policy.next_address(now))
+        except zmq.ZMQError as error:
+            self.sockets.end()
+            names = excerpt(" or ".join(self.policy.addresses), PATH_CHARACTERS_MAX)
+            why = excerpt(str(error.strerror))  # it repeats the address
+            raise ValueError(f"cannot connect to {names} ({why}): {HINT}") from error
+
+    def open_next(self, now: float) -> Dealer | None:
+        """Start to connect again. Return None if that must be tried later."""
+        if now >= self.policy.times_out_at:
+            self._forget_refusals()
+        self._is_first = False
+        try:
+            return self._open(self.policy.next_address(now))
+        except zmq.ZMQError:  # for example too many open files, which may pass
+            self.policy.schedule(now)
+            return None
+
+    def record_end(self, dealer: Dealer, now: float) -> bool:
+        """Schedule the connection after this one. Return True if all addresses have just refused
+        the handshake, so that calls need not wait."""
+        self.policy.schedule(now)
+        if not dealer.refusal:
+            self.refusals.pop(dealer.address, None)
+            self._forget_refusals()
+            return False
+        # A refusal that an idle client reads late may be out of date.
+        if not self._is_first and now < self.policy.times_out_at:
+            self._refused_secrets.add(dealer.secret)
+        if not self._refused_secrets.issuperset(self._secrets_for(dealer.address)):
+            self._check_key_at = now + REFUSED_KEY_PAUSE_S
+            self.policy.repeat_address(now)
+            return False
+        self._record_refusal(dealer)
+        if self._refusals_in_a_row < len(self.policy.addresses):
+            self.policy.next_at = now
+            return False
+        self._forget_refusals()
+        return True
+
+    def has_newer_key(self, dealer: Dealer, now: float) -> bool:
+        """Return True if the connection should be replaced by one with the last key of the file.
+        The cluster would end it later, with the calls that it has then."""
+        if now < self._check_key_at or not dealer.is_ready:
+            return False
+        self._forget_refusals()
+        self.refusals.pop(dealer.address, None)
+        if dealer.secret != self._secrets_for(dealer.address)[-1]:
+            return True
+        self._check_key_at = now + KEY_CHECK_INTERVAL_S
+        return False
+
+    def _open(self, address: str) -> Dealer:
+        secrets = self._secrets_for(address)
+        untried = [secret for secret in secrets if secret not in self._refused_secrets]
+        # The last line is the new key during a change, so its connection is not dropped later.
+        return self.sockets.open(address, (untried or secrets)[-1])
+
+    def _secrets_for(self, address: str) -> Sequence[bytes | None]:
+        return [None] if self._keys is None or address.startswith("ipc:") else self._keys.secrets()
+
+    def _record_refusal(self, dealer: Dealer) -> None:
+        if len(self.policy.addresses) > 1 and dealer.address not in self.refusals:
+            import logging  # takes long to load
+
+            # No call shows this refusal while another address answers.
+            text = describe_refusals({dealer.address: dealer.refusal})
+            logging.getLogger("balancer.client").warning(text)
+        self.refusals[dealer.address] = dealer.refusal
+        self._refused_secrets.clear()
+        self._refusals_in_a_row += 1
+
+    def _forget_refusals(self) -> None:
+        self._refused_secrets.clear()
+        self._refusals_in_a_row = 0

@@ -1,0 +1,258 @@
+"""One connection shared by many threads, without a background thread.
+
+One of the waiting threads, the leader, polls the sockets for all of them and passes the others
+their answers. When the leader has its own answer, it wakes another thread, which takes over. A
+single thread leads itself, so its calls need neither a second thread nor a thread switch.
+
+A signal handler may raise an exception at any moment in the main thread. Both locks are released
+even then, see ``InterruptibleLock``. A waiting thread checks every second whether there is a
+leader.
+"""
+
+import contextlib
+import math
+import os
+import select
+from collections.abc import Sequence
+from queue import Empty, SimpleQueue
+from time import monotonic
+
+from balancer.client.calls import Call, Request
+from balancer.client.connection.connection import Connection
+from balancer.client.connection.dialer import KeyPath
+from balancer.client.error_replies import USED_AFTER_CLOSE
+from balancer.client.interruptible_lock import InterruptibleLock
+
+SLEEP_MAX_S = 1.0
+"""A signal that arrives between Python's last check and the start of the sleep does not end the
+sleep. Ctrl-C is then noticed after this time at the latest."""
+
+
+class Waiter:
+    """One thread that waits for its calls. A message in its inbox wakes it."""
+
+    __slots__ = ("inbox",)
+
+    def __init__(self, inbox: "SimpleQueue[Call[Waiter] | None] | None" = None) -> None:
+        self.inbox = SimpleQueue() if inbox is None else inbox
+        """The thread's ended calls; a call may appear twice. None means that there is no leader."""
+
+    def take(self) -> "Call[Waiter] | None":
+        """Return the next ended call, or None."""
+        while not self.inbox.empty():  # only this thread removes messages
+            call = self.inbox.get_nowait()
+            if call is not None:
+                return call
+        return None
+
+    def sleep(self, until: float) -> "Call[Waiter] | None":
+        """Wait for a message until ``until``, or for SLEEP_MAX_S if that is shorter."""
+        with contextlib.suppress(Empty):
+            return self.inbox.get(timeout=_pause_s(until))
+        return None
+
+
+class SharedConnection:
+    """The connection behind ``Client``. Any thread may call any method at any time."""
+
+    def __init__(self, address: str | Sequence[str], key: KeyPath = None) -> None:
+        """Start to connect. Raise TypeError or ValueError if an address is invalid."""
+        self._pipe: tuple[int, ...] = os.pipe()
+        """A pipe that wakes the leader; empty after it was closed."""
+        for end in self._pipe:
+            os.set_blocking(end, False)
+        try:
+            self._connection: Connection[Waiter] = Connection(address, monotonic(), key)
+        except BaseException:
+            self._close_pipe()
+            raise
+        self.streams = self._connection.streams
+        self._state_lock = InterruptibleLock()
+        """Protects all attributes here. No thread sleeps while it holds this lock."""
+        self._leader_lock = InterruptibleLock()
+        self._leader: Waiter | None = None
+        self._followers: dict[Waiter, None] = {}
+        self._poll = select.poll()
+        self._polled_generation = 0
+        self._sleeps_until: float | None = None
+        """The time until which the leader sleeps; None while it is awake."""
+        self._must_close = False
+        """A signal handler called ``close()`` when the connection could not be closed."""
+
+    def submit(self, request: Request, waiter: Waiter) -> Call[Waiter]:
+        """Send a request. Then call ``wait``, and ``forget`` if the thread stops waiting before its
+        calls have ended.
+
+        Raises RuntimeError if the connection is closed, or belongs to another process.
+        """
+        self._connection.check_process()
+        if self._must_close:
+            self.close()
+        return self._state_lock.run(self._submit, request, waiter)
+
+    def wait(self, waiter: Waiter, until: float = math.inf) -> Call[Waiter] | None:
+        """Return one of the waiter's calls as soon as one has ended, or None at ``until``."""
+        try:
+            while (call := waiter.take()) is None and monotonic() < until:
+                # Register before trying to lead: a leader that leaves after this wakes this thread.
+                self._followers[waiter] = None
+                if not self._leader_lock.try_run(self._lead, waiter, until):
+                    call = waiter.sleep(until)
+                    if call is not None:
+                        return call
+            return call
+        finally:
+            try:
+                self._followers.pop(waiter, None)
+            finally:
+                if self._leader is None:
+                    self._wake_follower()
+
+    def forget(self, waiter: Waiter) -> None:
+        """Drop all calls of this waiter."""
+        if self._connection.is_foreign:
+            return  # a thread that does not exist here may hold the lock
+        self._state_lock.run(self._forget, waiter)
+
+    def cancel(self, waiter: Waiter) -> None:
+        """End all calls of this waiter, and ask the balancer to stop their work."""
+        self._state_lock.run(self._cancel, waiter)
+
+    @property
+    def is_foreign(self) -> bool:
+        """Return True if this process is a fork of the one that opened the connection."""
+        return self._connection.is_foreign
+
+    def check_open(self) -> None:
+        """Raise RuntimeError if the connection is closed or belongs to another process."""
+        self._connection.check_process()
+        if self._must_close or self._connection.is_closed:
+            raise RuntimeError(USED_AFTER_CLOSE)
+
+    def close(self) -> None:
+        """Close the connection. Calls that other threads wait for end with a reply that says so. In
+        a forked process, only release the inherited resources."""
+        if self._connection.is_foreign:
+            self._connection.close()
+            self._close_pipe()
+        elif self._state_lock.is_interrupted():
+            self._must_close = True
+        else:
+            self._state_lock.run(self._close)
+
+    # --- under the lock -------------------------------------------------------------------------
+
+    def _submit(self, request: Request, waiter: Waiter) -> Call[Waiter]:
+        if self._connection.is_closed:
+            raise RuntimeError(USED_AFTER_CLOSE)
+        now = monotonic()
+        call = self._connection.submit(request, waiter, now)
+        self._advance(now)
+        return call
+
+    def _forget(self, waiter: Waiter) -> None:
+        for call in self._connection.calls_of(waiter):
+            self._connection.forget(call)
+
+    def _cancel(self, waiter: Waiter) -> None:
+        for call in self._connection.calls_of(waiter):
+            self._connection.cancel(call)
+        self._advance(monotonic())
+
+    def _advance(self, now: float) -> None:
+        self._connection.advance(now)
+        self._deliver()
+        if self._sleeps_until is not None and self._must_wake_leader(self._sleeps_until):
+            self._wake_leader()
+
+    def _deliver(self) -> None:
+        ended = self._connection.ended
+        while ended:
+            ended[0].owner.inbox.put(ended[0])
+            ended.popleft()  # after the put: see Connection.ended
+
+    def _must_wake_leader(self, sleeps_until: float) -> bool:
+        """Return True if another thread has changed what the sleeping leader waits for."""
+        return (
+            (self._leader is not None and not self._leader.inbox.empty())
+            or self._polled_generation != self._connection.generation
+            or self._connection.next_deadline() < sleeps_until
+            or self._connection.has_news()
+        )
+
+    def _close(self) -> None:
+        if not self._connection.is_closed:
+            self._connection.close()
+            self._deliver()
+        if self._sleeps_until is None:
+            self._close_pipe()
+        else:
+            self._wake_leader()
+
+    def _close_pipe(self) -> None:
+        pipe, self._pipe = self._pipe, ()
+        for end in pipe:
+            os.close(end)
+
+    def _wake_leader(self) -> None:
+        if self._pipe:
+            with contextlib.suppress(BlockingIOError):
+                os.write(self._pipe[1], b"\0")
+
+    # --- leading --------------------------------------------------------------------------------
+
+    def _lead(self, waiter: Waiter, until: float) -> None:
+        # A signal handler may make a call of its own. It then leads while the thread that it
+        # interrupted waits.
+        interrupted = self._leader
+        self._leader = waiter
+        try:
+            while waiter.inbox.empty() and monotonic() < until:
+                self._sleep_and_advance(until)
+        finally:
+            self._leader = interrupted
+            if interrupted is not None:
+                self._wake_leader()
+
+    def _sleep_and_advance(self, until: float) -> None:
+        """As the leader, sleep until something happens on the connection, then handle it."""
+        interrupted = self._sleeps_until
+        try:
+            poll, pause_s = self._state_lock.run(self._prepare_sleep, until)
+            events = poll.poll(pause_s * 1000)
+        finally:
+            self._sleeps_until = interrupted
+        self._state_lock.run(self._after_sleep, events)
+
+    def _prepare_sleep(self, until: float) -> "tuple[select.poll, float]":
+        connection = self._connection
+        if self._polled_generation != connection.generation or self._sleeps_until is not None:
+            self._poll = select.poll()
+            for descriptor in (*self._pipe[:1], *connection.filenos()):
+                self._poll.register(descriptor, select.POLLIN)
+            self._polled_generation = connection.generation
+        until = min(until, connection.next_deadline())
+        self._sleeps_until = until
+        # Another thread may have read the leader's answer just before this.
+        has_answer = self._leader is not None and not self._leader.inbox.empty()
+        return self._poll, 0.0 if has_answer or connection.has_news() else _pause_s(until)
+
+    def _after_sleep(self, events: list[tuple[int, int]]) -> None:
+        if self._connection.is_closed:
+            if self._sleeps_until is None:
+                self._close_pipe()
+            return
+        for descriptor, _ in events:
+            if descriptor == self._pipe[0]:
+                with contextlib.suppress(BlockingIOError):
+                    os.read(descriptor, 4096)
+        self._advance(monotonic())
+
+    def _wake_follower(self) -> None:
+        """Wake one waiting thread, so that it becomes the leader if there is none."""
+        for follower in list(self._followers)[:1]:
+            follower.inbox.put(None)
+
+
+def _pause_s(until: float) -> float:
+    return min(max(0.0, until - monotonic()), SLEEP_MAX_S)

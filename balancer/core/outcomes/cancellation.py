@@ -1,0 +1,63 @@
+"""Cancel requests: forget them, and kill the workers that are busy with nothing else.
+
+A worker that is busy with a batch continues, because the other requests of the batch need it. So
+does a worker that the launcher cannot kill.
+"""
+
+from balancer.core.events import Action, Kill, RequestCancelled, RequestId, Why
+from balancer.core.outcomes.workers import Workers
+from balancer.core.pools.pool import Member, Pools
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.scheduler import Scheduler
+
+
+class Cancellation:
+    """Handle the requests that their clients cancel. Actions are appended to ``actions``."""
+
+    def __init__(
+        self,
+        pools: Pools,
+        requests: Requests,
+        scheduler: Scheduler,
+        workers: Workers,
+        actions: list[Action],
+    ) -> None:
+        self._pools = pools
+        self._requests = requests
+        self._scheduler = scheduler
+        self._workers = workers
+        self._actions = actions
+
+    def on_cancelled(self, event: RequestCancelled, now: float) -> None:
+        """End the request without a reply. It may be over already."""
+        request = self._requests.find(event.request)
+        if request is None:
+            return
+        holders = self._holders(request) if request.attempts else []
+        self._requests.drop(request, is_cancelled=True)
+        for member in holders:
+            self._kill(member, request.id, now)
+        if holders:
+            self._scheduler.reschedule_all(now)
+
+    def _holders(self, request: Request) -> list[Member]:
+        """Return the workers that are busy with this request alone and can be killed. There are
+        several if the request was hedged or if attempts have timed out."""
+        beside = (request.beside.worker,) if request.beside is not None else ()
+        # Some of these have left their slots, and finish what they hold.
+        trying = [
+            self._pools.find(one) for one in (*request.overdue, *beside, request.worker) if one
+        ]
+        members = dict.fromkeys([*trying, *self._pools.members()])
+        return [one for one in members if one is not None and _can_be_killed_for(one, request)]
+
+    def _kill(self, member: Member, request: RequestId, now: float) -> None:
+        self._actions.append(Kill(member.worker, (request,), is_unneeded=True))
+        self._workers.lose(member, Why.DIED, now)
+        self._workers.promote_successor(member.slot)
+
+
+def _can_be_killed_for(member: Member, request: Request) -> bool:
+    held = member.held
+    return member.is_ours and held is not None and held.requests == (request.id,)

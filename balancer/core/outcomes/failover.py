@@ -1,0 +1,113 @@
+"""Decide what happens to a request when an attempt has failed.
+
+A retry takes the same path as a new request: ``choose`` decides where it goes. If it has to wait,
+it is queued ahead of the untried requests of its priority, unless it is deferred as a suspect.
+"""
+
+from collections.abc import Set
+
+from balancer.core.events import Reason, Why, WorkerId
+from balancer.core.outcomes.later_retries import LaterRetries
+from balancer.core.pools.pool import Member, Pools
+from balancer.core.requests.request_lifecycle import MAY_HAVE_RUN, Request
+from balancer.core.requests.request_phases import Phase, Signal
+from balancer.core.requests.requests import Requests
+from balancer.core.requests.retry_budget import RetryBudget, costs_budget
+from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.scheduling.worker_choice import GiveUp, choose
+
+
+class Failover:
+    """Retry, answer or refuse requests after a failed attempt."""
+
+    def __init__(
+        self, pools: Pools, requests: Requests, scheduler: Scheduler, budget: RetryBudget
+    ) -> None:
+        self._pools = pools
+        self._requests = requests
+        self._queue = requests.queue
+        self._suspects = requests.suspects
+        self._scheduler = scheduler
+        self._budget = budget
+        self.later = LaterRetries(requests, scheduler)
+
+    def fail_try(
+        self,
+        request: Request,
+        member: Member,
+        why: Why,
+        now: float,
+        *,
+        is_overdue: bool = False,
+        is_silent: bool = False,
+    ) -> None:
+        """End the request's attempt, then send the request to the next worker, queue it or end it.
+        If it was hedged, the other attempt goes on instead.
+
+        With ``is_overdue`` the attempt has timed out, but the worker may still answer. The request
+        then stays open if nothing else can be done for it. With ``is_silent`` the worker's host was
+        lost, which costs the request nothing.
+        """
+        limits = self._scheduler.limits
+        self._requests.record_failed_try(
+            request, member.worker, why, now, is_overdue=is_overdue, is_silent=is_silent
+        )
+        if request.worker is None:
+            request.move(Signal.TRY_FAILED)
+        if request.is_suspect:
+            for other in self._suspects.record_failure(request, now):
+                if other.id in self._queue:
+                    self._queue.reorder(other)
+        if why in MAY_HAVE_RUN and member.pool.name not in request.excluded_pools:
+            request.done = None  # another handler has failed, not another copy of the same
+        if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):
+            request.excluded_pools |= {member.pool.name}
+        if request.worker is not None:
+            return
+        choice = choose(request, request.pools)
+        if isinstance(choice, GiveUp):
+            self._requests.give_up(request, now)
+        elif request.strikes >= limits.strikes:
+            self._requests.refuse(request, Reason.POISONED, now)
+        elif request.awaits_overdue:
+            self._scheduler.apply_choice(choice, request, now, is_joining=True)
+        elif (
+            not is_silent
+            and costs_budget(request, why)
+            and not self._budget.spend(now, len(self._pools))
+        ):
+            if not request.overdue:
+                self._requests.refuse(request, Reason.RETRY_BUDGET, now)
+                return
+            request.runs_max = len(request.overdue)
+            self._scheduler.schedule(request, now, is_joining=True)
+        else:
+            if request.is_suspect:
+                self._suspects.add(request, now)
+            self._scheduler.schedule(request, now, is_joining=True)
+
+    def answer_if_done(self, request: Request, pools: Set[str], now: float) -> bool:
+        """End the request, as its work is done, and return True. Return False if another handler is
+        busy with it or can still be asked. Other workers of these pools have the same work and are
+        not waited for."""
+        self._requests.recall_overdue(request, pools)
+        self._suspects.restart_deferral(request, now)
+        holder = self._pools.find(request.worker) if request.worker is not None else None
+        if holder is not None and holder.pool.name not in pools:
+            return False
+        if not isinstance(choose(request, request.pools), GiveUp):
+            return False
+        self._requests.give_up(request, now)
+        return True
+
+    def end_overdue(
+        self, request: Request, worker: WorkerId, why: Why, now: float, *, is_alone: bool
+    ) -> None:
+        """Record that an overdue worker will not answer this request any more. The caller then
+        reschedules all waiting requests, this one included."""
+        request.record_overdue_ended(worker, why, is_alone=is_alone)
+        is_strike = why is Why.DIED and request.phase is Phase.QUEUED
+        if is_strike and request.strikes >= self._scheduler.limits.strikes:
+            self._requests.refuse(request, Reason.POISONED, now)
+        else:
+            self._suspects.restart_deferral(request, now)

@@ -1,0 +1,238 @@
+"""Streams: results that a worker yields in pieces, each when its client asks for it.
+
+The first request of a stream is like any other, until a worker answers it with a piece. That worker
+then keeps its assignment and is busy until the stream has ended. Each further piece is a request of
+its own. It has a deadline and a timeout like others, but only this worker can answer it.
+"""
+
+from balancer.core.events import (
+    END_STATUS,
+    Action,
+    ClientGone,
+    ClientId,
+    CloseStream,
+    Outcome,
+    PieceArrived,
+    PieceAsked,
+    Reason,
+    Refuse,
+    ReplyArrived,
+    StreamArrived,
+    StreamClosed,
+    StreamId,
+    StreamIdle,
+    TryTimedOut,
+    WorkerReply,
+)
+from balancer.core.outcomes.workers import Workers
+from balancer.core.pools.assignment import Assignment
+from balancer.core.pools.pool import Member, Pools
+from balancer.core.pools.worker_ejection import update_record
+from balancer.core.pools.worker_states import Signal, State
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.attempts import Attempts
+from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.timers import Alarm
+
+ENDED_KEPT_MAX = 64
+"""How many streams may be kept that have ended without a word of their client."""
+
+
+class Stream:
+    """A stream with at least one piece, and the worker that has it."""
+
+    __slots__ = ("alarm", "held", "member")
+
+    def __init__(self, member: Member, held: Assignment) -> None:
+        self.member = member
+        self.held = held
+        """What the worker holds, as long as the stream is open."""
+        self.alarm: Alarm | None = None
+        """When the stream ends if the client asks for nothing; None while it waits for a piece."""
+
+    @property
+    def is_open(self) -> bool:
+        return self.member.held is self.held
+
+
+class Streams:
+    """All streams. What to do for them is appended to ``actions``, in order."""
+
+    def __init__(
+        self,
+        pools: Pools,
+        requests: Requests,
+        scheduler: Scheduler,
+        attempts: Attempts,
+        workers: Workers,
+        actions: list[Action],
+    ) -> None:
+        self._pools = pools
+        self._requests = requests
+        self._deadlines = requests.deadlines
+        self._scheduler = scheduler
+        self._attempts = attempts
+        self._workers = workers
+        self._actions = actions
+        self._streams: dict[tuple[ClientId, StreamId], Stream] = {}
+        """May have some that are not open any more."""
+        self._alarms = 0
+        """How many streams wait for their clients."""
+
+    @property
+    def are_open(self) -> bool:
+        """Return True if a client may still ask for a piece."""
+        return any(stream.is_open for stream in self._streams.values())
+
+    # --- clients ----------------------------------------------------------------------------------
+
+    def on_arrived(self, event: StreamArrived, now: float) -> None:
+        """Accept and schedule the first request of a stream, or refuse it."""
+        request = self._requests.admit(event.arrival, now)
+        if request is not None:
+            request.stream = event.stream
+            request.must_run_alone = True
+            self._scheduler.schedule(request, now, is_joining=True)
+
+    def on_piece_asked(self, event: PieceAsked, now: float) -> None:
+        """Ask the worker of the stream for its next piece. Refuse if there is none to ask."""
+        arrival = event.arrival
+        stream = self._streams.get((arrival.client, event.stream))
+        if stream is None or not stream.is_open or stream.alarm is None:
+            refusal = Refuse(arrival.request, Reason.STREAM_OVER, may_have_run=True, arrived_at=now)
+            self._actions.append(refusal)
+            return
+        self._stop_waiting(stream)
+        request = self._requests.admit_next(arrival, now)
+        request.stream = event.stream
+        self._attempts.ask_next(request, stream.member, now)
+        assert stream.member.held is not None
+        stream.held = stream.member.held
+
+    def on_closed(self, event: StreamClosed, now: float) -> None:
+        """End a stream whose client needs no more of it. If the worker is busy with a piece, it
+        ends the stream after that."""
+        for request in self._requests.of(event.client):
+            if stream_of(request) == event.stream:
+                self._requests.drop(request, is_cancelled=True)
+        self._end((event.client, event.stream), now)
+
+    def on_client_gone(self, event: ClientGone, now: float) -> None:
+        """End all streams of this client. Its requests have been dropped."""
+        for key in [key for key in self._streams if key[0] == event.client]:
+            self._end(key, now)
+
+    def on_idle(self, event: StreamIdle, now: float) -> None:
+        """End a stream whose client holds the worker for too long without asking for a piece."""
+        self._end((event.client, event.stream), now)
+
+    def _end(self, key: tuple[ClientId, StreamId], now: float) -> None:
+        stream = self._streams.pop(key, None)
+        if stream is not None and stream.alarm is not None:
+            self._stop_waiting(stream)
+            if stream.is_open:
+                self._close(stream.member, now)
+
+    def _stop_waiting(self, stream: Stream) -> None:
+        self._deadlines.cancel(stream.alarm)
+        stream.alarm = None
+        self._alarms -= 1
+        self._requests.must_read_clients = self._requests.is_draining or self._alarms > 0
+
+    def keep_to_workers(self) -> None:
+        """Let no pool serve the requests for further pieces, although the routes have changed."""
+        for stream in self._streams.values():
+            for request in self._requests.open_of(stream.held):
+                request.pools = ()
+
+    def forget_all(self) -> None:
+        """Forget all streams, because the balancer is about to end."""
+        self._streams.clear()
+
+    # --- workers ----------------------------------------------------------------------------------
+
+    def on_piece(self, event: PieceArrived, now: float) -> None:
+        """Answer the request with this piece, and keep the worker for the next one. If no client
+        waits for it, have the worker end the stream."""
+        member = self._pools.find(event.worker)
+        if member is None or member.held is None:
+            return
+        held = member.held
+        request = self._requests.find(held.requests[0])
+        stream = stream_of(request)
+        if request is not None and stream is None:  # no stream was asked for
+            self._workers.on_reply(ReplyArrived(event.worker, WorkerReply(Outcome.GARBLED)), now)
+        elif event.reply.status == END_STATUS:
+            self._on_ended(member, request, event, now)
+        else:
+            enters_rotation = member.state in (State.OVERDUE, State.LAST_RESORT)
+            if request is None or request.pools:  # the first piece, which a request waits for
+                member.pool.load.record(now - held.started_at, member.route)
+            self._keep_worker(member, held, now)
+            if request is None or stream is None:
+                self._close(member, now)
+            else:
+                self._wait_for_client((request.client, stream), Stream(member, held), now)
+                self._requests.answer(request, event.worker, event.reply, held.started_at)
+            if enters_rotation:  # waiting requests may belong elsewhere now
+                self._scheduler.reschedule_all(now)
+
+    def _on_ended(
+        self, member: Member, request: Request | None, event: PieceArrived, now: float
+    ) -> None:
+        if request is None:
+            self._workers.free(member, now)
+            return
+        self._streams.pop((request.client, request.stream), None)
+        self._workers.on_reply(ReplyArrived(event.worker, event.reply), now)
+
+    def _keep_worker(self, member: Member, held: Assignment, now: float) -> None:
+        """Let the worker wait without a timeout. It has answered, and its client is to ask next."""
+        self._deadlines.cancel(held.alarm)
+        self._deadlines.cancel(member.try_alarm)
+        held.alarm = member.try_alarm = None
+        update_record(member, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
+        elapsed_s = now - held.started_at
+        if elapsed_s > held.limits.try_timeout_s:
+            member.pool.learned_timeout.record(elapsed_s, now)
+        self._pools.move(member, Signal.YIELDED)
+
+    def _wait_for_client(self, key: tuple[ClientId, StreamId], stream: Stream, now: float) -> None:
+        self._end_other(key, stream, now)
+        idle = StreamIdle(*key)
+        stream.alarm = self._deadlines.set(now + self._requests.limits.stream_idle_s, idle)
+        self._streams[key] = stream
+        self._alarms += 1
+        self._requests.must_read_clients = True
+        if len(self._streams) > ENDED_KEPT_MAX + 2 * len(self._pools):
+            for old in [old for old, one in self._streams.items() if not one.is_open]:
+                self._end(old, now)
+
+    def _end_other(self, key: tuple[ClientId, StreamId], stream: Stream, now: float) -> None:
+        """End an earlier stream for which the client has used the same id."""
+        earlier = self._streams.get(key)
+        if earlier is not None and earlier.member is not stream.member:
+            self._end(key, now)
+
+    def _close(self, member: Member, now: float) -> None:
+        """Have the worker end its stream. If that takes too long, the worker is killed."""
+        assert member.held is not None
+        limits, before = self._requests.limits, member.held
+        member.held = Assignment(
+            before.requests,
+            now,
+            now + limits.try_timeout_s,
+            limits,
+            before.is_last_resort,
+            counts_as_sample=False,
+            is_replaced=before.is_replaced,
+        )
+        timeout = TryTimedOut(member.worker)
+        member.try_alarm = self._deadlines.set(member.held.expires_at, timeout)
+        self._actions.append(CloseStream(member.worker))
+
+
+def stream_of(request: Request | None) -> StreamId | None:
+    """Return the stream that the request begins or continues, or None."""
+    return getattr(request, "stream", None)

@@ -1,0 +1,136 @@
+"""Handle attempts that take too long: fail them, and replace or kill their workers."""
+
+from balancer.core.events import Action, HangConfirmed, Kill, Replace, TryTimedOut, Why
+from balancer.core.outcomes.failover import Failover
+from balancer.core.outcomes.workers import Workers
+from balancer.core.pools.assignment import Assignment
+from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.worker_states import Signal, State
+from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.scheduler import Scheduler
+
+LOOK_AGAIN_S = 1.0
+"""How often to check a worker that takes long: a client may have stopped waiting for it, or another
+process may take its slot by now."""
+
+
+class Timeouts:
+    """Handle the timers of attempts. What to do is appended to ``actions``, in order."""
+
+    def __init__(
+        self,
+        pools: Pools,
+        requests: Requests,
+        scheduler: Scheduler,
+        failover: Failover,
+        workers: Workers,
+        actions: list[Action],
+    ) -> None:
+        self._pools = pools
+        self._requests = requests
+        self._scheduler = scheduler
+        self._failover = failover
+        self._workers = workers
+        self._deadlines = requests.deadlines
+        self._actions = actions
+
+    def on_try_timed_out(self, event: TryTimedOut, now: float) -> None:
+        """Fail the worker's attempt if its time is over. Otherwise set the timer again, and request
+        another process if the slot is needed before that."""
+        member = self._pools.find(event.worker)
+        assert member is not None
+        held, member.try_alarm = member.held, None
+        if held is None:
+            return
+        if now >= held.expires_at:
+            self._end_try(member, held, now)
+            return
+        look_again_at = held.expires_at
+        if held.has_overtime and member.is_ours:
+            look_again_at = held.reclaim_at
+            if now >= held.reclaim_at:
+                look_again_at = now + LOOK_AGAIN_S
+                if self._requests.tried_by(event.worker, held):
+                    self._replace(member, held, now)
+                else:
+                    self._kill(member, Why.DIED, now)
+        if member.held is held:
+            member.try_alarm = self._deadlines.set(min(look_again_at, held.expires_at), event)
+
+    def _end_try(self, member: Member, held: Assignment, now: float) -> None:
+        """Fail the attempt. The worker is killed soon after, unless it replies or may finish."""
+        self._pools.move(member, Signal.TIMED_OUT)
+        member.bad_tries += held.had_full_timeout and not held.has_overtime
+        if member.is_ours:
+            # If this timer fired late, our own process was paused. Extend the kill deadline by the
+            # same delay, so that the worker is not killed for our pause.
+            held.timer_late_s = now - held.expires_at
+            held.alarm = self._deadlines.set(held.reclaim_at, HangConfirmed(member.worker))
+        for request in self._requests.tried_by(member.worker, held):
+            is_overdue = held.has_overtime and now < request.deadline
+            self._failover.fail_try(request, member, Why.TIMEOUT, now, is_overdue=is_overdue)
+        self._scheduler.must_reschedule = True
+
+    def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
+        """Kill the worker, unless a client still waits for what it is overdue with.
+
+        A long job and a hang look alike at this moment. So another process is requested for the
+        slot, and the worker goes on beside it.
+        """
+        member = self._pools.find(event.worker)
+        assert member is not None
+        held = member.held
+        if held is None or not any(
+            member.worker in request.overdue for request in self._requests.open_of(held)
+        ):
+            self._kill(member, Why.DIED, now)
+            return
+        self._replace(member, held, now)
+        if member.held is held:
+            held.alarm = self._deadlines.set(now + LOOK_AGAIN_S, event)
+
+    def _replace(self, member: Member, held: Assignment, now: float) -> None:
+        """Request another process for the slot of a worker that takes too long, once.
+
+        A pool has at most one such worker for each slot. If it has that many, the second run of a
+        request is given up. If none runs twice, the worker keeps its slot.
+        """
+        if held.is_replaced:
+            return
+        if member.state is not State.DRAINING:
+            if not self._has_place_beside(member.pool):
+                members = [member, *self._pools.replaced(member.pool)]
+                second = next(filter(self._is_second_run, members), None)
+                if second is not None:
+                    self._give_up_run(second, now)
+                if member.held is None or not self._has_place_beside(member.pool):
+                    return
+            self._actions.append(Replace(member.worker, held.requests))
+        held.is_replaced = True
+
+    def _has_place_beside(self, pool: Pool) -> bool:
+        """Return True if another worker of the pool may finish beside its slot."""
+        return len(self._pools.replaced(pool)) < len(pool.members)
+
+    def _is_second_run(self, member: Member) -> bool:
+        """Return True if an earlier worker is still busy with each request of this one."""
+        requests = self._requests.open_of(member.held) if member.held is not None else []
+        return all(request.is_second_run(member.worker) for request in requests)
+
+    def _give_up_run(self, member: Member, now: float) -> None:
+        """Kill a worker whose requests have an earlier run. They are not run twice again."""
+        assert member.held is not None
+        for request in self._requests.open_of(member.held):
+            request.runs_max = 1
+        self._kill(member, Why.TIMEOUT, now)
+
+    def _kill(self, member: Member, why: Why, now: float) -> None:
+        """Kill the worker, and fail what it held for this reason."""
+        held = member.held
+        requests = held.requests if held is not None else ()
+        usual_s = member.pool.learned_timeout.longest_s
+        is_unneeded = held is not None and held.has_overtime and now - held.started_at <= usual_s
+        self._actions.append(Kill(member.worker, requests, is_unneeded))
+        self._workers.lose(member, why, now)
+        self._workers.promote_successor(member.slot)
+        self._scheduler.must_reschedule = True

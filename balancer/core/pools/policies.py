@@ -1,0 +1,51 @@
+"""The policies of a pool: which of its idle workers is asked first."""
+
+from collections.abc import Iterable
+
+from balancer.core.events import Outcome, WorkerReply
+from balancer.core.pool_settings import Policy
+from balancer.core.pools.assignment import Assignment
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.worker_states import State
+
+
+def by_preference(pool: Pool) -> Iterable[Member]:
+    """Return the idle workers of the pool in the order in which its policy asks them."""
+    match pool.settings.policy:
+        case Policy.RECENT:
+            return reversed(pool.idle.values())
+        case Policy.ROUND_ROBIN:
+            return pool.idle.values()
+        case Policy.FASTEST:
+            idle = [*reversed(pool.idle.values())]
+            return sorted(idle, key=lambda member: member.mean_s)
+
+
+def assume_slowest(member: Member) -> None:
+    """Let the new process be asked last: the ones before it in this slot may have died one after
+    another."""
+    others = member.pool.members.values()
+    member.mean_s = max([other.mean_s for other in others if other.state is not State.DOWN])
+
+
+def record_speed(
+    member: Member, held: Assignment, replies: Iterable[WorkerReply], now: float
+) -> None:
+    """Update the worker's average time for a request, of which the latest counts for a quarter.
+    After an error the worker counts as twice as slow as all others: one that always fails may be
+    very fast.
+
+    The averages of idle workers shrink by 1 % each time. So a worker that was slow is asked again
+    now and then, and can show that it has become faster.
+    """
+    took_s = (now - held.started_at) / len(held.requests)
+    if any(reply.status != 200 or reply.outcome is not Outcome.ANSWER for reply in replies):
+        alive = [one for one in member.pool.members.values() if one.state is not State.DOWN]
+        others_s = [2 * one.mean_s for one in alive if one is not member]
+        slow_s = max([took_s, member.mean_s, *others_s])
+        member.mean_s = min(slow_s, held.limits.try_timeout_s)
+        return
+    for other in member.pool.idle.values():
+        if other is not member:
+            other.mean_s *= 0.99
+    member.mean_s = member.mean_s * 0.75 + took_s * 0.25 if member.mean_s else took_s

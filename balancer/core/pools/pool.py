@@ -1,0 +1,308 @@
+"""The pools, their slots and the processes in them: which workers exist, and which are idle."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from balancer.core.events import Batching, WorkerId
+from balancer.core.pool_settings import NO_SETTINGS, Policy, PoolSettings
+from balancer.core.pools.assignment import Assignment
+from balancer.core.pools.batch_budget import ServiceTime
+from balancer.core.pools.error_streak import ErrorStreak
+from balancer.core.pools.hedge_rules import HedgeRules
+from balancer.core.pools.learned_timeout import LearnedTimeout
+from balancer.core.pools.pool_load import PoolLoad
+from balancer.core.pools.worker_states import WORKER_TRANSITIONS, Signal, State
+from balancer.core.timers import Alarm
+
+
+class Member:
+    """A slot of a pool with its current process, if any; or another process beside that one."""
+
+    __slots__ = (
+        "alarm",
+        "bad_tries",
+        "batching",
+        "ejections",
+        "held",
+        "host",
+        "is_ours",
+        "mean_s",
+        "pool",
+        "route",
+        "slot",
+        "state",
+        "try_alarm",
+        "worker",
+    )
+
+    def __init__(self, slot: str, pool: "Pool", is_ours: bool) -> None:
+        self.slot = slot
+        self.pool = pool
+        self.is_ours = is_ours
+        self.state = State.DOWN
+        self.fill(WorkerId(slot, 0))
+
+    def fill(self, worker: WorkerId) -> None:
+        """Put a new process into the slot. Its record is clean, whatever the one before it did."""
+        self.worker = worker
+        self.host = ""
+        self.batching = Batching.NONE
+        self.route: str | None = None
+        """That of its latest request."""
+        self.held: Assignment | None = None
+        self.alarm: Alarm | None = None
+        """While connecting: when to stop waiting for the worker. While ejected: when that ends."""
+        self.try_alarm: Alarm | None = None
+        """Due when the attempt times out, or earlier. Most attempts end long before, so the alarm
+        is kept for the next ones: that costs less than a new one for each."""
+        self.bad_tries = 0
+        """Invalid replies and timeouts in a row."""
+        self.ejections = 0
+        """Ejections since the last good reply."""
+        self.mean_s = 0.0
+        """Average time for a request, if the pool prefers the fastest worker. 0: not known yet."""
+
+    def __repr__(self) -> str:
+        held = f" on {', '.join(map(str, self.held.requests))}" if self.held else ""
+        return f"{self.slot}#{self.worker.incarnation} {self.state.value}{held}"
+
+
+class Unavailable(NamedTuple):
+    """Workers of a pool that are not in rotation, but may come back."""
+
+    down: tuple[Member, ...]
+    unresponsive: tuple[Member, ...]
+    """Overdue or still connecting. They will reply or be killed."""
+    ejected: tuple[Member, ...]
+    last_resorts: tuple[Member, ...]
+    """Ejected, but busy with a request that had no other worker left."""
+
+
+class Pool:
+    """The workers of one handler."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.settings = PoolSettings()
+        self.has_default_policy = True
+        self.overflow: Pool | None = None
+        """The pool whose idle workers take requests that would wait for this one."""
+        self.members: dict[str, Member] = {}
+        self.idle: dict[str, Member] = {}
+        """The last one is asked first. It has just replied, so it is warm, and the others may sleep
+        on. New and readmitted workers are put first, because the others are known to be good."""
+        self.serving = 0
+        """How many workers are in rotation, idle or busy."""
+        self.ejected = 0
+        self.streaks: dict[Member, ErrorStreak] = {}
+        """The workers whose latest answers were errors of the handler."""
+        self.trusts_until = 0.0
+        """Until then errors eject no worker, because a doubt has proved wrong lately."""
+        self.service = ServiceTime()
+        self.load = PoolLoad()
+        self.learned_timeout = LearnedTimeout()
+        self.hedge_rules: HedgeRules | None = None
+        """None while hedging is off."""
+        self.batch_wait_alarm: Alarm | None = None
+        """Due when the first request that waits to share a batch has waited long enough."""
+        self._unavailable: Unavailable | None = None
+
+    def unavailable(self) -> Unavailable:
+        """Return the workers that are not in rotation, from a cache until one comes or goes."""
+        if self._unavailable is None:
+            self._unavailable = Unavailable(
+                self._in_state(State.DOWN),
+                self._in_state(State.OVERDUE, State.CONNECTING),
+                self._in_state(State.EJECTED),
+                self._in_state(State.LAST_RESORT),
+            )
+        return self._unavailable
+
+    def _in_state(self, *states: State) -> tuple[Member, ...]:
+        return tuple(member for member in self.members.values() if member.state in states)
+
+    def invalidate_unavailable(self) -> None:
+        """Clear the cache, because a worker has entered or left the rotation or the pool."""
+        self._unavailable = None
+
+
+_SERVING = {State.IDLE, State.BUSY}
+
+# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_DOWN, _IDLE, _BUSY, _REPLIED = State.DOWN, State.IDLE, State.BUSY, Signal.REPLIED
+
+
+class Pools:
+    """All pools. Only this class changes the state of a worker."""
+
+    def __init__(
+        self, names: Iterable[str], settings: Mapping[str, PoolSettings] = NO_SETTINGS
+    ) -> None:
+        self._pools: dict[str, Pool] = {}
+        self._configured: dict[str, None] = {}
+        self.order: tuple[Pool, ...] = ()
+        """The pools in the order in which they are asked."""
+        self.have_overflow = False
+        """True if some pool overflows into another."""
+        self.arrange(names, settings)
+        self._members: dict[str, Member] = {}
+        self._newest: dict[str, int] = {}
+        """The highest incarnation that each slot has had since it was added, dead ones included."""
+        self._up: dict[WorkerId, Member] = {}
+        """All workers that are not down."""
+        self.find: Callable[[WorkerId], Member | None] = self._up.get
+        """Returns the member that has this very incarnation, or None if that is gone."""
+        self._aside: dict[WorkerId, Member] = {}
+        """Successors that are not ready yet, and retired workers that finish what they hold."""
+
+    def __iter__(self) -> Iterator[Pool]:
+        return iter(self.order)
+
+    def __repr__(self) -> str:
+        return ", ".join(repr(member) for member in (*self.members(), *self._aside.values()))
+
+    def members(self) -> Iterator[Member]:
+        return iter(self._members.values())
+
+    def __len__(self) -> int:
+        return len(self._members)
+
+    def serving(self) -> int:
+        return sum(pool.serving for pool in self)
+
+    def arrange(self, names: Iterable[str], settings: Mapping[str, PoolSettings]) -> None:
+        """Ask the pools in this order and with these settings from now on. Pools that are not named
+        stay at the end, with the settings that they had, as long as they have slots."""
+        known, wanted = self._pools, dict.fromkeys(names)
+        order = dict.fromkeys([*wanted, *known])
+        self._pools = {name: known.get(name) or Pool(name) for name in order}
+        self._configured = wanted
+        self.update_order()
+        for pool in [self._pools[name] for name in wanted]:
+            pool.settings = settings.get(pool.name) or PoolSettings()
+            pool.has_default_policy = pool.settings.policy is Policy.RECENT
+            pool.overflow = self._pools.get(pool.settings.overflow or "")
+        self.have_overflow = any(pool.overflow is not None for pool in self.order)
+
+    def update_order(self, leaving: str = "") -> bool:
+        """Leave out the pools that are no longer configured and have no slot but the leaving one.
+        Return True if that changes which pools are asked."""
+        before = self.order
+        self.order = tuple(
+            pool
+            for pool in self._pools.values()
+            if pool.name in self._configured or pool.members.keys() - {leaving}
+        )
+        return self.order != before
+
+    # --- slots and their processes ----------------------------------------------------------------
+
+    def add(self, slot: str, pool_name: str, *, is_ours: bool = True) -> None:
+        if slot not in self._members:
+            pool = self._pools[pool_name]
+            self._members[slot] = pool.members[slot] = Member(slot, pool, is_ours)
+            pool.invalidate_unavailable()
+
+    def remove(self, slot: str) -> list[Member]:
+        """Remove the slot, and return its member and successors. The caller must end them."""
+        member = self._members.pop(slot, None)
+        if member is None:
+            return []
+        del member.pool.members[slot]
+        member.pool.invalidate_unavailable()
+        self._newest.pop(slot, None)
+        successors = list(self.successors(slot))
+        for successor in successors:
+            del self._aside[successor.worker]
+        return [member, *successors]
+
+    def current(self, slot: str) -> Member | None:
+        return self._members.get(slot)
+
+    def find_slot_for(self, worker: WorkerId) -> Member | None:
+        """Return the slot's member if this incarnation is newer than all before, else None."""
+        member = self._members.get(worker.slot)
+        if member is None or worker.incarnation <= self._newest.get(worker.slot, 0):
+            return None
+        known = (other.incarnation for other in self._aside if other.slot == worker.slot)
+        return member if worker.incarnation > max(known, default=0) else None
+
+    def successors(self, slot: str) -> Iterator[Member]:
+        """Return the processes that will take over the slot when they are ready."""
+        if not self._aside:
+            return iter(())
+        return (
+            member
+            for member in self._aside.values()
+            if member.slot == slot and member.state is State.CONNECTING
+        )
+
+    def add_beside(self, worker: WorkerId, older: Member) -> Member:
+        """Create a member for a new process while the older one of its slot lives on."""
+        member = Member(older.slot, older.pool, older.is_ours)
+        self.fill(member, worker)
+        self._aside[worker] = member
+        return member
+
+    def fill(self, member: Member, worker: WorkerId) -> None:
+        """Put this new process into the member."""
+        member.fill(worker)
+        self._newest[worker.slot] = worker.incarnation
+
+    def take_over_slot(self, successor: Member) -> Member | None:
+        """Put the successor into its slot, and return the older member for the caller to end.
+        Return None if the successor is in its slot already, or the slot is gone."""
+        if self._aside.get(successor.worker) is not successor:
+            return None
+        older = self._members[successor.slot]
+        del self._aside[successor.worker]
+        self._members[older.slot] = older.pool.members[older.slot] = successor
+        older.pool.invalidate_unavailable()
+        return older
+
+    def keep_aside(self, member: Member) -> None:
+        """Keep a worker that has left its slot until it has finished what it holds."""
+        self._aside[member.worker] = member
+
+    def replaced(self, pool: Pool) -> list[Member]:
+        """Return the pool's workers that finish what they hold while they are being replaced."""
+        members = [*pool.members.values(), *self._aside.values()]
+        busy = [one for one in members if one.pool is pool and one.held is not None]
+        return [one for one in busy if one.held is not None and one.held.is_replaced]
+
+    def move(self, member: Member, signal: Signal) -> None:
+        """Change the worker's state by the table. Forget a process that is down beside a slot."""
+        before, idle = member.state, member.pool.idle
+        member.state = state = WORKER_TRANSITIONS[before, signal]
+        if before is _IDLE:
+            del idle[member.slot]
+            if state is _BUSY:
+                return
+        elif state is _IDLE:
+            idle[member.slot] = member
+            if signal is _REPLIED and before is _BUSY:
+                return
+            if signal is not _REPLIED and member.pool.settings.policy is not Policy.ROUND_ROBIN:
+                member.pool.idle = {member.slot: member, **idle}
+        self._update_counts(member, before, state)
+
+    def put_in_line(self, member: Member, *, is_first: bool) -> None:
+        """Let the idle worker be asked first or last. Workers that take turns keep them."""
+        pool = member.pool
+        if pool.settings.policy is not Policy.ROUND_ROBIN:
+            others = {slot: one for slot, one in pool.idle.items() if one is not member}
+            own = {member.slot: member}
+            pool.idle = others | own if is_first else own | others
+
+    def _update_counts(self, member: Member, before: State, state: State) -> None:
+        """Update the pool after any change but those between idle and busy."""
+        pool = member.pool
+        pool.invalidate_unavailable()
+        pool.serving += (state in _SERVING) - (before in _SERVING)
+        pool.ejected += (state is State.EJECTED) - (before is State.EJECTED)
+        if before is _DOWN:
+            self._up[member.worker] = member
+        elif state is _DOWN:
+            del self._up[member.worker]
+            self._aside.pop(member.worker, None)
+            pool.streaks.pop(member, None)

@@ -1,0 +1,150 @@
+"""Find the pools that serve a request, by its route and their weights."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from balancer.core.pool_settings import NO_ROUTE
+from balancer.core.pools.pool import Pool
+from balancer.core.pools.session_affinity import Affinity, pool_of_key
+
+ROUTES_KEPT_MAX = 1024
+"""Clients choose the routes, so the memory for them needs a limit."""
+NAMED_MAX = 200
+"""At most so much of a route, and of the list of all, is put into an error text."""
+
+
+class Match(NamedTuple):
+    """The pools that serve a route."""
+
+    sharing: tuple[Pool, ...]
+    """These share the requests by their weights, because no pool matches more closely. The highest
+    weight is first: that pool gets the requests of one that is down, and a weight of 0 is last."""
+    others: tuple[Pool, ...]
+    """These are asked in this order if the others cannot answer."""
+
+
+class Routes:
+    """Which pools serve which route.
+
+    A pattern is a whole route, or has one ``*`` for any text, ``/`` included. A request without a
+    route goes to the pools without patterns. While no pool has patterns, routes are ignored.
+    """
+
+    def __init__(self, pools: tuple[Pool, ...]) -> None:
+        self._found: dict[str | None, Match] = {}
+        self._turns = Turns()
+        self.update(pools)
+
+    def update(self, pools: tuple[Pool, ...]) -> None:
+        """Use these pools and their settings from now on."""
+        self.pools = pools
+        patterns = [pattern for pool in pools for pattern in pool.settings.routes]
+        self.patterns = [one for one in dict.fromkeys(patterns) if one != NO_ROUTE]
+        """The patterns of all pools, in the order of the pools."""
+        has_weights = any(pool.settings.weight is not None for pool in pools)
+        self.are_all_equal = not self.patterns and not has_weights
+        """True if every request goes to all pools in their order, so that none need be assigned."""
+        self._found.clear()
+
+    def assign(self, route: str | None, affinity: Affinity | None = None) -> tuple[Pool, ...]:
+        """Return the pools that serve a new request, in the order in which to ask them.
+
+        The pools with the longest text before a ``*`` are first. If they have weights, they take
+        turns, but requests with the same key go to the same pool. Otherwise the pools keep their
+        order.
+        """
+        match = self._match(route)
+        if not match.sharing:
+            return match.others
+        if affinity is not None:
+            return _starting_with(pool_of_key(affinity, match.sharing), match)
+        return _starting_with(self._turns.next(match.sharing), match)
+
+    def reassign(
+        self, route: str | None, affinity: Affinity | None, pools: tuple[Pool, ...]
+    ) -> tuple[Pool, ...]:
+        """Return the pools that serve an open request from now on. It keeps its turn, unless its
+        pool does not take part any more, or it has a key and that belongs to another pool now."""
+        match = self._match(route)
+        if affinity is None and pools and pools[0] in match.sharing:
+            return _starting_with(pools[0], match)
+        return self.assign(route, affinity)
+
+    def serving(self, route: str | None) -> tuple[Pool, ...]:
+        """Return the pools that serve this route, those that match it most closely first."""
+        match = self._match(route)
+        return match.sharing + match.others
+
+    def explain(self, route: str | None) -> str:
+        """Return why no pool serves the request, and the fix."""
+        named = "it names no route" if route is None else f"its route is {route[:NAMED_MAX]!r}"
+        fix = "name one with route= or call.NAME()"
+        if route is not None:
+            fix = "use one of these, or add it with routes or @task"
+        return f"{named}; the pools have {', '.join(self.patterns)[:NAMED_MAX]}: {fix}"
+
+    def _match(self, route: str | None) -> Match:
+        if not self.patterns:
+            route = None
+        match = self._found.get(route)
+        if match is None:
+            if len(self._found) >= ROUTES_KEPT_MAX:
+                self._found.clear()
+            match = self._found[route] = _find_match(route, self.pools)
+        return match
+
+
+def _starting_with(first: Pool, match: Match) -> tuple[Pool, ...]:
+    return (first, *[pool for pool in match.sharing if pool is not first], *match.others)
+
+
+def _find_match(route: str | None, pools: Sequence[Pool]) -> Match:
+    ranked = [(closeness(pool.settings.routes, route), pool) for pool in pools]
+    best = max([rank for rank, _ in ranked], default=0)
+    found = [pool for rank, pool in sorted(ranked, key=lambda pair: -pair[0]) if rank]
+    sharing = [
+        pool for rank, pool in ranked if rank == best > 0 and pool.settings.weight is not None
+    ]
+    sharing.sort(key=lambda pool: -(pool.settings.weight or 0))
+    return Match(tuple(sharing), tuple(pool for pool in found if pool not in sharing))
+
+
+def closeness(patterns: Sequence[str], route: str | None) -> int:
+    """Return how closely the best of these patterns fits the route; 0 if the pool with them does
+    not serve it."""
+    if route is None:
+        return int(not patterns or NO_ROUTE in patterns)
+    if not patterns:
+        return 0
+    return max([_closeness(pattern, route) for pattern in patterns])
+
+
+def _closeness(pattern: str, route: str) -> int:
+    start, star, end = pattern.partition("*")
+    if not star:
+        return len(pattern) + 2 if pattern == route else 0
+    has_room = len(route) >= len(start) + len(end)
+    is_match = has_room and route.startswith(start) and route.endswith(end)
+    return len(start) + 1 if is_match else 0
+
+
+class Turns:
+    """Whose turn it is among pools with weights.
+
+    This is the smooth weighted round robin of NGINX (``ngx_http_upstream_round_robin.c``): with the
+    weights 3 and 1 the turns are a, a, b, a. So no pool gets a burst of requests.
+    """
+
+    def __init__(self) -> None:
+        self._credits: dict[tuple[tuple[str, int], ...], list[int]] = {}
+
+    def next(self, pools: tuple[Pool, ...]) -> Pool:
+        """Return the pool that gets the next request."""
+        weights = [pool.settings.weight or 0 for pool in pools]
+        shares = tuple([(pool.name, weight) for pool, weight in zip(pools, weights, strict=True)])
+        credits = self._credits.setdefault(shares, [0] * len(pools))
+        for number, weight in enumerate(weights):
+            credits[number] += weight
+        first = credits.index(max(credits))
+        credits[first] -= sum(weights)
+        return pools[first]

@@ -1,0 +1,102 @@
+"""Keep requests with the same key on the same worker, by rendezvous hashing.
+
+Each slot of a pool has a weight for each key, computed from their names alone. The slots in the
+order of their weights are the key's own order, and the first one is the key's home. If the worker
+there is down, the key goes to the next slot of its order. So the keys of a dead worker spread over
+all others, no other key moves, and a new slot takes its share of the keys from all.
+"""
+
+from _blake2 import blake2b  # hashlib would load all of OpenSSL
+from collections.abc import Iterable, Sequence, Set
+from functools import lru_cache
+
+from balancer.core.events import Sticky
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.worker_states import State
+from balancer.core.timers import Alarm
+
+_HASH_BYTES = 8
+_HASHES = 1 << 8 * _HASH_BYTES
+_IN_ROTATION = {State.IDLE, State.BUSY}
+
+
+class Affinity:
+    """How one request keeps to the worker that its key prefers."""
+
+    __slots__ = ("alarm", "awaited_slot", "key_hash", "may_wait")
+
+    def __init__(self, key: str, *, may_wait: bool) -> None:
+        # A client may send a long key, and the cache of orders would keep it.
+        self.key_hash = _hash(key.encode())
+        self.reset(may_wait=may_wait)
+
+    def reset(self, *, may_wait: bool) -> None:
+        """End any wait. Let the request wait for the preferred worker from now on, or not."""
+        self.may_wait = may_wait
+        """True until the request has waited long enough for the preferred worker."""
+        self.awaited_slot: str | None = None
+        """While the request waits for the preferred worker: its slot. No other may take it."""
+        self.alarm: Alarm | None = None
+        """Due when the request has waited long enough."""
+
+    def allows(self, slot: str) -> bool:
+        """Return True if the worker in this slot may take the queued request."""
+        return self.awaited_slot in (None, slot)
+
+
+def pool_of_key(affinity: Affinity, pools: Sequence[Pool]) -> Pool:
+    """Return the pool that requests with this key ask first. Each pool gets as many keys as its
+    weight says, by weighted rendezvous hashing (Efraimidis and Spirakis, 2006)."""
+
+    def rank(pool: Pool) -> float:
+        share = int.from_bytes(_hash(affinity.key_hash + pool.name.encode()), "big") / _HASHES
+        return share ** (1 / pool.settings.weight) if pool.settings.weight else share - 1
+
+    return max(pools, key=rank)
+
+
+def idle_by_key(affinity: Affinity, pool: Pool) -> list[Member]:
+    """Return the idle workers that may get an untried request now, in the key's own order. That is
+    only the preferred one, until the request has waited long enough for it."""
+    members = _in_rotation(affinity, pool)
+    if affinity.may_wait:
+        members = members[:1]
+    return [member for member in members if member.state is State.IDLE]
+
+
+def await_preferred(affinity: Affinity, pool: Pool) -> None:
+    """Let only the preferred worker take the request that is queued for this pool, if it may still
+    wait for that one."""
+    if affinity.may_wait:
+        members = _in_rotation(affinity, pool)
+        affinity.awaited_slot = members[0].slot if members else None
+
+
+def _in_rotation(affinity: Affinity, pool: Pool) -> list[Member]:
+    """Return the workers in rotation, in the key's own order. The first one is preferred."""
+    members = [pool.members[slot] for slot in own_order(affinity.key_hash, tuple(pool.members))]
+    return [member for member in members if member.state in _IN_ROTATION]
+
+
+def rate_answer(
+    affinity: Affinity, slot: str, pools: Iterable[Pool], declined_by: Set[str]
+) -> Sticky:
+    """Return whether the worker in this slot is the key's home in the first of the request's pools
+    that has not declined it. If that pool was full or down, its home may have the session."""
+    for pool in pools:
+        if slot in pool.members:
+            is_home = own_order(affinity.key_hash, tuple(pool.members))[0] == slot
+            return Sticky.HIT if is_home else Sticky.MOVED
+        if pool.members and not pool.members.keys() & declined_by:
+            break
+    return Sticky.MOVED
+
+
+@lru_cache(maxsize=1024)
+def own_order(key_hash: bytes, slots: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the slots in the order in which requests with this key ask them."""
+    return tuple(sorted(slots, key=lambda slot: _hash(key_hash + slot.encode())))
+
+
+def _hash(data: bytes) -> bytes:
+    return blake2b(data, digest_size=_HASH_BYTES).digest()

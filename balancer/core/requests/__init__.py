@@ -1,0 +1,1 @@
+"""The open requests: their phases, their queue and their limits."""

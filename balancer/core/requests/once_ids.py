@@ -1,0 +1,47 @@
+"""Remember the ids of requests marked ``once``, so that none of them is accepted twice."""
+
+from collections.abc import Iterable
+
+from balancer.core.events import RequestArrived, RequestId
+from balancer.core.limits import Limits
+from balancer.core.requests.request_lifecycle import Request
+
+
+class OnceIds:
+    """The latest ids, each with its request. The id of a request that certainly did not run is
+    removed.
+
+    The launcher keeps a copy of these ids for the next balancer process. It is not told when an id
+    is forgotten here. The worst result is that the next process refuses a request that this one
+    would have accepted.
+    """
+
+    def __init__(self, limits: Limits) -> None:
+        self.limits = limits
+        self._ids: dict[bytes | str, RequestId | None] = {}
+        """None stands for a request of an earlier balancer process. Its id cannot be removed."""
+
+    def learn(self, names: Iterable[bytes | str]) -> None:
+        """Add ids of earlier requests that may have run, the oldest first."""
+        for name in names:
+            self._store(name, None)
+
+    def has(self, event: RequestArrived) -> bool:
+        """Return True if this request was accepted before, for example over another connection."""
+        return event.once and event.id is not None and event.id in self._ids
+
+    def add(self, request: Request) -> None:
+        if request.once and request.client_request_id is not None:
+            self._store(request.client_request_id, request.id)
+
+    def _store(self, name: bytes | str, request: RequestId | None) -> None:
+        self._ids[name] = request
+        if len(self._ids) > self.limits.once_ids_limit:
+            del self._ids[next(iter(self._ids))]
+
+    def forget(self, request: Request) -> None:
+        """Remove the id of a request that is over and did not run, so that it can be sent again."""
+        # The id may belong to another request: if this one is not marked, or its id was dropped.
+        id = request.client_request_id
+        if id is not None and self._ids.get(id) == request.id:
+            del self._ids[id]

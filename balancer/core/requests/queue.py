@@ -1,0 +1,174 @@
+"""Queue the waiting requests by pool and priority, and check the queue's limits.
+
+A retry waits ahead of the untried requests of its priority, but a deferred suspect waits behind
+all. The limits are checked when a request joins. Only ``overload`` removes one for another.
+"""
+
+from collections import defaultdict, deque
+from collections.abc import Iterator, Sequence
+
+from balancer.core.events import RequestId
+from balancer.core.limits import Limits
+from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.requests.pool_queue import PoolQueue, urgency
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.turns import Turns
+
+
+class Queue:
+    """The waiting requests. Each waits for one pool, or for any worker to come back."""
+
+    def __init__(self) -> None:
+        self._queues: dict[str | None, PoolQueue] = {}
+        self.places: dict[RequestId, Turns] = {}
+        """For reading: what holds each request, in the order in which they were queued."""
+        self.size_bytes = 0
+
+    def __len__(self) -> int:
+        return len(self.places)
+
+    def __contains__(self, request: RequestId) -> bool:
+        return request in self.places
+
+    def add(self, request: Request, pool: Pool | None) -> None:
+        """Queue the request for the pool's next idle worker. None: until a worker comes back."""
+        self.add_all((request,), pool)
+
+    def add_all(self, requests: Sequence[Request], pool: Pool | None) -> None:
+        """Queue the requests in this order."""
+        name = pool.name if pool is not None else None
+        queue, places = self._queues.get(name), self.places
+        if queue is None:
+            queue = self._queues[name] = PoolQueue()
+        queue.length += len(requests)
+        parts, size_bytes = queue.by_urgency, self.size_bytes
+        for request in requests:
+            # The second one is the same for untried requests, and saves them a call.
+            rank = urgency(request) if request.attempts else 2 * request.priority + 1
+            places[request.id] = part = parts[rank]
+            part.add(request)
+            size_bytes += request.size_bytes
+        self.size_bytes = size_bytes
+
+    def remove(self, request: Request) -> None:
+        """Remove a request that no worker gets now. This costs its client no turn."""
+        part = self.places.pop(request.id)
+        part.remove(request, False)
+        self._holder(part).length -= 1
+        self.size_bytes -= request.size_bytes
+
+    def take(self, request: Request, pool: Pool) -> None:
+        """Remove a request that a worker of this pool gets now."""
+        self.places.pop(request.id).remove(request, True)
+        self.size_bytes -= request.size_bytes
+        queue = self._queues[pool.name]
+        queue.length -= 1
+        queue.order = next(queue.orders)
+
+    def take_batch(self, requests: Sequence[Request], pool: Pool) -> None:
+        """Remove the requests that a worker of this pool gets together."""
+        queue, places, size_bytes = self._queues[pool.name], self.places, self.size_bytes
+        parts = [places.pop(request.id) for request in requests]
+        size_bytes -= sum([request.size_bytes for request in requests])
+        if parts.count(parts[0]) == len(parts):
+            parts[0].remove_served(requests)
+        else:
+            for part, request in zip(parts, requests, strict=True):
+                part.remove(request, True)
+        self.size_bytes = size_bytes
+        queue.length -= len(requests)
+        queue.order = next(queue.orders)
+
+    def pass_turn(self, pool: Pool) -> None:
+        """Count a turn of this pool: a worker got a request that ``take_all`` had removed."""
+        queue = self._queues.get(pool.name)
+        if queue is not None:
+            queue.order = next(queue.orders)
+
+    def reorder(self, request: Request) -> None:
+        """Move the request because its urgency has changed. It is the last of its new urgency."""
+        part = self.places[request.id]
+        part.remove(request, False)
+        self.places[request.id] = part = self._holder(part).by_urgency[urgency(request)]
+        part.add(request)
+
+    def _holder(self, part: Turns) -> PoolQueue:
+        return next(queue for queue in self._queues.values() if part in queue.by_urgency)
+
+    def first_for(self, member: Member) -> Request | None:
+        """Return the request that this worker should take next, or None. It stays in the queue."""
+        queue = self._queues.get(member.pool.name)
+        return queue.first_for(member.slot) if queue is not None else None
+
+    def first_with_room(self, requests: list[Request], limits: Limits) -> list[Request]:
+        """Return as many of these new requests as may join the queue, in their order."""
+        places = limits.queue_limit - len(self.places)
+        if places <= 0:
+            return []
+        size_bytes = self.size_bytes + sum([request.size_bytes for request in requests])
+        if len(requests) <= places and size_bytes <= limits.queue_limit_bytes:
+            return requests
+        size_bytes, fitting = self.size_bytes, 0
+        for request in requests[:places]:
+            size_bytes += request.size_bytes
+            if size_bytes > limits.queue_limit_bytes:
+                break
+            fitting += 1
+        return requests[:fitting]
+
+    def has_room_for(self, request: Request, limits: Limits, pools: Pools) -> bool:
+        """Return True if the request may join the queue."""
+        size_bytes = self.size_bytes + request.size_bytes
+        if len(self.places) < limits.queue_limit and size_bytes <= limits.queue_limit_bytes:
+            return True
+        # Retries may exceed the limits by what the workers can hold, so that a few deaths cause no
+        # refusals. Without a bound, a worker that declines everything would fill the queue forever.
+        extra = len(pools) * limits.batch_max if request.attempts else 0
+        return (
+            len(self) < limits.queue_limit + extra
+            and size_bytes <= limits.queue_limit_bytes + extra * limits.max_body_bytes
+        )
+
+    def all_for(self, member: Member) -> Iterator[Request]:
+        """Yield all requests that this worker could take, in order."""
+        queue = self._queues.get(member.pool.name)
+        return queue.all_for(member.slot) if queue is not None else iter(())
+
+    def all_in(self, pool: Pool | None) -> Iterator[Request]:
+        """Yield all requests that wait for the pool's next idle worker, in order. None: those that
+        wait for a worker to come back."""
+        queue = self._queues.get(pool.name if pool is not None else None)
+        return queue.all_for(None) if queue is not None else iter(())
+
+    def count_in(self, pool: Pool | None) -> int:
+        """Return how many requests ``all_in`` yields."""
+        queue = self._queues.get(pool.name if pool is not None else None)
+        return queue.length if queue is not None else 0
+
+    def take_all(self) -> list[Request]:
+        """Empty the queue, and return its requests in the order in which to schedule them again."""
+        queues = [queue for queue in self._queues.values() if queue.length]
+        requests = [request for queue in queues for request in queue.all_for(None)]
+        if len(queues) > 1:
+            requests = self._merge(requests)
+        else:  # only the first has its turn now, which may be that of a lower priority
+            turns = sum([not request.waits_last for request in requests[:1]])
+            requests[turns:] = sorted(requests[turns:], key=urgency)
+        for queue in queues:
+            queue.clear()
+        self.places.clear()
+        self.size_bytes = 0
+        return requests
+
+    def _merge(self, requests: list[Request]) -> list[Request]:
+        """Sort the requests of several pools by urgency. Clients keep their turns in each pool, and
+        the requests of a client are in the order in which they were queued."""
+        own: defaultdict[tuple[object, ...], deque[Request]] = defaultdict(deque)
+        waiting = {request.id: request for request in requests}
+        for id in self.places:
+            own[_whose(waiting[id])].append(waiting[id])
+        return [own[_whose(request)].popleft() for request in sorted(requests, key=urgency)]
+
+
+def _whose(request: Request) -> tuple[object, ...]:
+    return urgency(request), request.client, request.sender

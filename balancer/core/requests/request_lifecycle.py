@@ -1,0 +1,310 @@
+"""One request, and what has happened to it so far.
+
+This file uses no worker, no queue and no clock but the instants it is handed.
+"""
+
+from typing import NamedTuple
+
+from balancer.core.events import (
+    ClientId,
+    FailedTry,
+    RequestArrived,
+    RequestId,
+    StreamId,
+    Why,
+    WorkerId,
+)
+from balancer.core.pools.pool import Pool
+from balancer.core.pools.session_affinity import Affinity
+from balancer.core.requests.request_phases import TRANSITIONS, Phase, Signal
+from balancer.core.timers import Alarm
+
+# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_QUEUED, _FORWARDED = Phase.QUEUED, Signal.FORWARDED
+
+MAY_HAVE_RUN = {Why.GARBLED, Why.TIMEOUT, Why.DIED}
+STRIKES = {Why.TIMEOUT, Why.DIED}
+"""Failures that the request itself may have caused."""
+EXCLUDES_SLOT = {Why.EMPTY, Why.GARBLED, Why.TIMEOUT}
+"""After these failures the slot would only fail again. After a death, its new process may not."""
+SAFE_FOR_ONCE = {Why.UNDELIVERED, Why.EMPTY}
+"""A request marked ``once`` is retried only after these failures."""
+_NONE: frozenset[str] = frozenset()
+RUNS_MAX = 2
+"""How many workers may be busy with one request at the same time, overdue ones included."""
+
+
+class Try(NamedTuple):
+    """An attempt that goes on while another worker has the request, too."""
+
+    worker: WorkerId
+    started_at: float
+
+
+class Done(NamedTuple):
+    """The finished work of a handler that never returns a value."""
+
+    worker: WorkerId
+    started_at: float
+
+
+class Request:
+    """A client's request, and what has happened to it so far."""
+
+    stream: StreamId
+    """The stream that the request begins or continues. Set only for those."""
+    __slots__ = (
+        "affinity",
+        "arrived_at",
+        "attempts",
+        "beside",
+        "client",
+        "client_request_id",
+        "deadline",
+        "done",
+        "excluded",
+        "excluded_pools",
+        "grace_alarm",
+        "has_hung",
+        "id",
+        "is_deferred",
+        "is_final",
+        "killed_at",
+        "lost_hosts",
+        "may_have_run",
+        "must_run_alone",
+        "once",
+        "overdue",
+        "own_try_timeout_s",
+        "phase",
+        "pools",
+        "priority",
+        "queue_alarm",
+        "returned_nothing",
+        "route",
+        "runs_max",
+        "sender",
+        "size_bytes",
+        "stream",
+        "strikes",
+        "tried",
+        "tried_at",
+        "try_timeout_s",
+        "waits_last",
+        "was_batched",
+        "worker",
+    )
+
+    def __init__(
+        self,
+        arrived: RequestArrived,
+        now: float,
+        deadline: float,
+        try_timeout_s: float,
+        pools: tuple[Pool, ...] = (),
+        affinity: Affinity | None = None,
+    ) -> None:
+        self.id: RequestId = arrived.request
+        self.client: ClientId = arrived.client
+        self.sender = arrived.sender
+        self.client_request_id = arrived.id
+        """The id that the client gave the request, if any."""
+        self.size_bytes = arrived.size_bytes
+        self.route = arrived.route
+        self.pools = pools
+        """The pools that serve its route, in the order in which to ask them."""
+        self.once = arrived.once
+        self.priority = arrived.priority
+        self.arrived_at = now
+        self.deadline = deadline
+        self.own_try_timeout_s: float | None = None
+        self.try_timeout_s = try_timeout_s
+        own_s = arrived.try_timeout_s
+        if own_s and own_s != try_timeout_s:
+            self.own_try_timeout_s = self.try_timeout_s = own_s
+        self.phase = _QUEUED
+        self.attempts = 0
+        self.strikes = 0
+        self.may_have_run = False
+        self.must_run_alone = arrived.once
+        """True if the request must not share a batch: it may run only once, or its next failure
+        must certainly be its own."""
+        self.tried: tuple[FailedTry, ...] = ()
+        self.excluded = _NONE
+        """Slots that would only fail or decline again."""
+        self.excluded_pools = _NONE
+        self.lost_hosts = _NONE
+        """Where workers were lost with the request. The others there may be gone, too."""
+        self.worker: WorkerId | None = None
+        """The worker of the current attempt."""
+        self.tried_at: float
+        """When that attempt began. Set by the first one, like ``was_batched``."""
+        self.beside: Try | None = None
+        """The other one of two attempts at the same time, if the request was hedged."""
+        self.overdue: tuple[WorkerId, ...] = ()
+        """Workers that may still answer, although their attempts have timed out."""
+        self.runs_max = RUNS_MAX
+        """How many workers may be busy with the request at once. Another one is asked only when one
+        of them has ended."""
+        self.done: Done | None = None
+        """Set if the work is done by a handler that returns nothing. The answer is nil, unless a
+        handler that is asked later returns a value."""
+        self.returned_nothing: tuple[str, ...] = ()
+        """The slots that returned None, though their handlers return values for others."""
+        self.was_batched: bool
+        """True if the latest attempt was part of a batch, so that its failure has no known
+        cause."""
+        self.has_hung = False
+        """True if an attempt has timed out at a worker that had no other request."""
+        self.killed_at = 0.0
+        """When a worker died that had no other request; 0.0 if none did."""
+        self.is_final = False
+        """True if the request is marked ``once`` and may have run. No other worker may get it."""
+        self.is_deferred = False
+        """True while this suspect lets other requests go first."""
+        self.waits_last = False
+        """Queued behind all other requests. When this ends, the request is again ahead of the
+        untried ones of its priority, like any retry."""
+        self.affinity = affinity
+        """Set if the request has a key, and so prefers a worker."""
+        self.queue_alarm: Alarm | None = None
+        self.grace_alarm: Alarm | None = None
+
+    @property
+    def is_suspect(self) -> bool:
+        """Return True if the request may be the cause of its workers' failures. One timeout or two
+        deaths are enough for that."""
+        return self.strikes > 1 or self.has_hung
+
+    def may_go_to(self, slot: str) -> bool:
+        """Return True if the worker in this slot may take the queued request: it has not failed
+        there, and does not wait for the worker of its key."""
+        is_allowed = self.affinity is None or self.affinity.allows(slot)
+        return is_allowed and slot not in self.excluded
+
+    def move(self, signal: Signal) -> None:
+        self.phase = TRANSITIONS[self.phase, signal]
+
+    def forwarded_to(self, worker: WorkerId, now: float, was_batched: bool) -> int:
+        """Begin an attempt, and return its number."""
+        self.phase = TRANSITIONS[self.phase, _FORWARDED]
+        self.was_batched = was_batched
+        self.tried_at = now
+        self.worker = worker
+        self.attempts += 1
+        return self.attempts
+
+    @property
+    def may_be_hedged(self) -> bool:
+        """Return True if a second worker may get the request while its first one goes on. That
+        happens once, and not to a request that has taken down a worker: it might take down two.
+        One with a key, or for the next piece of a stream, is for the worker that knows more."""
+        is_first = not self.overdue and all(one.why is not Why.HEDGED for one in self.tried)
+        is_harmless = not (self.strikes or self.has_hung or self.once)
+        return is_first and is_harmless and self.affinity is None and len(self.pools) > 0
+
+    def note_slow(self, worker: WorkerId, slow_s: float) -> None:
+        """Let the attempt of this worker go on beside the next one."""
+        self.beside = Try(worker, self.tried_at)
+        self.tried = (*self.tried, FailedTry(worker.slot, Why.HEDGED, slow_s))
+
+    def is_tried_by(self, worker: WorkerId) -> bool:
+        """Return True if the worker has the request and is not overdue."""
+        return worker == self.worker or (self.beside is not None and worker == self.beside.worker)
+
+    def select_try(self, worker: WorkerId) -> None:
+        """Of two attempts at the same time, let the one of this worker be the current one."""
+        if self.beside is not None and self.beside.worker == worker and self.worker is not None:
+            other = Try(self.worker, self.tried_at)
+            (self.worker, self.tried_at), self.beside = self.beside, other
+
+    @property
+    def last_chance_at(self) -> float:
+        """Return the latest start of an attempt that still has its full timeout. While a worker is
+        overdue with the request, another attempt is not the last chance, and the deadline is
+        returned."""
+        return self.deadline if self.overdue else self.deadline - self.try_timeout_s
+
+    def wait_ends_at(self, since: float, wait_s: float) -> float:
+        """Return the end of a wait that the request could do without: for other requests or for a
+        certain worker. It takes at most half of the time until the deadline or queue timeout."""
+        ends_at = self.deadline
+        if self.queue_alarm is not None:
+            ends_at = min(ends_at, self.queue_alarm.when)
+        return since + min(wait_s, (ends_at - since) / 2)
+
+    @property
+    def awaits_overdue(self) -> bool:
+        """Return True if the request must wait for a worker that is overdue with it."""
+        return bool(self.overdue) and (self.is_final or len(self.overdue) >= self.runs_max)
+
+    def is_second_run(self, worker: WorkerId) -> bool:
+        """Return True if this overdue worker got the request while another one went on with it."""
+        return len(self.overdue) > 1 and self.overdue[-1] == worker
+
+    def record_failed_try(
+        self,
+        worker: WorkerId,
+        why: Why,
+        took_s: float,
+        *,
+        is_overdue: bool = False,
+        is_silent: bool = False,
+    ) -> None:
+        """Record how the current attempt ended. The caller changes the phase. With ``is_overdue``
+        the worker may still answer, so its timeout is no strike. Neither is the loss of a host,
+        which ``is_silent`` stands for."""
+        self.tried = (*_without_hedge(self.tried, worker.slot), FailedTry(worker.slot, why, took_s))
+        self.may_have_run = self.may_have_run or why in MAY_HAVE_RUN
+        if is_overdue:
+            self.overdue = (*self.overdue, worker)
+        self.must_run_alone = self.must_run_alone or self.may_have_run
+        is_alone = not self.was_batched and not is_silent
+        self.strikes += is_alone and why in STRIKES and not is_overdue
+        self.has_hung = self.has_hung or (is_alone and why is Why.TIMEOUT)
+        self.is_final = self.once and why not in SAFE_FOR_ONCE
+        if is_alone and why is Why.DIED:
+            self.killed_at = self.tried_at + took_s
+        # In a batch another request may be the cause, and the slot's next process may succeed.
+        if why in EXCLUDES_SLOT and (is_alone or why is not Why.TIMEOUT):
+            self.excluded |= {worker.slot}
+        self.worker = None
+        if self.beside is not None:
+            (self.worker, self.tried_at), self.beside = self.beside, None
+
+    def record_returned_none(
+        self, pools: frozenset[str], worker: WorkerId, started_at: float, *, is_done: bool
+    ) -> None:
+        """Record that the handler has run and returned None. If it never returns a value, its work
+        ``is_done``, and other workers of these pools must not repeat it."""
+        self.may_have_run = True
+        if is_done:
+            self.done = Done(worker, started_at)
+        else:
+            self.returned_nothing = (*self.returned_nothing, worker.slot)
+        if is_done or self.once:
+            self.excluded_pools |= pools
+
+    def record_overdue_ended(self, worker: WorkerId, why: Why, *, is_alone: bool) -> None:
+        """Record that an overdue worker will not answer this request any more. A death is a strike
+        only if the worker had no other request, which ``is_alone`` says. A timeout means that the
+        worker was killed while another one was busy with the request, too."""
+        self.overdue = tuple([other for other in self.overdue if other != worker])
+        if why not in STRIKES:
+            return
+        if is_alone:
+            self.excluded -= {worker.slot}  # as after any death: a new process may succeed
+        if why is Why.DIED:
+            self.strikes += is_alone
+            self.tried = tuple([_died(tried, worker.slot) for tried in self.tried])
+
+
+def _without_hedge(tried: tuple[FailedTry, ...], slot: str) -> list[FailedTry]:
+    """Return the attempts without the note that this slot was slow: its attempt has an end now."""
+    return [one for one in tried if one.why is not Why.HEDGED or one.worker != slot]
+
+
+def _died(tried: FailedTry, slot: str) -> FailedTry:
+    """Return the failed attempt with its true end, a death, if it was a timeout of this slot."""
+    is_its_own = tried.worker == slot and tried.why is Why.TIMEOUT
+    return FailedTry(slot, Why.DIED, tried.took_s) if is_its_own else tried

@@ -1,0 +1,308 @@
+"""All open requests: accept or refuse new ones, and end each exactly once."""
+
+from collections.abc import Callable, Set
+
+from balancer.core.events import (
+    Action,
+    Answer,
+    ClientId,
+    Forget,
+    HangConfirmed,
+    Outcome,
+    Reason,
+    Refuse,
+    RequestArrived,
+    RequestId,
+    TryFailed,
+    Why,
+    WorkerId,
+    WorkerReply,
+)
+from balancer.core.limits import Limits
+from balancer.core.pools.assignment import Assignment
+from balancer.core.pools.pool import Pools
+from balancer.core.pools.routes import Routes
+from balancer.core.pools.session_affinity import Affinity, rate_answer
+from balancer.core.requests.once_ids import OnceIds
+from balancer.core.requests.queue import Queue
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.request_phases import TRANSITIONS, Phase, Signal
+from balancer.core.requests.retry_after import retry_after_s
+from balancer.core.requests.suspect_requests import Suspects
+from balancer.core.timers import Deadlines
+
+_NIL = WorkerReply(Outcome.ANSWER, 200, b"\xc0")
+"""The answer if the work was done by a handler that returns nothing."""
+
+# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_TRYING, _ANSWERED = Phase.TRYING, Signal.ANSWERED
+
+
+def explain_empty_result(worker: str) -> str:
+    """Return the hint for a request that has failed because its handler returned nothing."""
+    return (
+        f"{worker} returned None or an empty text, which means 'not mine, ask the next'; if it is "
+        "a result, set --on-empty answer (on_empty='answer'), or return it in a list or a dict"
+    )
+
+
+class Requests:
+    """The open requests. What to do for them is appended to ``actions``, in order."""
+
+    def __init__(self, limits: Limits, pools: Pools, actions: list[Action]) -> None:
+        self.queue = Queue()
+        self.limits = limits
+        self.is_draining = False
+        """True if new requests are refused."""
+        self.must_read_clients = False
+        """True if a message of a client may need no idle worker: it asks for the next piece of a
+        stream, or is refused because the balancer drains."""
+        self._pools = pools
+        self.routes = Routes(pools.order)
+        self._actions = actions
+        self._open: dict[RequestId, Request] = {}
+        self.find: Callable[[RequestId], Request | None] = self._open.get
+        """Returns the request if it is still open, else None."""
+        self.deadlines = Deadlines(self._open)
+        self._clients: dict[ClientId, dict[RequestId, Request]] = {}
+        self.once_ids = OnceIds(limits)
+        self.suspects = Suspects(limits, self.deadlines)
+
+    def reconfigure(self, limits: Limits) -> None:
+        """Use these limits from now on. Open requests keep their timers."""
+        self.limits = limits
+        self.once_ids.limits = self.suspects.limits = limits
+
+    def reroute(self) -> None:
+        """Find the pools of every open request again, because the pools or routes have changed."""
+        self.routes.update(self._pools.order)
+        for request in self._open.values():
+            affinity, pools = request.affinity, request.pools
+            request.pools = self.routes.reassign(request.route, affinity, pools)
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def all(self) -> list[Request]:
+        return list(self._open.values())
+
+    def of(self, client: ClientId) -> list[Request]:
+        return list(self._clients.get(client, {}).values())
+
+    def open_of(self, held: Assignment) -> list[Request]:
+        """Return the requests of this assignment that are still open."""
+        requests = map(self._open.get, held.requests)
+        return [request for request in requests if request is not None]
+
+    def tried_by(self, worker: WorkerId, held: Assignment) -> list[Request]:
+        """Return the open requests that are still in this attempt, not in a later one."""
+        return [request for request in self.open_of(held) if request.is_tried_by(worker)]
+
+    # --- how a request begins -----------------------------------------------------------------
+
+    def admit(self, event: RequestArrived, now: float) -> Request | None:
+        """Accept the request and return it, not queued yet. Return None if it is refused."""
+        limits, of_client = self.limits, self._clients.get(event.client) or {}
+        reason: Reason | None = None
+        if event.size_bytes > limits.max_body_bytes:
+            reason = Reason.TOO_LARGE
+        elif self.is_draining:
+            reason = Reason.DRAINING
+        elif event.once and self.once_ids.has(event):
+            reason = Reason.DUPLICATE
+        elif len(of_client) >= limits.client_limit:
+            reason = Reason.CLIENT_LIMIT
+        if reason is not None:
+            self._refuse_new(event, reason, now)
+            return None
+        timeout_s = limits.deadline_s if event.timeout_s is None else event.timeout_s
+        if timeout_s > limits.deadline_max_s:
+            timeout_s = limits.deadline_max_s
+        deadline = now + timeout_s
+        affinity = None
+        if event.key is not None:
+            affinity = Affinity(event.key, may_wait=limits.sticky_wait_s != 0)
+        routes = self.routes
+        pools = routes.pools if routes.are_all_equal else routes.assign(event.route, affinity)
+        request = Request(event, now, deadline, limits.try_timeout_s, pools, affinity)
+        if not of_client:
+            self._clients[event.client] = of_client
+        self._open[request.id] = of_client[request.id] = request
+        if event.once:
+            self.once_ids.add(request)
+        self.deadlines.set_deadline(request.id, deadline)
+        return request
+
+    def admit_next(self, event: RequestArrived, now: float) -> Request:
+        """Accept a request for the next piece of a stream, even while the balancer drains. No pool
+        serves it, because only the worker of the stream can answer."""
+        limits = self.limits
+        timeout_s = limits.deadline_s if event.timeout_s is None else event.timeout_s
+        deadline = now + min(timeout_s, limits.deadline_max_s)
+        request = Request(event, now, deadline, limits.try_timeout_s)
+        self._open[request.id] = request
+        self._clients.setdefault(event.client, {})[request.id] = request
+        self.deadlines.set_deadline(request.id, deadline)
+        return request
+
+    def _refuse_new(self, event: RequestArrived, reason: Reason, now: float) -> None:
+        refusal = Refuse(
+            event.request,
+            reason,
+            may_have_run=reason is Reason.DUPLICATE,
+            retry_after_s=retry_after_s(reason, self.limits, self._pools, len(self.queue)),
+            arrived_at=now,
+        )
+        self._actions.append(refusal)
+
+    # --- how a request ends -------------------------------------------------------------------
+
+    def answer(
+        self, request: Request, worker: WorkerId, reply: WorkerReply, started_at: float
+    ) -> None:
+        """End the request with this reply of a worker that has had it since ``started_at``."""
+        self._close(request, _ANSWERED)
+        sticky = None
+        if request.affinity is not None:
+            declined_by = {one.worker for one in request.tried if one.why is Why.EMPTY}
+            sticky = rate_answer(request.affinity, worker.slot, request.pools, declined_by)
+        self._actions.append(
+            Answer(
+                request.id,
+                worker,
+                reply,
+                request.attempts,
+                request.tried,
+                request.arrived_at,
+                started_at,
+                sticky,
+                request.route,
+            )
+        )
+
+    def give_up(self, request: Request, now: float) -> None:
+        """End the request, as no worker is left to ask. If its work is done, the answer is nil."""
+        if request.done is not None:
+            self.answer(request, request.done.worker, _NIL, request.done.started_at)
+            return
+        reason = Reason.EXHAUSTED if request.attempts else Reason.NO_WORKERS
+        detail = ""
+        if not request.pools and self.routes.patterns and not request.attempts:
+            reason, detail = Reason.NO_ROUTE, self.routes.explain(request.route)
+        if request.is_final:
+            detail = "marked once: not sent to another worker"
+        elif request.returned_nothing:
+            detail = explain_empty_result(request.returned_nothing[-1])
+        elif request.tried and request.tried[-1].why is Why.TIMEOUT:
+            detail = f"it took {request.tried[-1].worker} longer than try_timeout"
+        elif died := [one.worker for one in request.tried if one.why is Why.DIED]:
+            detail = f"{died[-1]} died while it had the request"
+        self.refuse(request, reason, now, detail)
+
+    def refuse(
+        self,
+        request: Request,
+        reason: Reason,
+        now: float,
+        detail: str = "",
+        retry_s: float | None = None,
+    ) -> None:
+        """End the request with an error for its client. A worker that is busy with it continues."""
+        while request.phase is Phase.TRYING and request.worker is not None:
+            self.record_failed_try(request, request.worker, Why.TIMEOUT, now)
+        if reason is Reason.DEADLINE and not detail:
+            detail = self._deadline_detail(request)
+        self._close(request, Signal.REFUSED)
+        self._actions.append(
+            Refuse(
+                request.id,
+                reason,
+                request.attempts,
+                request.tried,
+                request.may_have_run,
+                retry_s or retry_after_s(reason, self.limits, self._pools, len(self.queue)),
+                detail,
+                request.arrived_at,
+            )
+        )
+
+    def _deadline_detail(self, request: Request) -> str:
+        """Return what would have helped the request to meet its deadline, or an empty string."""
+        if request.tried and request.tried[-1].why is Why.TIMEOUT:
+            longest = f"deadline_max, which is {self.limits.deadline_max_s:g} s"
+            if request.deadline >= request.arrived_at + self.limits.deadline_max_s:
+                return f"a worker was busy with it: no call gets more time than {longest}"
+            return f"a worker was busy with it: give the call a longer timeout, up to {longest}"
+        if not request.attempts and not any(pool.serving for pool in request.pools):
+            return "no worker was available: all are starting or busy for long"
+        return ""
+
+    def drop(self, request: Request, *, is_cancelled: bool = False) -> None:
+        """End the request without a reply. Its client has disconnected or cancelled it."""
+        self._close(request, Signal.CLIENT_GONE)
+        self._actions.append(Forget(request.id, request.arrived_at, is_cancelled))
+
+    def _close(self, request: Request, signal: Signal) -> None:
+        """Remove the request and its timers. A worker that is busy with it keeps its assignment."""
+        was_trying = request.phase is _TRYING
+        if not was_trying:
+            if request.id in self.queue:
+                self.queue.remove(request)
+            self.deadlines.cancel(request.queue_alarm)
+            self.deadlines.cancel(request.grace_alarm)
+            if request.affinity is not None:
+                self.deadlines.cancel(request.affinity.alarm)
+        if request.overdue:
+            self.recall_overdue(request)
+        request.phase = TRANSITIONS[request.phase, signal]  # an inlined ``move``
+        if request.once and not (signal is _ANSWERED or request.may_have_run or was_trying):
+            self.once_ids.forget(request)
+        del self._open[request.id]
+        if request.strikes > 1 or request.has_hung:
+            self.suspects.forget(request)
+        of_client = self._clients[request.client]
+        del of_client[request.id]
+        if not of_client:
+            del self._clients[request.client]
+
+    def recall_overdue(self, request: Request, pools: Set[str] | None = None) -> None:
+        """Stop waiting for workers that are overdue with the request, or for those of these pools.
+        No client needs their result any more, so they are killed as early as any that hangs."""
+        left: list[WorkerId] = []
+        for worker in request.overdue:
+            member = self._pools.find(worker)
+            if pools is not None and member is not None and member.pool.name not in pools:
+                left.append(worker)
+                continue
+            if member is not None and member.held is not None and member.held.alarm is not None:
+                held = member.held
+                self.deadlines.cancel(held.alarm)
+                held.alarm = self.deadlines.set(held.reclaim_at, HangConfirmed(worker))
+        request.overdue = tuple(left)
+
+    def record_failed_try(
+        self,
+        request: Request,
+        worker: WorkerId,
+        why: Why,
+        now: float,
+        *,
+        is_overdue: bool = False,
+        is_silent: bool = False,
+    ) -> None:
+        """Record how the request's attempt ended. The caller changes the phase."""
+        request.select_try(worker)
+        took_s = now - request.tried_at
+        request.record_failed_try(worker, why, took_s, is_overdue=is_overdue, is_silent=is_silent)
+        self._actions.append(
+            TryFailed(
+                worker,
+                request.id,
+                request.attempts,
+                why,
+                took_s,
+                request.arrived_at,
+                is_overdue,
+                is_beside=request.worker is not None,
+            )
+        )

@@ -1,0 +1,63 @@
+"""Limit retries, so that failures do not cause more failures."""
+
+from balancer.core.events import Why
+from balancer.core.limits import Limits
+from balancer.core.requests.request_lifecycle import Request
+
+
+class RetryBudget:
+    """The number of retries that a time window allows: a share of its *first* attempts, plus some
+    for each worker.
+
+    The window is counted in whole seconds. The share is taken of first attempts and not of open
+    requests, because those vanish when all fail at once
+    (https://github.com/envoyproxy/envoy/issues/30205).
+    """
+
+    def __init__(self, limits: Limits) -> None:
+        self.limits = limits
+        self._seconds: dict[int, list[int]] = {}
+        """Second → [first attempts, retries]; holds at most the seconds of the window."""
+
+    def record_first_tries(self, now: float, count: int) -> None:
+        (self._seconds.get(int(now)) or self._second(now))[0] += count
+
+    def spend(self, now: float, workers: int) -> bool:
+        """Take one retry from the budget, or return False if none is left."""
+        spent, allowed = self.balance(now, workers)
+        if spent + 1 > allowed:
+            return False
+        self._second(now)[1] += 1
+        return True
+
+    def balance(self, now: float, workers: int) -> tuple[int, float]:
+        """Return how many retries were made in the window, and how many it allows."""
+        self._drop_old(now)
+        limits, seconds = self.limits, self._seconds.values()
+        first, spent = sum(second[0] for second in seconds), sum(second[1] for second in seconds)
+        return spent, limits.retry_budget * first + limits.retry_budget_per_worker * workers
+
+    def _second(self, now: float) -> list[int]:
+        number = int(now)
+        second = self._seconds.get(number)
+        if second is None:
+            self._drop_old(now)
+            second = self._seconds[number] = [0, 0]
+        return second
+
+    def _drop_old(self, now: float) -> None:
+        oldest = int(now) - self.limits.retry_budget_window_s
+        if any(number <= oldest for number in self._seconds):
+            self._seconds = {n: s for n, s in self._seconds.items() if n > oldest}
+
+
+def costs_budget(request: Request, why: Why) -> bool:
+    """Return True if a retry after this failure counts against the retry budget. That is so for
+    timeouts, and for deaths except a request's first.
+
+    The death of one worker must never cost an answer, however many workers other requests have
+    killed lately. The requests of a failed batch are retried alone and cost no budget.
+    """
+    if request.was_batched:
+        return False
+    return why is Why.TIMEOUT or (why is Why.DIED and request.strikes > 1)

@@ -1,0 +1,188 @@
+"""Defer suspects: requests that may be the cause of what happens to their workers.
+
+A suspect has hung one worker or killed two. Other retries are served ahead of untried requests. If
+suspects were, too, a few could hold a whole pool, because each takes one worker after another.
+"""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from balancer.core.events import DeferralEnded, RequestId
+from balancer.core.limits import Limits
+from balancer.core.pools.pool import Pool
+from balancer.core.pools.worker_states import State
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.timers import Alarm, Deadlines
+
+SHARE = 4
+"""Suspects may hold a pool's workers divided by this number, or one worker."""
+UNUSUAL = 10
+"""A worker that is busy for this many times the expected time may hang, too."""
+_BUSY = {State.BUSY, State.LAST_RESORT}
+_IN_ROTATION = {State.IDLE, State.EJECTED, *_BUSY}
+
+
+def first_for_last_worker(requests: Iterable[Request], pool: Pool, now: float) -> Request | None:
+    """Return the request that gets the only worker in rotation. One that killed its own worker
+    could kill this one, too. So it comes after all others while another worker is starting, and
+    else after the requests that were waiting at that time. At its last chance it waits no more."""
+    waiting = [request for request in requests if not request.is_deferred]
+    since = min([one.arrived_at for one in waiting if not one.killed_at], default=float("inf"))
+    if since < float("inf") and any(member.is_ours for member in pool.unavailable().down):
+        since = 0.0
+    return next(
+        (one for one in waiting if one.killed_at <= since or one.last_chance_at <= now), None
+    )
+
+
+class Deferral:
+    """How long a suspect lets other requests go first."""
+
+    __slots__ = ("alarm", "deferred_until", "request", "spares_last_worker_until")
+
+    def __init__(self, request: Request, spares_last_worker_until: float) -> None:
+        self.request = request
+        self.spares_last_worker_until = spares_last_worker_until
+        """Until then the suspect leaves the last idle worker to other requests."""
+        self.deferred_until = 0.0
+        """Until then it waits for unavailable workers, after that only for other suspects."""
+        self.alarm: Alarm | None = None
+
+
+class Troubles(NamedTuple):
+    """How many of a pool's workers are busy with something that may never end."""
+
+    suspects: int
+    unusual: int
+    """Busy for unusually long, though not with a suspect."""
+
+
+class Suspects:
+    """Decide how long suspects wait. Needs to be told of failures, and of requests that end."""
+
+    def __init__(self, limits: Limits, deadlines: Deadlines) -> None:
+        self.limits = limits
+        self._deadlines = deadlines
+        self._open: set[RequestId] = set()
+        self.waiting: dict[RequestId, Deferral] = {}
+        """The deferred requests. The end of any attempt may be what they wait for."""
+        self._troubles: dict[str, Troubles] = {}
+        """A cache for each pool, cleared when its workers' requests change."""
+
+    def add(self, request: Request, now: float) -> None:
+        """Defer the suspect, as long as it has time left for a full attempt."""
+        if request.last_chance_at > now:
+            deferral = Deferral(request, now + self.limits.hang_kill_after_s / 2)
+            self.waiting[request.id] = deferral
+            request.is_deferred = True
+            self._begin_deferral(deferral, now)
+
+    def record_failure(self, request: Request, now: float) -> list[Request]:
+        """Record that this suspect has cost one more worker, and start the deferral of all suspects
+        again. Return those that lose their better place in the queue by that."""
+        self._open.add(request.id)
+        self.clear_troubles()
+        overtaken = [one.request for one in self.waiting.values() if not one.request.waits_last]
+        for deferral in self.waiting.values():
+            self._begin_deferral(deferral, now)
+        return overtaken
+
+    def _begin_deferral(self, deferral: Deferral, now: float) -> None:
+        request = deferral.request
+        deferral_s = self.limits.hang_kill_after_s + self.limits.grace_s
+        request.waits_last = True
+        deferral.deferred_until = min(now + deferral_s, request.last_chance_at)
+        self._deadlines.cancel(deferral.alarm)
+        deferral.alarm = self._deadlines.set(deferral.deferred_until, DeferralEnded(request.id))
+
+    def on_deferral_ended(self, request: Request, now: float) -> None:
+        """Stop waiting for unavailable workers, or at the last chance for other suspects, too."""
+        request.waits_last = False
+        if now < request.last_chance_at:
+            deferral = self.waiting[request.id]
+            deferral.alarm = self._deadlines.set(request.last_chance_at, DeferralEnded(request.id))
+        else:
+            self.stop_deferring(request)
+
+    def stop_deferring(self, request: Request) -> None:
+        """Treat the request like any other until its next failure: it is sent, or waited enough."""
+        request.is_deferred = request.waits_last = False
+        self.clear_troubles()
+        deferral = self.waiting.pop(request.id, None)
+        if deferral is not None:
+            self._deadlines.cancel(deferral.alarm)
+
+    def restart_deferral(self, request: Request, now: float) -> None:
+        """Renew the request's deferral, if any: the end of an overdue worker may change it."""
+        if request.is_deferred:
+            self.stop_deferring(request)
+            self.add(request, now)
+
+    def forget(self, request: Request) -> None:
+        """Remove a request that is over."""
+        self._open.discard(request.id)
+        self.stop_deferring(request)
+
+    def should_defer(self, request: Request, pool: Pool, now: float) -> bool:
+        """Return True if this suspect request should stay queued for now.
+
+        It may run only while fewer than a quarter of the pool's workers (at least one) are in
+        trouble. Workers that run other suspects, or are overdue and may finish, always count. Until
+        ``deferred_until``, workers that are down, unresponsive or busy for ten times the usual
+        duration count as well, except the one worker that this request itself took down: a request
+        is no worse because its worker froze.
+
+        Until ``spares_last_worker_until`` the request also leaves the last idle worker of a busy
+        pool to others, because a hang that has just begun cannot be detected yet.
+        """
+        if not request.is_deferred:
+            return False
+        deferral = self.waiting[request.id]
+        if now < deferral.spares_last_worker_until and len(pool.idle) == 1 < pool.serving:
+            return True
+        troubles = self._troubles_of(pool, now)
+        troubled = troubles.suspects
+        if now < deferral.deferred_until:
+            unavailable = pool.unavailable()
+            troubled += troubles.unusual + len(unavailable.down) + len(unavailable.unresponsive)
+            troubled -= _own_victims_unavailable(request, pool)
+        else:
+            troubled += _overdue_with_others(request, pool)
+        return troubled >= max(1, len(pool.members) // SHARE)
+
+    def clear_troubles(self) -> None:
+        """Clear the cache, because the pools may have changed."""
+        self._troubles.clear()
+
+    def _troubles_of(self, pool: Pool, now: float) -> Troubles:
+        troubles = self._troubles.get(pool.name)
+        if troubles is None:
+            busy = [member.held for member in pool.members.values() if member.state in _BUSY]
+            suspects = unusual = 0
+            for held in busy:
+                assert held is not None
+                is_suspect = held.requests[0] in self._open
+                suspects += is_suspect
+                unusual_s = pool.service.expected_busy_s(len(held.requests)) * UNUSUAL
+                is_unusual = 0 < unusual_s < now - held.started_at
+                unusual += is_unusual and not is_suspect
+            troubles = self._troubles[pool.name] = Troubles(suspects, unusual)
+        return troubles
+
+
+def _overdue_with_others(request: Request, pool: Pool) -> int:
+    """Return how many workers keep their slots although they are overdue, because they may finish.
+    They may do so for as long as their clients wait."""
+    members = [member for member in pool.members.values() if member.state is State.OVERDUE]
+    held = [member.held for member in members if member.is_ours]  # others may hang for ever
+    return sum(
+        one is not None and one.has_overtime and request.id not in one.requests for one in held
+    )
+
+
+def _own_victims_unavailable(request: Request, pool: Pool) -> int:
+    """Return how many unavailable workers this request has tried, if it has cost just one."""
+    if request.strikes + len(request.overdue) != 1:
+        return 0
+    members = (pool.members.get(slot) for slot in request.excluded)
+    return sum(member is not None and member.state not in _IN_ROTATION for member in members)

@@ -1,0 +1,62 @@
+"""Send requests to another pool while all workers of their own pool are busy.
+
+Such a request waits for its own pool. If a worker of the other pool is still idle after an event,
+it takes the request, one at a time and never in a batch. So requests for the other pool itself are
+served first.
+"""
+
+from balancer.core.pools.policies import by_preference
+from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.session_affinity import idle_by_key
+from balancer.core.requests.queue import Queue
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.scheduling.attempts import Attempts
+from balancer.core.scheduling.worker_choice import choose, other_hosts_first
+
+
+class Overflow:
+    """Start the attempts that full pools leave to others."""
+
+    def __init__(self, pools: Pools, queue: Queue, attempts: Attempts) -> None:
+        self._pools = pools
+        self._queue = queue
+        self._attempts = attempts
+
+    def serve(self, now: float) -> None:
+        """Let idle workers take what waits for the pools that overflow into theirs."""
+        for full in self._pools.order:
+            if full.overflow is not None:
+                self._serve_full(full, full.overflow, now)
+
+    def _serve_full(self, full: Pool, other: Pool, now: float) -> None:
+        while other.idle and (found := self._next_of(full)) is not None:
+            request, member = found
+            self._queue.take(request, full)
+            self._attempts.start(request, member, now)
+
+    def _next_of(self, full: Pool) -> tuple[Request, Member] | None:
+        """Return the first request that need not wait for this pool, and the worker for it."""
+        for request in self._queue.all_in(full):
+            member = idle_elsewhere(request, full)
+            # A request may also wait to share a batch, although a worker of its pool is idle.
+            if member is not None and choose(request, request.pools) is full:
+                return request, member
+        return None
+
+
+def idle_elsewhere(request: Request, full: Pool) -> Member | None:
+    """Return the idle worker that takes the request instead of this pool, or None.
+
+    A request with a key first waits for the worker of that key. A deferred suspect stays where it
+    is, so that it does not take down the workers of two pools.
+    """
+    pool, affinity = full.overflow, request.affinity
+    if pool is None or pool.name in request.excluded_pools or request.is_deferred:
+        return None
+    if affinity is None or request.attempts:
+        idle = other_hosts_first(by_preference(pool), request)
+    elif affinity.may_wait:
+        return None
+    else:
+        idle = idle_by_key(affinity, pool)
+    return next((member for member in idle if member.slot not in request.excluded), None)

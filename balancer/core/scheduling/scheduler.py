@@ -1,0 +1,300 @@
+"""Schedule requests: send each to a worker, queue it or refuse it.
+
+Requests that were read in the same loop turn are scheduled as a group, so that they can share a
+batch. Otherwise the first one would be sent alone and the others would wait.
+"""
+
+from collections.abc import Sequence
+from itertools import groupby
+from operator import attrgetter
+
+from balancer.core.events import Batching, Reason, RequestArrived, RequestsArrived
+from balancer.core.limits import Limits
+from balancer.core.pools.policies import by_preference
+from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.session_affinity import await_preferred
+from balancer.core.pools.worker_states import State
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.requests import Requests
+from balancer.core.requests.suspect_requests import first_for_last_worker
+from balancer.core.scheduling.attempts import Attempts
+from balancer.core.scheduling.batches import may_share, rest_of_batch, should_wait_for_batch
+from balancer.core.scheduling.overflow import idle_elsewhere
+from balancer.core.scheduling.wait_alarms import WaitAlarms
+from balancer.core.scheduling.worker_choice import Choice, GiveUp, choose, has_unasked_pool
+
+# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_IDLE = State.IDLE
+
+
+class Scheduler:
+    """Decide where each request goes, when it arrives and whenever a worker may be free for it."""
+
+    def __init__(
+        self, limits: Limits, pools: Pools, requests: Requests, attempts: Attempts
+    ) -> None:
+        self.limits = limits
+        self._pools = pools
+        self._requests = requests
+        self._queue = requests.queue
+        self._suspects = requests.suspects
+        self._alarms = WaitAlarms(requests)
+        self._attempts = attempts
+        self.must_reschedule = False
+        """True if waiting requests may belong elsewhere. This is checked after all due timers."""
+
+    def reconfigure(self, limits: Limits, now: float) -> None:
+        """Use these limits from now on. Open requests keep their timers."""
+        self.limits = limits
+        self._requests.reconfigure(limits)
+        self.reschedule_all(now)
+
+    def accept(self, event: RequestArrived, now: float) -> None:
+        """Accept and schedule a new request, or refuse it."""
+        request = self._requests.admit(event, now)
+        if request is not None:
+            self.schedule(request, now, is_joining=True)
+
+    def accept_all(self, event: RequestsArrived, now: float) -> None:
+        """Accept and schedule requests that arrived together.
+
+        Unless some of them can share a batch, the result is the same as for one after the other.
+        """
+        admit, requests = self._requests.admit, list[Request]()
+        may_differ = not self._requests.routes.are_all_equal
+        for arrived in event.arrivals:
+            request = admit(arrived, now)
+            if request is not None:
+                requests.append(request)
+                if request.affinity is not None:
+                    may_differ = True
+        if not may_differ:
+            self._schedule_new(requests, now)
+            return
+        for _, group in groupby(requests, attrgetter("pools", "affinity")):
+            self._schedule_new(list(group), now)
+
+    def _schedule_new(self, left: list[Request], now: float) -> None:
+        """Schedule new requests that the same pools serve. One with a key comes alone."""
+        while left:
+            choice = choose(left[0], left[0].pools)  # the same for all new requests
+            pool = self._shared_queue_for(left, choice)
+            joining = self._queue.first_with_room(left, self.limits) if pool is not None else []
+            if pool is None or not joining:
+                self.apply_choice(choice, left.pop(0), now, is_joining=True)
+                continue
+            self.enqueue(pool, joining, now)
+            if pool is not choice:
+                self.serve_all(pool, now)
+            left = left[len(joining) :]
+
+    def _shared_queue_for(self, requests: list[Request], choice: Choice) -> Pool | None:
+        """Return the pool in which these requests should be queued together. Return None if the
+        first one should be scheduled by itself."""
+        if isinstance(choice, Pool):
+            return choice
+        if isinstance(choice, Member) and choice.state is _IDLE:
+            return choice.pool if may_share(requests, choice.pool, self.limits) else None
+        return None
+
+    def reschedule_all(self, now: float) -> None:
+        """Schedule all waiting requests again, because a worker has come or gone."""
+        self.must_reschedule = False
+        self._suspects.clear_troubles()
+        requests = dict.fromkeys(self._queue.take_all())
+        while requests:
+            request = next(iter(requests))
+            choice = choose(request, request.pools)
+            if request.killed_at and isinstance(choice, Member) and choice.pool.serving == 1:
+                rivals = [one for one in requests if self._goes_to(one, choice)]
+                request = first_for_last_worker(rivals, choice.pool, now) or request
+                choice = choose(request, request.pools)
+            del requests[request]
+            self.apply_choice(choice, request, now, is_joining=False)
+            if isinstance(choice, Member) and request.worker is not None:
+                self._queue.pass_turn(choice.pool)
+
+    def serve(self, member: Member, now: float, *, skip_deferred: bool = False) -> None:
+        """Send waiting requests to this idle worker. A request without enough time left is refused
+        and the next one is taken.
+
+        Unless ``skip_deferred`` is set, also check the queue behind deferred suspects, because the
+        end of an attempt may allow them to run.
+        """
+        limits, queue = self.limits, self._queue
+        while queue.places and member.state is _IDLE:
+            if limits.batch_wait_s:
+                request = self._first_ready_to_batch(member, now)
+            else:
+                request = queue.first_for(member)
+                if request is not None and request.killed_at and member.pool.serving == 1:
+                    waiting = queue.all_for(member)
+                    request = first_for_last_worker(waiting, member.pool, now) or request
+            if request is None or request.is_deferred:
+                break
+            others = None
+            if limits.batch_max > 1:
+                others = rest_of_batch(request, member, queue, limits, now)
+            if others:
+                requests = [request, *others]
+                queue.take_batch(requests, member.pool)
+                self._attempts.start_batch(requests, member, now)
+            else:
+                queue.take(request, member.pool)
+                self._attempts.start(request, member, now)
+        if self._suspects.waiting and not skip_deferred:
+            self._serve_behind_deferred(member.pool, now)
+
+    def serve_all(self, pool: Pool, now: float) -> None:
+        """Send waiting requests to the idle workers of the pool, as long as there are both."""
+        while pool.idle and self._queue.count_in(pool):
+            member = next(iter(by_preference(pool)))
+            self.serve(member, now)
+            if member.state is _IDLE:
+                break  # what waits is for none of the idle workers
+
+    def _serve_behind_deferred(self, pool: Pool, now: float) -> None:
+        """Schedule waiting requests that may run now that an attempt has ended.
+
+        An idle worker that a deferred suspect may not have yet is for the requests behind it. No
+        request changes its pool by that.
+        """
+        if not pool.idle:
+            return
+        self._suspects.clear_troubles()
+        for request in list(self._queue.all_in(pool)):
+            if request.id in self._queue and self._may_run_now(request, pool, now):
+                if self.limits.batch_wait_s:
+                    self.reschedule_all(now)  # alone, it would lose its place
+                    return
+                self._queue.take(request, pool)
+                self.schedule(request, now)
+                if not pool.idle:
+                    return
+
+    def _may_run_now(self, request: Request, pool: Pool, now: float) -> bool:
+        """Return True if a worker is idle for the request and it need not be deferred."""
+        is_wanted = isinstance(choose(request, request.pools), Member)
+        return is_wanted and not self._suspects.should_defer(request, pool, now)
+
+    def batch_wait_ended(self, pool_name: str, now: float) -> None:
+        """Serve the requests of this pool that have waited long enough to share a batch."""
+        for pool in self._pools:
+            if pool.name == pool_name:
+                for member in reversed(list(pool.idle.values())):
+                    self.serve(member, now, skip_deferred=True)
+
+    def _first_ready_to_batch(self, member: Member, now: float) -> Request | None:
+        """Return the first request that this worker could take, if one there need not wait any
+        longer to share a batch. Deferred suspects are passed over."""
+        first: Request | None = None
+        for request in self._queue.all_for(member):
+            if request.is_deferred:
+                continue
+            first = first or request
+            if not should_wait_for_batch(request, member, self._queue, self.limits, now):
+                return request if request.must_run_alone else first
+            self._alarms.set_batch_wait(request, member.pool)
+        return None
+
+    def schedule(self, request: Request, now: float, *, is_joining: bool = False) -> None:
+        """Send the request to a worker, queue it or end it. It must not be queued yet."""
+        choice = choose(request, request.pools)
+        self.apply_choice(choice, request, now, is_joining=is_joining)
+
+    def apply_choice(
+        self, choice: Choice, request: Request, now: float, *, is_joining: bool
+    ) -> None:
+        """Do the same as ``schedule`` with a choice that is made already."""
+        if isinstance(choice, Member):
+            if request.is_deferred or self.limits.batch_wait_s:
+                self._wait_or_forward(request, choice, now, is_joining=is_joining)
+            else:
+                self._attempts.start(request, choice, now)
+        elif isinstance(choice, GiveUp):
+            self._requests.give_up(request, now)
+        elif (
+            is_joining
+            and not request.overdue
+            and not self._queue.has_room_for(request, self.limits, self._pools)
+        ):
+            self._move_or_refuse(choice, request, now)
+        elif isinstance(choice, Pool):
+            self.enqueue(choice, (request,), now)
+        else:
+            self._queue.add(request, None)
+            is_patient = choice.is_starting and self.limits.revive_grace_s is None
+            is_alive = choice.is_alive or is_patient
+            if request.done is not None and not request.overdue:
+                is_alive = is_alive and has_unasked_pool(request, request.pools)
+            self._alarms.set(request, now, is_alive=is_alive)
+
+    def _move_or_refuse(self, choice: Choice, request: Request, now: float) -> None:
+        """Refuse the request, as the queue is full. If it would only wait for a full pool that
+        overflows or for the worker of its key, another worker may take it at once."""
+        affinity = request.affinity
+        member = idle_elsewhere(request, choice) if isinstance(choice, Pool) else None
+        if member is not None:
+            self._attempts.start(request, member, now)
+        elif affinity is None or not affinity.may_wait or self.limits.sticky_wait_s is None:
+            self._requests.refuse(request, Reason.QUEUE_FULL, now)
+        else:
+            affinity.reset(may_wait=False)
+            self.schedule(request, now, is_joining=True)
+
+    def _wait_or_forward(
+        self, request: Request, member: Member, now: float, *, is_joining: bool
+    ) -> None:
+        """Send the request to this idle worker, unless there are reason and room to queue it."""
+        if is_joining and not self._queue.has_room_for(request, self.limits, self._pools):
+            self._attempts.start(request, member, now)
+        elif self._suspects.should_defer(request, member.pool, now):
+            self.enqueue(member.pool, (request,), now)
+        elif self._may_wait_for_batch(request, member):
+            self.enqueue(member.pool, (request,), now)
+            self._alarms.set_batch_wait(request, member.pool)
+            self.serve(member, now, skip_deferred=True)
+        else:
+            self._attempts.start(request, member, now)
+
+    def _may_wait_for_batch(self, request: Request, member: Member) -> bool:
+        """Return True if the request should wait for a batch although a worker is idle."""
+        is_worth_it = self.limits.batch_wait_s > 0 and self.limits.batch_max > 1
+        is_whole = member.batching is Batching.WHOLE and member.state is State.IDLE
+        return is_worth_it and is_whole and not request.must_run_alone
+
+    def end_deferral(self, request: Request, now: float) -> None:
+        """Schedule the suspect again, because it has waited long enough for others."""
+        self._suspects.on_deferral_ended(request, now)
+        if request.id in self._queue:
+            self._queue.remove(request)
+            self.schedule(request, now)
+
+    def end_sticky_wait(self, request: Request, now: float) -> None:
+        """Let any worker take the request. It has waited long enough for the one of its key."""
+        assert request.affinity is not None
+        request.affinity.reset(may_wait=False)
+        choice = choose(request, request.pools)
+        if not isinstance(choice, Member):
+            return  # it keeps its place in the queue
+        if request.is_deferred or self.limits.batch_wait_s:
+            self.must_reschedule = True  # alone, it would lose its place
+        else:
+            self._queue.remove(request)
+            self._attempts.start(request, choice, now)
+
+    def enqueue(self, pool: Pool, requests: Sequence[Request], now: float) -> None:
+        """Queue the requests for this pool, which has a worker in rotation."""
+        self._queue.add_all(requests, pool)
+        has_timeout = self.limits.queue_timeout_s is not None
+        if len(requests) > 1 and not has_timeout:
+            return  # only new requests without keys come together, and they need no other timer
+        for request in requests:
+            if request.affinity is not None:
+                await_preferred(request.affinity, pool)
+                self._alarms.set(request, now, is_alive=True)
+            elif has_timeout or request.grace_alarm is not None:
+                self._alarms.set(request, now, is_alive=True)
+
+    def _goes_to(self, request: Request, member: Member) -> bool:
+        return choose(request, request.pools) is member

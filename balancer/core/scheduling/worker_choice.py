@@ -1,0 +1,125 @@
+"""Choose where a request goes next, in pure functions.
+
+The order of the pools is a preference. A pool with busy workers is waited for, and a pool with no
+worker up is skipped. Within a pool the worker that became idle last is asked first, because its
+memory is in the caches: of 64 workers under the load of 4, that costs a third less than taking
+turns. A pool can have another policy, and a request with a key prefers the worker of that key. No
+worker is asked twice. An ejected worker is asked only if no worker in rotation is left.
+
+A request that must wait for a pool may go to another one instead: see ``overflow``.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Set
+
+from balancer.core.pools.policies import by_preference
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.session_affinity import idle_by_key
+from balancer.core.pools.worker_states import State
+from balancer.core.record_decorator import record
+from balancer.core.requests.request_lifecycle import Request
+
+
+@record
+class AwaitWorker:
+    """No worker can be asked now, but one that was not asked yet may come back."""
+
+    is_alive: bool
+    """True if such a worker is alive: overdue or still connecting. It will reply or be killed."""
+    is_starting: bool = False
+    """True if our launcher starts such a worker."""
+
+
+@record
+class GiveUp:
+    """No worker is left to ask, and none will come back."""
+
+
+Choice = Member | Pool | AwaitWorker | GiveUp
+"""The worker to ask now, the pool to wait for until a worker is idle there, or neither."""
+_GIVE_UP = GiveUp()
+_AWAITS_OVERDUE = AwaitWorker(is_alive=True)
+
+
+def choose(request: Request, pools: Iterable[Pool]) -> Choice:
+    """Return where the request should go now, regardless of other requests."""
+    if request.is_final or request.overdue:
+        if request.awaits_overdue:
+            return _AWAITS_OVERDUE
+        if request.is_final:
+            return _GIVE_UP
+    excluded = request.excluded
+    is_down = is_alive = is_starting = False
+    last_resort: Member | None = None
+    for pool in pools:
+        if pool.name in request.excluded_pools:
+            continue
+        if pool.idle:
+            # After a failed attempt any worker will do: that of the key may die again and again.
+            if request.affinity is not None and not request.attempts:
+                idle: Iterable[Member] = idle_by_key(request.affinity, pool)
+            elif pool.has_default_policy:
+                idle = reversed(pool.idle.values())
+            else:
+                idle = by_preference(pool)
+            if request.lost_hosts:
+                idle = other_hosts_first(idle, request)
+            for member in idle:
+                if member.slot not in excluded:
+                    return member
+        if pool.serving > len(excluded) or (pool.serving and _has_untried_busy(pool, excluded)):
+            return pool
+        unavailable = pool.unavailable()
+        is_down = is_down or _has_untried(unavailable.down, excluded)
+        is_starting = is_starting or any(
+            member.is_ours for member in _untried(unavailable.down, excluded)
+        )
+        is_alive = (
+            is_alive
+            or _has_untried(unavailable.unresponsive, excluded)
+            or _has_untried(unavailable.last_resorts, excluded)
+        )
+        if last_resort is None and unavailable.ejected:
+            last_resort = next(_untried(unavailable.ejected, excluded), None)
+    if last_resort is not None:
+        return last_resort
+    if request.overdue:
+        return _AWAITS_OVERDUE
+    if is_down or is_alive:
+        return AwaitWorker(is_alive, is_starting)
+    return _GIVE_UP
+
+
+def other_hosts_first(members: Iterable[Member], request: Request) -> list[Member]:
+    """Return the workers in their order, but last those whose hosts have lost the request."""
+    return sorted(members, key=lambda member: member.host in request.lost_hosts)
+
+
+def _untried(members: Iterable[Member], excluded: Set[str]) -> Iterator[Member]:
+    return (member for member in members if member.slot not in excluded)
+
+
+def _has_untried(members: Collection[Member], excluded: Set[str]) -> bool:
+    return len(members) > len(excluded) or next(_untried(members, excluded), None) is not None
+
+
+def _has_untried_busy(pool: Pool, excluded: Set[str]) -> bool:
+    return any(member.state is State.BUSY for member in _untried(pool.members.values(), excluded))
+
+
+def has_unasked_pool(request: Request, pools: Iterable[Pool]) -> bool:
+    """Return True if a handler may still have a result for a request whose work is done. Other
+    workers of a handler that has declined it do not count."""
+    tried = {one.worker for one in request.tried}
+    return any(
+        pool.members and pool.name not in request.excluded_pools and not tried & {*pool.members}
+        for pool in pools
+    )
+
+
+def pools_with_same_work(pool: Pool, pools: Collection[Pool]) -> frozenset[str]:
+    """Return this pool and those of the request's pools that would only repeat its work: pools with
+    a weight share the requests, and a pool helps out the one that overflows into it."""
+    same = {pool, *[one for one in pools if one.overflow is pool or pool.overflow is one]}
+    if any(one.settings.weight is not None for one in same):
+        same.update([one for one in pools if one.settings.weight is not None])
+    return frozenset([one.name for one in same])

@@ -1,0 +1,1 @@
+"""Answer the commands on the control socket."""

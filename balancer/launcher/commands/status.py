@@ -1,0 +1,187 @@
+"""Assemble the cluster's status from the launcher's state and the balancer's counters."""
+
+import os
+import time
+from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from balancer.config.cluster import Config
+from balancer.config.pools import Pool
+from balancer.launcher.services.balancer_process import BalancerProcess
+from balancer.launcher.workers.worker_slot import WorkerSlot
+from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+
+_COUNTED = ("served", "empty", "timeout", "died", "garbled", "undelivered")
+_MEASURED = ("request", "request_age_ms", "p50_ms", "p99_ms")
+
+
+def assemble(
+    config: Config,
+    supervisor: WorkerSupervisor,
+    balancer: BalancerProcess,
+    started_at: datetime,
+    counted: Mapping[str, Any],
+) -> dict[str, Any]:
+    """Return the reply to ``status``. ``counted`` is the balancer's part, empty if it does not
+    answer."""
+    workers, now = counted.get("workers", {}), time.monotonic()
+    queue = counted.get("queue", {"length": 0, "bytes": 0})
+    pulse_s = balancer.pulse_s
+    return {
+        "cluster": {
+            "name": config.name,
+            "bind": config.bind,
+            "launcher_pid": os.getpid(),
+            "balancer_pid": balancer.pid,
+            "balancer_restarts": balancer.restarts,
+            "balancer_pulse_ms": None if pulse_s is None else round(pulse_s * 1000, 3),
+            "started_at": started_at.isoformat(timespec="milliseconds"),
+            "uptime_s": round((datetime.now(UTC) - started_at).total_seconds(), 1),
+            "draining": counted.get("draining", False),
+            "dashboard": config.dashboard and f"{config.web_scheme}://{config.dashboard}/",
+        },
+        "workers": [_slot_status(slot, workers.get(slot.name, {}), now) for slot in supervisor]
+        + _endpoint_statuses(config, workers),
+        "pools": _pool_statuses(config, counted.get("pools", ())),
+        "queue": {
+            **queue,
+            "limit": config.limits.queue_limit,
+            "limit_bytes": config.limits.queue_limit_bytes,
+        },
+        "totals": counted.get("totals", {}),
+        "restarts": {**supervisor.restarts, "balancer": balancer.restarts},
+    }
+
+
+def _slot_status(slot: WorkerSlot, figures: Mapping[str, Any], now: float) -> dict[str, Any]:
+    process, deaths = slot.processes.current or slot.processes.successor, slot.death_record
+    state = _state(slot, figures)
+    death_age_s = round(now - deaths.died_at, 1) if deaths.last_death else None
+    return {
+        "name": slot.name,
+        "pool": slot.pool,
+        "pid": process.pid if process is not None else None,
+        "incarnation": process.incarnation if process is not None else slot.processes.incarnation,
+        "state": state,
+        "why": why_not(slot, state, figures, now),
+        "endpoint": process.endpoint if process is not None else "",
+        "restarts": deaths.restarts,
+        **_counted(figures),
+        "last_death": deaths.last_death,
+        "last_death_age_s": death_age_s,
+        "stack": deaths.stack,
+    }
+
+
+def _state(slot: WorkerSlot, figures: Mapping[str, Any]) -> str:
+    if slot.has_failed:
+        return "failed"
+    if slot.is_drained or slot.is_retired:
+        return "draining" if slot.processes.is_any_alive else "drained"
+    state = str(figures.get("state", "down"))
+    return "starting" if state == "down" and slot.processes.is_any_alive else state
+
+
+def _endpoint_statuses(config: Config, workers: Mapping[str, Any]) -> list[dict[str, Any]]:
+    return [
+        {
+            "name": slot,
+            "pool": pool.name,
+            "pid": None,
+            "incarnation": 0,
+            "state": (figures := workers.get(slot, {})).get("state", "down"),
+            "why": why_not_endpoint(figures) if endpoint else f"waits for its start on {config.on}",
+            "endpoint": endpoint,
+            "restarts": 0,
+            **_counted(figures),
+            "last_death": "",
+            "last_death_age_s": None,
+            "stack": "",
+        }
+        for pool in config.pools
+        for slot, endpoint in zip(pool.slots, pool.endpoints, strict=False)
+    ]
+
+
+def _pool_statuses(config: Config, counted: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    pools = {pool.name: pool for pool in config.pools}
+    return [{**figures, **_pool_settings(pools.get(figures["name"]))} for figures in counted]
+
+
+def _pool_settings(pool: Pool | None) -> dict[str, Any]:
+    if pool is None:
+        return {"workers": 0, "routes": [], "weight": None, "policy": None, "overflow": None}
+    return {
+        "workers": len(pool.slots),
+        "routes": [*filter(None, pool.routes)],
+        "weight": pool.weight,
+        "policy": pool.policy.value,
+        "overflow": pool.overflow,
+    }
+
+
+def _counted(figures: Mapping[str, Any]) -> dict[str, Any]:
+    counts = {name: figures.get(name, 0) for name in (*_COUNTED, "busy_ms")}
+    return counts | {name: figures.get(name) for name in _MEASURED}
+
+
+def why_not(slot: WorkerSlot, state: str, figures: Mapping[str, Any], now: float) -> str:
+    """Return why a worker is not in rotation; empty if it is.
+
+    ``state`` is the state that is shown, ``figures`` is what the balancer reports of the slot.
+    """
+    if state in _UP:
+        return _UP[state](figures)
+    if state == "failed":
+        return f"{slot.why}: 'ready {slot.name}' tries once more"
+    if slot.is_retired:
+        return "leaves its pool after its current request"
+    deaths = slot.death_record
+    if slot.is_given_up or not deaths.last_death:
+        return slot.why
+    return f"{deaths.last_death} {now - deaths.died_at:.1f} s ago, {_next_step(slot, now)}"
+
+
+def why_not_endpoint(figures: Mapping[str, Any]) -> str:
+    """Return why a worker that was not started by the launcher is not in rotation."""
+    state = figures.get("state", "down")
+    if state in _UP:
+        return _UP[state](figures)
+    if state == "down":
+        return str(figures.get("problem", "not reached; still trying to connect"))
+    if state == "connecting":
+        return "connected, but it has not answered the probe yet"
+    return str(state)
+
+
+def _overdue(figures: Mapping[str, Any]) -> str:
+    return f"overdue {figures['overdue_s']:.1f} s on request {figures['request']}"
+
+
+def _ejected(figures: Mapping[str, Any]) -> str:
+    left_s = figures.get("back_in_s") or 0.0
+    return f"failed one request after another: ejected for another {left_s:.1f} s"
+
+
+_UP = {
+    "idle": lambda figures: "",
+    "busy": lambda figures: "",
+    "overdue": _overdue,
+    "ejected": _ejected,
+}
+"""What is shown for a worker that runs, by its state."""
+
+
+def _next_step(slot: WorkerSlot, now: float) -> str:
+    deaths = slot.death_record
+    restart = f"{_ordinal(deaths.restarts)} restart"
+    if slot.restart_at is not None:
+        return f"{restart} in {max(0.0, slot.restart_at - now):.1f} s"
+    return slot.why if slot.why not in ("", deaths.last_death) else f"{restart} under way"
+
+
+def _ordinal(number: int) -> str:
+    last = number % 10 if number // 10 % 10 != 1 else 0
+    ending = {1: "st", 2: "nd", 3: "rd"}.get(last, "th")
+    return f"{number}{ending}"

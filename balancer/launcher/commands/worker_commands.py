@@ -1,0 +1,253 @@
+"""Operations that a user can run on workers: drain, ready, restart, kill, scale, endpoints.
+
+Each returns a text that says what was done. It changes nothing if the result is there already.
+"""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from balancer.config.checked_values import ConfigError, read_all
+from balancer.config.cluster import check_workers
+from balancer.config.pools import Pool
+from balancer.config.value_types import ENDPOINT, WORKERS_MAX
+from balancer.launcher.context import LauncherContext
+from balancer.launcher.services.dask_process import DaskProcess
+from balancer.launcher.shutdown import Shutdown
+from balancer.launcher.workers.rolling_restart import describe_failed_restart
+from balancer.launcher.workers.worker_slot import WorkerSlot
+from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.text.printable_text import quoted
+
+_ONLY_ENDPOINTS = "there are only endpoints here: restart each worker where it was started"
+_ALL_DRAINED = "a drained worker is not restarted: 'ready WORKER' brings it back"
+
+
+class CommandRefused(Exception):
+    """The operation was refused. The text says why, and what is possible instead."""
+
+
+class CommandResult(NamedTuple):
+    text: str
+    is_change: bool = True
+    """False if there was nothing to change."""
+
+
+class Operations:
+    """Run operations on workers. Refuse them once the shutdown has begun."""
+
+    def __init__(
+        self,
+        context: LauncherContext,
+        supervisor: WorkerSupervisor,
+        dask: DaskProcess,
+        shutdown: Shutdown,
+    ) -> None:
+        self._context = context
+        self._supervisor = supervisor
+        self._dask = dask
+        self._shutdown = shutdown
+
+    def drain(self, worker: str) -> CommandResult:
+        """Drain a worker: finish its current request, then stop it."""
+        slot = self._slot(worker)
+        if slot.is_drained:
+            return CommandResult(
+                f"{worker} is drained already: 'ready {worker}' brings it back", False
+            )
+        slot.drain()
+        return CommandResult(f"{worker} finishes its current request, then stops")
+
+    def ready(self, worker: str) -> CommandResult:
+        """Start a worker that was drained or has failed for good."""
+        slot = self._slot(worker)
+        if slot.processes.successor is not None:
+            return CommandResult(f"{worker} is starting already", False)
+        if not slot.is_given_up:
+            state = "running" if slot.processes.current is not None else "about to be restarted"
+            return CommandResult(f"{worker} is {state} already", False)
+        slot.fill(self._handler(slot), "asked for")
+        return CommandResult(f"{worker} is starting")
+
+    def restart(self, worker: str | None) -> CommandResult:
+        """Replace one worker, or all, by new processes. Each is in rotation before the old one
+        stops."""
+        if self._context.config.on is not None:
+            return self._restart_on_engine(worker)
+        if worker is not None:
+            slot = self._slot(worker)
+            if slot.is_drained:
+                raise CommandRefused(f"{worker} is drained: 'ready {worker}' brings it back")
+            if not self._supervisor.restart([worker]):
+                return CommandResult(f"{worker} is about to be replaced already", False)
+            return CommandResult(f"{worker} is replaced once its successor is ready")
+        self._refuse_in_reload()
+        if not any(pool.handler for pool in self._context.config.pools):
+            return CommandResult(_ONLY_ENDPOINTS, False)
+        names = [
+            slot.name for slot in self._supervisor if not slot.is_given_up and not slot.is_retired
+        ]
+        if not names:
+            return CommandResult("no worker is running: 'ready WORKER' starts one", False)
+        number = self._supervisor.restart(names)
+        if not number:
+            return CommandResult("all workers are about to be replaced already", False)
+        return CommandResult(f"{_workers(number)} to be replaced, one at a time in each pool")
+
+    def restart_older(self, worker: str | None, since: float) -> bool:
+        """Restart the workers without a process that started after ``since``. Return True when
+        no older process is left. Refuse to go on if a new one could not start."""
+        if self._context.config.on is not None:
+            self._check_on_engine(worker)
+            if error := self._dask.poll_restart(worker, since):
+                raise CommandRefused(error)
+            return error is not None
+        slots = self._slots_to_restart(worker)
+        outdated = [slot for slot in slots if not slot.processes.serves_since(since)]
+        for slot in outdated:
+            started_at, trouble = slot.failed_replacement
+            if started_at > since:
+                raise CommandRefused(f"{slot.name} {describe_failed_restart(trouble)}")
+        self._supervisor.restart([one.name for one in outdated if one.processes.successor is None])
+        processes = (process for slot in slots for process in slot.processes)
+        return not outdated and all(process.started_at > since for process in processes)
+
+    def _slots_to_restart(self, worker: str | None) -> list[WorkerSlot]:
+        self._refuse_at_the_end()
+        named = list(self._supervisor) if worker is None else [self._slot(worker)]
+        if slots := [slot for slot in named if not slot.is_drained and not slot.is_retired]:
+            return slots
+        raise CommandRefused(_ALL_DRAINED if named else _ONLY_ENDPOINTS)
+
+    def _restart_on_engine(self, worker: str | None) -> CommandResult:
+        self._check_on_engine(worker)
+        self._dask.restart(worker)
+        if worker is not None:
+            return CommandResult(f"{worker} is replaced once its successor is ready")
+        number = sum(pool.workers for pool in self._context.config.pools)
+        return CommandResult(f"{_workers(number)} to be replaced, one at a time in each pool")
+
+    def _check_on_engine(self, worker: str | None) -> None:
+        self._refuse_at_the_end()
+        known = [slot for pool in self._context.config.pools for slot in pool.slots]
+        if worker is not None and worker not in known:
+            raise CommandRefused(
+                f"there is no worker {quoted(worker)} here, but {', '.join(known)}"
+            )
+
+    def kill(self, worker: str) -> CommandResult:
+        """Kill the worker's process, as ``kill -9`` would."""
+        if self._context.config.on is not None:
+            self._check_on_engine(worker)
+            self._dask.send({"op": "kill", "worker": worker})
+            return CommandResult(f"{worker} is killed")
+        slot = self._slot(worker)
+        # The current process comes first. A drained worker may have one that has not finished.
+        process = next((process for process in slot.processes if process.is_alive), None)
+        if process is None:
+            return CommandResult(f"{worker} is down already", False)
+        if process.kill_reason:
+            return CommandResult(f"{worker} (pid {process.pid}) is about to end already", False)
+        process.kill("killed by hand")
+        return CommandResult(f"{worker} (pid {process.pid}) is killed")
+
+    def scale(self, pool_name: str, workers: int) -> CommandResult:
+        """Set the number of workers of a pool."""
+        self._refuse_at_the_end()
+        self._refuse_in_reload()
+        config = self._context.config
+        pool = self._pool(pool_name)
+        others = sum(one.workers for one in config.pools) - pool.workers
+        if not 1 <= workers <= WORKERS_MAX - others:
+            raise CommandRefused(
+                f"{workers} workers are not possible: 1 to {WORKERS_MAX - others} are"
+            )
+        if workers == pool.workers:
+            return CommandResult(f"pool {pool_name} has {_workers(workers)} already", False)
+        pools = (
+            replace(other, workers=workers) if other is pool else other for other in config.pools
+        )
+        owner = self._supervisor if config.on is None else self._dask
+        owner.scale(replace(config, pools=tuple(pools)))
+        return CommandResult(f"pool {pool_name} goes from {pool.workers} to {_workers(workers)}")
+
+    def scale_by(self, step: int) -> CommandResult:
+        """Add workers to the first pool that has a handler; a negative ``step`` removes them."""
+        pool = next((pool for pool in self._context.config.pools if pool.handler), None)
+        if pool is None:
+            raise CommandRefused("there are only endpoints here: nothing to start or stop")
+        return self.scale(pool.name, pool.workers + step)
+
+    def set_endpoints(self, pool_name: str, texts: list[object]) -> CommandResult:
+        """Replace the list of a pool of endpoints. Workers that stay are not touched."""
+        self._refuse_at_the_end()
+        lists = self._context.endpoints
+        if pool_name not in lists.entries:
+            known = ", ".join(lists.entries)
+            fix = f", but {known}" if known else ": configure a [[pool]] with endpoints = []"
+            raise CommandRefused(f"there is no pool {quoted(pool_name)} of endpoints here{fix}")
+        entries = self._read_endpoints(pool_name, texts)
+        before, after = set(lists.entries[pool_name]), set(entries)
+        if before == after:
+            return CommandResult(f"pool {pool_name} has these endpoints already", False)
+        lists.set_entries(pool_name, entries)
+        self._supervisor.reconfigure_balancer()
+        added, removed, kept = len(after - before), len(before - after), len(before & after)
+        text = f"pool {pool_name}: {added} added, {removed} removed, {kept} kept"
+        if not after:  # A user who expected to see the list needs it to undo the command.
+            text += f"; it is now empty, and had {' '.join(sorted(before))}"
+        return CommandResult(text)
+
+    def _read_endpoints(self, pool_name: str, texts: list[object]) -> tuple[str, ...]:
+        """Return the pool's new list if a configuration file could have it, too."""
+        config = self._context.config
+        try:
+            entries = read_all(ENDPOINT, texts, "endpoints")
+            lists = {**self._context.endpoints.entries, pool_name: entries}
+            pools = (replace(pool, endpoints=lists.get(pool.name, ())) for pool in config.pools)
+            check_workers(replace(config, pools=tuple(pools)))
+        except ConfigError as error:
+            raise CommandRefused(str(error)) from None
+        return entries
+
+    def _slot(self, name: str) -> WorkerSlot:
+        self._refuse_at_the_end()
+        slot = self._supervisor.find(name)
+        if slot is not None and slot.is_retired:
+            raise CommandRefused(f"{name} is leaving its pool, and gone when it has finished")
+        if slot is not None:
+            return slot
+        if self._context.config.on is not None:
+            raise CommandRefused("workers on an engine cannot be drained: use scale or restart")
+        known = [one for pool in self._supervisor.config_with_routes().pools for one in pool.slots]
+        if name in known:
+            raise CommandRefused(f"{name} is an endpoint: stop it where it was started")
+        others = f", but {', '.join(known)}" if known else ""
+        raise CommandRefused(f"there is no worker {quoted(name)} here{others}")
+
+    def _pool(self, name: str) -> Pool:
+        pools = {pool.name: pool for pool in self._context.config.pools}
+        if name not in pools:
+            known = ", ".join(pools)
+            raise CommandRefused(f"there is no pool {quoted(name)} of ours here, but {known}")
+        if not pools[name].handler:
+            raise CommandRefused(
+                f"{name} is a pool of endpoints: start or stop workers on their machines, "
+                f"and list them with 'endpoints {name} ADDRESS ...'"
+            )
+        return pools[name]
+
+    def _handler(self, slot: WorkerSlot) -> str:
+        handlers = {name: handler for name, _, handler in self._context.config.worker_slots()}
+        return handlers.get(slot.name, slot.handler)
+
+    def _refuse_at_the_end(self) -> None:
+        if self._shutdown.has_begun:
+            raise CommandRefused("the cluster is stopping")
+
+    def _refuse_in_reload(self) -> None:
+        if self._supervisor.is_reloading:
+            raise CommandRefused("a reload is under way: try again when it is done")
+
+
+def _workers(number: int) -> str:
+    return f"{number} worker{'s' * (number != 1)}"

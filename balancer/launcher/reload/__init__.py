@@ -1,0 +1,1 @@
+"""Reload the configuration and the handlers' code."""

@@ -1,0 +1,174 @@
+"""Reload the configuration, or only the handlers' code: import the handlers, then replace the
+workers."""
+
+from collections.abc import Callable
+
+from balancer.config.checked_values import ConfigError
+from balancer.config.cluster import Config
+from balancer.launcher.context import LauncherContext
+from balancer.launcher.reload.handler_check import CheckResult, HandlersCheck, ImportSettings
+from balancer.launcher.reload.source_watcher import SourceWatcher
+from balancer.launcher.services.dask_process import DaskProcess
+from balancer.launcher.workers.worker_environment import environments_by_handler
+from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+
+
+class Reload:
+    """Check a new configuration or new code, and apply it if it can be used.
+
+    If anything is wrong, an error is logged and the workers continue as they are. The caller
+    calls ``reap`` on every SIGCHLD.
+    """
+
+    def __init__(
+        self,
+        context: LauncherContext,
+        supervisor: WorkerSupervisor,
+        dask: DaskProcess,
+        read: Callable[[], Config],
+    ) -> None:
+        """``read`` returns the new configuration or raises ConfigError."""
+        self._context = context
+        self._supervisor = supervisor
+        self._dask = dask
+        self._read = read
+        self._check: HandlersCheck | None = None
+        self._must_start_again = False
+        self._must_read = False
+        """True if the next reload also reads the configuration."""
+        self._watcher = SourceWatcher(context, self._begin)
+
+    @property
+    def pids(self) -> set[int]:
+        """Pids of processes that may not have been reaped."""
+        watcher = {self._watcher.pid} if self._watcher.pid is not None else set()
+        return watcher | (self._check.pids if self._check is not None else set())
+
+    @property
+    def is_over(self) -> bool:
+        """True if neither a process of the check nor the watcher is left."""
+        return self._watcher.pid is None and (self._check is None or self._check.is_over)
+
+    def start_watching(self) -> None:
+        """Reload the handlers whenever their code is saved, if the configuration says so."""
+        if self._context.config.reload:
+            self._watcher.start()
+
+    def request(self) -> None:
+        """Start a reload of the configuration and the handlers."""
+        self._must_read = True
+        self._begin()
+
+    def _begin(self) -> None:
+        """Start a reload. If one is being checked, start another as soon as that check has
+        ended."""
+        if self._check is not None:
+            self._must_start_again = True
+            return
+        self._supervisor.forget_errors()
+        new_config = None
+        if self._must_read:
+            self._must_read = False
+            try:
+                with self._context.release_link.entered():
+                    new_config = self._read()
+                refuse_what_cannot_change(self._context.config, new_config)
+            except ConfigError as error:
+                self._refuse("configuration", str(error))
+                return
+        config = new_config or self._context.config
+        if config.on is not None:
+            self._dask.reload(config)  # this machine may lack what the handlers import
+            return
+        handlers = [pool.handler for pool in config.pools if pool.handler is not None]
+        self._check = HandlersCheck(
+            self._context.loop,
+            handlers,
+            config.startup_timeout_s,
+            lambda results: self._conclude(new_config, results),
+            settings=ImportSettings(
+                environments_by_handler(config), self._context.import_path, self._context.release()
+            ),
+        )
+        self._check.start()
+
+    def reap(self) -> None:
+        self._watcher.reap()
+        if self._check is not None:
+            self._check.reap()
+
+    def stop(self) -> None:
+        """Cancel the reload, and start no other."""
+        self._watcher.stop()
+        self._must_start_again = False
+        if self._check is not None:
+            self._check.kill()
+
+    def _conclude(self, new_config: Config | None, results: list[CheckResult]) -> None:
+        """Apply the new configuration, or only new code if there is none."""
+        self._check = None
+        if self._must_start_again:
+            self._must_start_again = False
+            self._must_read |= new_config is not None
+            self._begin()
+            return
+        trouble = next((result for result in results if not result.is_ok), None)
+        if trouble is not None:
+            why = trouble.error.removeprefix(f"{trouble.handler}: ")
+            what = "code" if new_config is None else "configuration"
+            self._refuse(what, f"{trouble.handler}: {why}", trouble.traceback)
+        elif new_config is None:
+            self._supervisor.reload_code()
+        else:
+            self._supervisor.reload(new_config)
+
+    def _refuse(self, what: str, why: str, traceback: str = "") -> None:
+        text = f"reload refused, the old {what} stays: {why}"
+        if traceback and self._supervisor.is_new_error(traceback):
+            text += f"\n{traceback.rstrip()}"
+        self._context.console.write("cluster", text, "error")
+
+
+def refuse_what_cannot_change(old: Config, new: Config) -> None:
+    """Raise ConfigError if the two differ in an option that needs a restart of the cluster."""
+    fixed = {
+        "name": (old.name, new.name),
+        "bind": (old.bind, new.bind),
+        "key": (old.key, new.key),
+        "on": (old.on, new.on),
+        "max_body": (old.limits.max_body_bytes, new.limits.max_body_bytes),
+        "log_format": (old.log_format, new.log_format),
+        "dashboard": (old.dashboard, new.dashboard),
+        "ipc_access": (old.ipc_mode, new.ipc_mode),
+        "dashboard_admin": (old.dashboard_admin, new.dashboard_admin),
+        "runtime_dir": (old.runtime_dir, new.runtime_dir),
+        "allowed_hosts": (old.allowed_hosts, new.allowed_hosts),
+        "http": (old.http, new.http),
+        "tls_cert": (old.tls_cert, new.tls_cert),
+        "tls_key": (old.tls_key, new.tls_key),
+        "token": (old.token, new.token),
+        "reload": (old.reload, new.reload),
+    }
+    for name, (before, after) in fixed.items():
+        if before != after:
+            raise ConfigError(
+                f"{name} cannot change while the cluster runs (from {before} to {after}): "
+                "stop it and start it again"
+            )
+    if new.limits.client_limit > old.limits.client_limit:
+        # The ROUTER's limit for unread replies is fixed when it binds; later changes have no
+        # effect.
+        raise ConfigError(
+            f"client_limit can be lowered but not raised (from {old.limits.client_limit} to "
+            f"{new.limits.client_limit}) while the cluster runs: stop it and start it again"
+        )
+    if old.on is not None and {one.name for one in old.pools} != {one.name for one in new.pools}:
+        raise ConfigError("pools on an engine cannot be added or removed: start the cluster again")
+    was_static = {pool.name: pool.handler is None for pool in old.pools}
+    for pool in new.pools:
+        is_static = pool.handler is None
+        if was_static.get(pool.name, is_static) != is_static:
+            raise ConfigError(
+                f"pool {pool.name!r} cannot change between a handler and endpoints while the "
+                "cluster runs: give the new one another name"
+            )

@@ -1,0 +1,99 @@
+"""Report saved Python files to the launcher, which starts this module as a process of its own.
+
+The launcher cannot watch files itself: ``watchfiles`` blocks its caller and loads asyncio.
+"""
+
+import argparse
+import contextlib
+import os
+import socket
+import sys
+import sysconfig
+from collections.abc import Iterable, Iterator, Sequence
+from importlib.util import cache_from_source
+from pathlib import Path
+
+from watchfiles import PythonFilter, watch
+
+from balancer.control.channel import Message, encode_message
+from balancer.process import parent_death
+
+QUIET_MS = 50
+"""Files that are saved with shorter pauses than this are reported together."""
+WAIT_MAX_MS = 400
+"""A save is reported after this time even if files keep changing, such as a handler's output."""
+STARTED_AFTER_MS = 100
+"""``watch`` does not say when it has begun, so its first timeout is the sign."""
+
+
+class SourceFilter(PythonFilter):
+    """Accepts Python files, but no installed packages, caches, editor backups or files of git."""
+
+    ignore_dirs = (*PythonFilter.ignore_dirs, "site-packages")
+
+
+def source_folders(import_path: Sequence[str]) -> list[Path]:
+    """Return the current directory and the folders of ``import_path`` that hold neither installed
+    packages nor the standard library. Leave out folders that lie in another one."""
+    names = ("stdlib", "platstdlib", "purelib", "platlib")
+    installed = {Path(sysconfig.get_path(name)).resolve() for name in names}
+    installed.add(Path(__file__).resolve().parents[3])  # where this package is
+    found = {Path(folder).resolve() for folder in import_path if os.path.isdir(folder)}
+    own = {folder for folder in found if not installed & {folder, *folder.parents}}
+    own = {folder for folder in own if not {"site-packages", "dist-packages"} & {*folder.parts}}
+    own.add(Path.cwd())
+    return sorted(folder for folder in own if own.isdisjoint(folder.parents))
+
+
+def reports(folders: Sequence[Path]) -> Iterator[Message]:
+    """Yield a message when the watch has begun, and then one for each group of saved files."""
+    has_begun = False
+    for changes in watch(
+        *folders,
+        watch_filter=SourceFilter(),
+        debounce=WAIT_MAX_MS,
+        step=QUIET_MS,
+        rust_timeout=STARTED_AFTER_MS,
+        yield_on_timeout=True,
+        ignore_permission_denied=True,
+    ):
+        if not has_begun:
+            has_begun = True
+            yield {"op": "watching", "folders": [str(folder) for folder in folders]}
+        if changes:
+            paths = {path for _, path in changes}
+            forget_bytecode(paths)
+            yield {"op": "saved", "files": sorted(map(shown, paths))}
+
+
+def forget_bytecode(paths: Iterable[str]) -> None:
+    """Remove what Python has compiled from these files. It would use it again for a file that has
+    the same size as before and was saved in the same second."""
+    for path in paths:
+        with contextlib.suppress(OSError):  # there is none
+            os.unlink(cache_from_source(path))
+
+
+def shown(path: str) -> str:
+    """Return the path as a user would type it in the current directory."""
+    here = os.getcwd() + os.sep
+    return path.removeprefix(here)
+
+
+def main() -> None:
+    """Watch until the launcher ends."""
+    parser = argparse.ArgumentParser(prog="python -m balancer.launcher.reload.saved_files")
+    parser.add_argument("--import-path", action="append", default=[])
+    arguments = parent_death.attach_to_launcher(parser)
+    parent_death.watch(arguments.launcher_fd)
+    launcher = socket.socket(fileno=arguments.launcher_fd)
+    try:
+        for message in reports(source_folders(arguments.import_path or sys.path)):
+            launcher.sendall(encode_message(message))
+    # watchfiles raises either, for example at the system's limit for watched folders.
+    except (OSError, RuntimeError) as error:
+        launcher.sendall(encode_message({"op": "cannot_watch", "error": str(error)}))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,136 @@
+"""Supervise the process that runs the workers on Dask, and connect it with the balancer."""
+
+import os
+import time
+from collections.abc import Callable
+
+from balancer.config.cluster import Config, to_json
+from balancer.control.channel import Message
+from balancer.launcher.context import POOL_FAILED, LauncherContext
+from balancer.launcher.services.helper_process import HelperProcess
+from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.net.keys.key_file import create_key_file
+from balancer.process.event_loop import Alarm
+from balancer.process.restart_policy import DELAY_MAX_S
+
+STOP_MARGIN_S = 2.0
+SILENCE_MAX_S = 30.0
+"""The process reports several times a second. After this time it is frozen, and is killed."""
+
+
+class DaskProcess(HelperProcess):
+    """Runs only with the option ``on``. The workers end with this process."""
+
+    name = "dask"
+    module = "balancer.dask_engine"
+
+    def __init__(
+        self,
+        context: LauncherContext,
+        supervisor: WorkerSupervisor,
+        fail: Callable[[str, int], None],
+    ) -> None:
+        """``fail`` ends the cluster with an error and an exit code."""
+        super().__init__(context)
+        self._is_wanted = context.config.on is not None
+        self._supervisor = supervisor
+        self._fail = fail
+        self._had_workers = False
+        self._restart_errors: dict[float, str | None] = {}
+        """The result for each command that waits for a restart; None while it is under way."""
+        self._kill_alarm = Alarm(context.loop)
+        if self._is_wanted:
+            create_key_file(str(context.worker_key))
+
+    def start(self) -> None:
+        """Start the process if the cluster needs it."""
+        if self._is_wanted:
+            super().start()
+            self._kill_alarm.cancel()
+            self._restart_errors.clear()  # the new process is asked again
+            self._send_config("start")
+
+    def scale(self, config: Config) -> None:
+        """Apply a configuration in which only the numbers of workers have changed."""
+        self._context.config = config
+        self._supervisor.reconfigure_balancer()
+        self._send_config("scale")
+
+    def reload(self, config: Config, waiter: float | None = None) -> None:
+        """Ship the code again, and replace the workers, one at a time in each pool."""
+        self._context.config = config
+        self._supervisor.reconfigure_balancer()
+        self._send_config("reload", waiter)
+
+    def restart(self, worker: str | None, waiter: float | None = None) -> None:
+        """Replace one worker, with the code that was shipped last, or all, with new code."""
+        if worker is None:
+            self.reload(self._context.config, waiter)
+        else:
+            self.send({"op": "restart", "worker": worker, "waiter": waiter})
+
+    def poll_restart(self, worker: str | None, waiter: float) -> str | None:
+        """Begin a restart at the first call of a waiter. Return None while it is under way, then
+        its error or an empty text."""
+        if waiter not in self._restart_errors:
+            self._restart_errors[waiter] = None
+            self.restart(worker, waiter)
+        return None if self._restart_errors[waiter] is None else self._restart_errors.pop(waiter)
+
+    def send(self, message: Message) -> None:
+        """Send a message to the process, or drop it if there is none."""
+        if self._channel is not None:
+            self._channel.send(message)
+
+    def stop(self) -> None:
+        """Let the process stop the workers and end, or kill it if that takes too long."""
+        self.close()
+        self.send({"op": "stop"})
+        self._kill_alarm.set(self._context.config.stop_grace_s + STOP_MARGIN_S, super().stop)
+
+    def _send_config(self, op: str, waiter: float | None = None) -> None:
+        release = self._context.release()
+        self.send(
+            {
+                "op": op,
+                "config": to_json(self._context.config),
+                "key": self._context.worker_key,
+                "project": release.directory if release else os.curdir,
+                "had_workers": self._had_workers,
+                "waiter": waiter,
+            }
+        )
+
+    def _receive(self, message: Message) -> None:
+        match message:
+            case {"op": "placed", "addresses": addresses, "round": number} if self._is_wanted:
+                self._ready_since = self._ready_since or time.monotonic()
+                self._kill_alarm.set(SILENCE_MAX_S, self._kill_frozen)
+                if addresses != self._context.endpoints.placed:
+                    self._context.endpoints.placed = addresses
+                    self._had_workers |= any(map(any, addresses.values()))
+                    self._supervisor.reconfigure_balancer()
+                self._context.send_to_balancer({"op": "in_use", "round": number})
+            case {"op": "restarted", "waiter": float(waiter), "error": error}:
+                self._restart_errors[waiter] = error
+            case {"op": "routes", "pool": pool, "routes": routes}:
+                self._supervisor.on_routes(pool, tuple(routes))
+            case {"op": "log", "source": source, "text": text, "level": level}:
+                self._context.console.write(source, text, level, **message["fields"])
+            case {"op": "failed", "error": error, "exit_code": exit_code}:
+                self.close()
+                if exit_code == POOL_FAILED:
+                    self._context.console.release()
+                self._fail(error, exit_code)
+
+    def _kill_frozen(self) -> None:
+        if self._process is not None:
+            self._log(f"does not respond (pid {self.pid}): killing it", "warning")
+            self._process.kill_group()
+
+    def _delay_restart(self, trouble: str, delay_s: float | None) -> float | None:
+        if delay_s is None and not self._had_workers:
+            self._fail(f"the process for Dask {trouble} again and again", POOL_FAILED)
+            return None
+        self._log(f"{trouble}; restarting, with new workers", "warning")
+        return DELAY_MAX_S if delay_s is None else delay_s

@@ -1,0 +1,285 @@
+"""Replace workers while the others serve: to recycle them, on request, or for a new
+configuration."""
+
+from collections.abc import Callable, Iterable, Iterator
+
+from balancer.launcher.context import LauncherContext
+from balancer.launcher.workers.worker_slot import WorkerSlot
+
+
+def describe_failed_restart(trouble: str) -> str:
+    return (
+        f"cannot be restarted ({trouble}); the remaining restarts are cancelled, and running "
+        "workers keep serving: correct the error, then restart again"
+    )
+
+
+class RollingRestart:
+    """Start successors, one slot at a time in each pool.
+
+    With the option ``reload`` all slots begin at once, but only if the configuration or the code
+    has changed.
+
+    ``slots`` is the supervisor's own table. ``add`` creates a slot in it, which has no process yet.
+    """
+
+    def __init__(
+        self,
+        context: LauncherContext,
+        slots: dict[str, WorkerSlot],
+        add: Callable[[str, str, str], WorkerSlot],
+    ) -> None:
+        self.is_reloading = False
+        """True until every slot follows the new configuration, or the reload has stopped."""
+        self._context = context
+        self._slots = slots
+        self._add = add
+        self._queue = ReplacementQueue()
+        self._pending_handlers: dict[str, str] = {}
+        """Handlers of the slots that must still get a new process, by the name of the slot."""
+        self._requested: set[str] = set()
+        """Slots whose restart was requested by a user and has not begun."""
+        self._by_request: set[str] = set()
+        """Slots whose replacement was requested by a user and is under way."""
+        self._by_reload: set[str] = set()
+        """Slots whose replacement is under way for the reload."""
+        self._is_new_config = False
+        """True if the latest reload changed the configuration, not only the code."""
+        self._is_stopped = False
+
+    def stop(self) -> None:
+        """Begin no further replacement."""
+        self._is_stopped = True
+
+    def on_recycle_requested(self, slot: WorkerSlot) -> None:
+        """Replace a process that has reached ``max_requests`` or ``max_rss``."""
+        self._queue.add(slot.pool, slot.name)
+        self._begin_next()
+
+    def reload(self, *, is_new_config: bool) -> None:
+        """Replace every process by one that follows the latest configuration, then retire the slots
+        that it no longer names. Replacements that are under way are finished first."""
+        self._is_new_config = is_new_config
+        config = self._context.config
+        self.is_reloading = True
+        self._pending_handlers = {slot: handler for slot, _, handler in config.worker_slots()}
+        for name, pool, handler in config.worker_slots():
+            if name not in self._slots:
+                self._add(name, pool, handler).is_given_up = True
+            if self._slots[name].is_drained:  # and no successor is starting
+                # The handler is used at its next start.
+                self._slots[name].handler = self._pending_handlers.pop(name)
+            elif not self._slots[name].is_retired:  # else it is added again after its end
+                self._queue.add(pool, name)
+        self._begin_next()
+        self._end_reload_if_done()
+
+    def restart(self, names: Iterable[str]) -> int:
+        """Replace the processes of these slots, with the same handlers. Return how many of the
+        slots were not about to be replaced already."""
+        added = [name for name in names if name not in self._requested | self._by_request]
+        for name in added:
+            self._requested.add(name)
+            self._queue.add(self._slots[name].pool, name)
+        self._begin_next()
+        return len(added)
+
+    def scale(self) -> None:
+        """Add the slots that are new in the configuration, and retire those that it no longer
+        names."""
+        wanted = self._context.config.worker_slots()
+        for name, pool, handler in wanted:
+            if name not in self._slots:
+                slot = self._add(name, pool, handler)
+                slot.is_given_up = True
+                slot.replace(handler, "scaled")
+            elif self._slots[name].is_retired:
+                self._pending_handlers[name] = handler  # started after its last process has ended
+        names = {name for name, _, _ in wanted}
+        self._pending_handlers = {
+            name: handler for name, handler in self._pending_handlers.items() if name in names
+        }
+        for slot in [slot for slot in self._slots.values() if slot.name not in names]:
+            if not slot.is_retired:
+                slot.retire()
+
+    def on_not_replaced(self, slot: WorkerSlot, trouble: str) -> None:
+        """Handle a successor that could not start: stop the reload, cancel the restarts that a user
+        has requested, or try again later."""
+        if self._is_stopped:
+            return
+        if slot.name in self._by_reload:
+            self._by_reload.discard(slot.name)
+            # Another slot may have stopped the reload, or a newer one replaces this process, too.
+            if self.is_reloading and slot.name not in self._pending_handlers:
+                self._stop_reload(slot, trouble)
+            return
+        if slot.name in self._by_request or slot.is_drained or slot.has_failed:
+            self._requested.clear()
+            slot.log.write(describe_failed_restart(trouble), "error")
+            return
+        delay_s = slot.death_record.successor_delay_s()
+        again = f"next attempt in {delay_s:.1f} s"
+        slot.log.write(f"its replacement cannot start ({trouble}); {again}", "error")
+        self._context.loop.after(delay_s, lambda: self.on_recycle_requested(slot))
+
+    def on_taken_over(self, slot: WorkerSlot) -> None:
+        """Replace a process again that has just taken over, if a newer reload came while it was
+        starting. Do not wait for the old process, which may be busy for long."""
+        if slot.name in self._pending_handlers and not slot.is_retired:
+            self._queue.add(slot.pool, slot.name)
+            self._begin_next()
+
+    def on_settled(self, slot: WorkerSlot) -> None:
+        """Begin the next replacement, because this slot has no process that is starting or
+        leaving."""
+        if self._is_stopped or not slot.processes.is_settled:
+            return
+        self._queue.end(slot.name)
+        self._by_reload.discard(slot.name)
+        self._by_request.discard(slot.name)
+        if slot.name in self._pending_handlers and not slot.is_retired:
+            self._queue.add(slot.pool, slot.name)  # a successor was starting at its turn
+        if slot.is_retired and self._slots.get(slot.name) is slot:
+            self._forget(slot)
+        self._begin_next()
+        self._end_reload_if_done()
+
+    def on_leaving_long(self, slot: WorkerSlot) -> None:
+        """Begin the next replacement although an old process of this slot may still be busy. One
+        that hangs may be so for as long as its client waits."""
+        if slot.processes.successor is None:
+            self._queue.end(slot.name)
+            self._begin_next()
+
+    def _forget(self, slot: WorkerSlot) -> None:
+        """Remove a retired slot. Add it anew if the configuration names it again."""
+        del self._slots[slot.name]
+        if slot.name in self._pending_handlers:
+            new_slot = self._add(slot.name, slot.pool, self._pending_handlers[slot.name])
+            new_slot.is_given_up = True
+            # The balancer may still know the old numbers.
+            new_slot.processes.incarnation = slot.processes.incarnation
+            self._queue.add(slot.pool, slot.name)
+
+    def _begin_next(self) -> None:
+        """Begin each replacement that need not wait for another one in its pool."""
+        all_at_once = self.is_reloading and self._context.config.reload
+        while not self._is_stopped and (names := list(self._queue.begin(all_at_once=all_at_once))):
+            for name in names:
+                if not self._begin(name):
+                    self._queue.end(name)
+
+    def _begin(self, name: str) -> bool:
+        """Begin the replacement of a slot's process. Return False if there is no reason left."""
+        was_requested = name in self._requested
+        self._requested.discard(name)
+        slot = self._slots.get(name)
+        if slot is not None and slot.is_retired:
+            return False
+        if slot is not None and slot.processes.successor is not None:
+            # A successor that is starting is as good as a restart. A slot of the reload is queued
+            # again after that.
+            return False
+        handler = self._pending_handlers.pop(name, None)
+        if slot is None:
+            return False
+        if slot.is_drained:
+            slot.handler = handler or slot.handler  # used at its next start
+            return False
+        if handler is not None:
+            under_way = self._by_reload if self.is_reloading else self._by_request
+            under_way.add(name)
+            slot.replace(handler, "reload" if self.is_reloading else "scaled")
+        elif was_requested:
+            self._by_request.add(name)
+            slot.replace(slot.handler, "restart asked for")
+        elif slot.processes.recycle_reason:
+            slot.replace(slot.handler, slot.processes.recycle_reason)
+        else:
+            return False  # another process has taken over already
+        return True
+
+    def _stop_reload(self, slot: WorkerSlot, trouble: str) -> None:
+        """Give up the reload, and fail the slots that it has added but not started."""
+        self.is_reloading = False
+        leaving = {name for name, other in self._slots.items() if other.is_retired}
+        self._pending_handlers = {
+            name: handler for name, handler in self._pending_handlers.items() if name in leaving
+        }
+        self._queue.clear()
+        self._requested.clear()
+        for other in self._slots.values():
+            if other.is_given_up and other.processes.is_settled and not other.is_drained:
+                other.has_failed = True
+                other.why = f"not started: the reload stopped at {slot.name}"
+        for other in self._slots.values():
+            if other.processes.recycle_reason:
+                self._queue.add(other.pool, other.name)
+        self._log(
+            f"reload stopped at {slot.name}, whose new process cannot start ({trouble}): "
+            "workers that were not replaced yet go on as they are",
+            "error",
+        )
+
+    def _end_reload_if_done(self) -> None:
+        if not self.is_reloading or self._pending_handlers or self._by_reload:
+            return
+        self.is_reloading = False
+        wanted = {name for name, _, _ in self._context.config.worker_slots()}
+        unwanted = [slot for slot in self._slots.values() if slot.name not in wanted]
+        for slot in unwanted:
+            slot.retire()
+        retired = f", {len(unwanted)} retired" if unwanted else ""
+        workers = f"{len(wanted)} worker{'s' * (len(wanted) != 1)}"
+        done = f"the new code runs in {workers}"
+        if self._is_new_config:
+            done = f"{len(wanted)} workers follow the new configuration"
+            done = done if wanted else "the new configuration applies"
+        self._log(f"reloaded: {done}{retired}")
+
+    def _log(self, text: str, level: str = "info") -> None:
+        self._context.console.write("cluster", text, level, event="cluster")
+
+
+class ReplacementQueue:
+    """Decide the order in which slots are replaced: one at a time in each pool, first come, first
+    served."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[str, dict[str, None]] = {}
+        """Slots by pool, the first one first."""
+        self._in_progress: dict[str, str] = {}
+        """The slot of each pool that is being replaced."""
+
+    def __repr__(self) -> str:
+        pools = sorted(self._waiting.keys() | self._in_progress.keys())
+        return "; ".join(
+            f"{pool}: {self._in_progress.get(pool, '-')} < {', '.join(self._waiting.get(pool, ()))}"
+            for pool in pools
+        )
+
+    def add(self, pool: str, slot: str) -> None:
+        """Queue the slot unless it is waiting already. A slot that is being replaced may queue
+        again."""
+        self._waiting.setdefault(pool, {})[slot] = None
+
+    def begin(self, *, all_at_once: bool = False) -> Iterator[str]:
+        """Yield the slots whose replacement begins now. Call ``end`` for each when it is finished.
+        With ``all_at_once`` no slot waits for another."""
+        for pool, waiting in self._waiting.items():
+            while waiting and (all_at_once or pool not in self._in_progress):
+                slot = next(iter(waiting))
+                del waiting[slot]
+                self._in_progress[pool] = slot
+                yield slot
+
+    def end(self, slot: str) -> None:
+        """Finish the replacement of the slot, if there is one."""
+        self._in_progress = {
+            pool: other for pool, other in self._in_progress.items() if other != slot
+        }
+
+    def clear(self) -> None:
+        """Remove all waiting slots. Replacements that are under way continue."""
+        self._waiting.clear()

@@ -1,0 +1,293 @@
+"""One worker process from start to exit: its reports, its link to the balancer, and its end."""
+
+import signal
+import time
+from typing import Any, Protocol
+
+from balancer.launcher.context import LauncherContext
+from balancer.launcher.workers.worker_arguments import STOP_SIGNAL, worker_arguments
+from balancer.process.child_process import Process
+from balancer.process.event_loop import Alarm
+from balancer.process.restart_policy import RestartCause
+from balancer.process.worker_reports import Report, ReportReader
+
+SIGTERM_TO_ALL_S = 0.5
+"""If all processes get a SIGTERM at once, the launcher may notice its own this much later than a
+worker. The worker is replaced only after this time, because a cluster that is stopping needs no new
+worker."""
+ABORT_GRACE_S = 0.5
+"""Time that a hanging worker gets to write its stack before it is killed."""
+HELD_REQUEST_TIMEOUT_S = 0.1
+"""Time that the balancer gets to report which request a dead worker held."""
+LOST_LINK_GRACE_S = 0.1
+"""Time after a broken link in which the launcher may still learn that the worker is dead."""
+STACK_LINES_MAX = 200
+"""Most lines of a hanging worker's stack that are kept for the status."""
+LINK_LONG_ENOUGH_S = 1.0
+"""A worker whose link was in rotation for this long can keep one. The count of lost links then
+starts again."""
+LINKS_LOST_MAX = 3
+"""A worker that loses this many links in a row, each too early, is killed."""
+
+
+class ProcessObserver(Protocol):
+    """Receives the events of a process and decides what follows."""
+
+    def on_booted(self, process: "WorkerProcess") -> None: ...
+    def on_boot_error(self, process: "WorkerProcess", report: Report) -> None: ...
+    def on_recycle_requested(self, process: "WorkerProcess") -> None: ...
+    def on_link_lost(self, process: "WorkerProcess") -> None: ...
+    def on_ended(self, process: "WorkerProcess") -> None: ...
+
+
+class WorkerProcess:
+    """A worker process, and its link to the balancer.
+
+    Each new link gets a higher incarnation, because the balancer numbers links, not processes.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        handler: str,
+        endpoint: str,
+        environment: dict[str, str],
+        context: LauncherContext,
+        observer: ProcessObserver,
+    ) -> None:
+        """Start the process. Raise NoProcess if the system has none left."""
+        self.handler = handler
+        self.endpoint = endpoint
+        self.incarnation = 0
+        """Number of its latest link; 0 before the first."""
+        self.is_linked = False
+        """True from when the balancer was told to connect until it has lost or released the
+        link."""
+        self.was_ever_in_rotation = False
+        self.is_stopping = False
+        self.recycle_reason = ""
+        """Why the process asks to be recycled; empty if it does not."""
+        self.is_spoilt = False
+        """True if its handler has asked to be replaced. The process then ends by itself."""
+        self.boot_error = ""
+        self.kill_reason = ""
+        self.restart_cause = RestartCause.SIGNAL
+        """Cause of its end, once it has ended."""
+        self.stack: list[str] = []
+        """Its output since it was told to write its stack."""
+        self.held_request: str | None = None
+        self.started_at = time.monotonic()
+        self.booted_at: float | None = None
+        """When it bound its socket. From then on the balancer may connect."""
+        self.died_at = 0.0
+        self._name = name
+        self._context = context
+        self._observer = observer
+        self._in_rotation_at: float | None = None
+        self._links_lost = 0
+        self._alarm = Alarm(context.loop)
+        """One is enough, because the process waits for one thing at a time."""
+        self._stream_path = context.directory.stream_path(endpoint)
+        selector = context.loop.selector
+        self._process = Process(
+            "balancer.worker",
+            [
+                *worker_arguments(context.config, name, handler, endpoint, self._stream_path),
+                *(f"--import-path={folder}" for folder in context.import_path),
+            ],
+            selector,
+            self._on_output,
+            outlives_sigterm=True,
+            environment=environment,
+            release=context.release(),
+        )
+        self._reports = ReportReader(self._process.connection, selector, self._on_report)
+        self._alarm.set(context.config.startup_timeout_s, self._on_startup_timeout)
+
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
+    @property
+    def is_alive(self) -> bool:
+        return self._process.exit_cause is None
+
+    @property
+    def is_booted(self) -> bool:
+        """True if the process has bound its socket, so that the balancer may connect."""
+        return self.is_alive and self.booted_at is not None
+
+    @property
+    def cause(self) -> str:
+        """How the process ended, once it has."""
+        return str(self._process.exit_cause)
+
+    # --- its reports and its link -----------------------------------------------------------------
+
+    def dial(self, incarnation: int, *, beside: bool) -> None:
+        """Tell the balancer to connect to this process. With ``beside`` the link to the slot's
+        older process stays open."""
+        self.incarnation = incarnation
+        self.is_linked = True
+        self._in_rotation_at = None
+        self._send("dial", endpoint=self.endpoint, stream_path=self._stream_path, beside=beside)
+
+    def expect_rotation(self) -> None:
+        """Kill the process if it is not in rotation within ``startup_timeout``. The older process
+        waits for its successor, and that wait must have an end."""
+        self._alarm.set(self._context.config.startup_timeout_s, self._on_startup_timeout)
+
+    def on_in_rotation(self) -> None:
+        """Handle the balancer's report that the worker has answered over its link."""
+        if not self.is_spoilt:  # else the alarm limits its end
+            self._alarm.cancel()
+        self.was_ever_in_rotation = True
+        self._in_rotation_at = time.monotonic()
+
+    def _on_report(self, report: Report | None) -> None:
+        if report is None:
+            self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
+        elif report["event"] == "worn" and "ends" in report:
+            self.is_spoilt, self.recycle_reason = True, report["why"]
+            self._alarm.set(self._context.config.stop_grace_s, lambda: self.kill(report["why"]))
+        elif report["event"] == "worn":
+            delay_s = SIGTERM_TO_ALL_S if "signal" in report else 0.0
+            self._context.loop.after(delay_s, lambda: self.request_recycling(report["why"]))
+        elif report["event"] != "ready":
+            self.boot_error = report["error"]
+            self._observer.on_boot_error(self, report)
+        elif not self.is_stopping:
+            self._alarm.cancel()
+            self.booted_at = time.monotonic()
+            self.routes = tuple(report.get("routes", "").split())
+            self._observer.on_booted(self)
+
+    def request_recycling(self, why: str) -> None:
+        self.recycle_reason = why
+        self._observer.on_recycle_requested(self)
+
+    def _on_startup_timeout(self) -> None:
+        limit_s = self._context.config.startup_timeout_s
+        self.kill(f"not ready within startup_timeout ({limit_s:g} s)", RestartCause.STARTUP)
+
+    def _on_output(self, line: str) -> None:
+        if self.restart_cause is RestartCause.HUNG and len(self.stack) < STACK_LINES_MAX:
+            self.stack.append(line)
+        self._context.console.write(
+            self._name, f"| {line}", worker=self._name, pid=self.pid, output=True
+        )
+
+    # --- trouble ----------------------------------------------------------------------------------
+
+    def on_released(self) -> None:
+        """Handle the balancer's report that it has closed the link: the worker holds no request and
+        gets no new one."""
+        self.is_linked = False
+        self._observer.on_link_lost(self)
+
+    def on_hung(self, request: str | None) -> None:
+        """Handle the balancer's report that the worker hangs: log its stack, then kill it."""
+        if not self.is_alive:
+            return
+        doing = f"request {request}" if request else "an earlier balancer's request"
+        text = (
+            f"hangs in {doing}: its stack follows, then it is killed; if requests need this long, "
+            "set a longer --deadline and --try-timeout"
+        )
+        self._context.console.write(
+            self._name, text, "warning", event="hung", worker=self._name, request=request
+        )
+        self.kill_reason = reason = f"hung in {doing}"
+        self.restart_cause = RestartCause.HUNG
+        self.held_request = request
+        self.is_linked = False
+        self._process.abort()
+        self._alarm.set(ABORT_GRACE_S, lambda: self.kill(reason, RestartCause.HUNG))
+
+    def on_unneeded(self, request: str | None) -> None:
+        """Handle the balancer's report that the worker need not finish its request: kill it."""
+        if not self.is_alive:
+            return
+        reason = f"busy with request {request}, which it need not finish"
+        self.held_request = request
+        self.is_linked = False
+        self.kill(reason, RestartCause.RECYCLED)
+
+    def on_lost(self, request: str | None) -> None:
+        """Handle the balancer's report of a lost link. The process is dead or frozen, or the
+        balancer was frozen."""
+        self.held_request = request or self.held_request
+        now = time.monotonic()
+        lasted_s = now - (self._in_rotation_at or now)
+        self.is_linked = False
+        if not self.is_alive:
+            self._settle()
+        elif not self.kill_reason and not self.is_stopping and not self.is_spoilt:
+            self._links_lost = 1 if lasted_s >= LINK_LONG_ENOUGH_S else self._links_lost + 1
+            self._alarm.set(LOST_LINK_GRACE_S, self._on_still_alive)
+
+    def _on_still_alive(self) -> None:
+        """Kill a process that is alive without its link, but only if the broken link is its own
+        fault."""
+        if self._links_lost >= LINKS_LOST_MAX or self._process.is_frozen:
+            self.kill("it was frozen or its link broke", RestartCause.UNRESPONSIVE)
+        else:
+            # The request was lost with the link, not because the worker died.
+            self.held_request = None
+            self._observer.on_link_lost(self)
+
+    # --- the end ----------------------------------------------------------------------------------
+
+    def stop(self) -> None:
+        """Let the process finish its current request, and kill it if it does not stop in time."""
+        if self.is_alive and not self.is_stopping:
+            # After a boot error it ends by itself. The signal would kill it before it has written
+            # its log.
+            if not self.boot_error:
+                self._process.signal(STOP_SIGNAL)
+                self._process.signal(signal.SIGCONT)  # it may be frozen
+            grace_s = self._context.config.stop_grace_s
+            reason = f"it did not stop within {grace_s:g} s (--stop-grace allows more)"
+            self._alarm.set(grace_s, lambda: self.kill(reason))
+        self.is_stopping = True
+
+    def kill(self, reason: str, restart_cause: RestartCause = RestartCause.BY_HAND) -> None:
+        """Kill the process with all processes that it started; ``on_ended`` follows."""
+        if self.is_alive:
+            self.kill_reason, self.restart_cause = reason, restart_cause
+            self._process.kill_group()
+
+    def reap(self) -> None:
+        """Reap the process if it has ended. ``on_ended`` follows once the balancer has reported
+        which request it held, or after a timeout."""
+        if not self.is_alive or not self._process.reap():
+            return
+        self.died_at = time.monotonic()
+        if not self.kill_reason:
+            self.restart_cause = self._cause_of_exit()
+        self._reports.finish()  # the last report may say why the worker could not start
+        if self.is_spoilt:
+            self.kill_reason, self.restart_cause = self.recycle_reason, RestartCause.RECYCLED
+        self._context.directory.discard(self.endpoint)
+        if self.incarnation:
+            self._send("exited", cause=self.cause)
+        if not self.is_linked or self.is_stopping:
+            self._settle()
+        else:
+            self._alarm.set(HELD_REQUEST_TIMEOUT_S, self._settle)
+
+    def _cause_of_exit(self) -> RestartCause:
+        if self.booted_at is None:
+            return RestartCause.STARTUP
+        return RestartCause.EXIT if (self._process.exit_code or 0) >= 0 else RestartCause.SIGNAL
+
+    def _settle(self) -> None:
+        """Report the end of the process. It is known by now which request it held, if it ever will
+        be."""
+        self._alarm.cancel()
+        self._observer.on_ended(self)
+
+    def _send(self, op: str, **fields: Any) -> None:
+        self._context.send_to_balancer(
+            {"op": op, "slot": self._name, "incarnation": self.incarnation, **fields}
+        )

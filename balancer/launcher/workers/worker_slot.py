@@ -1,0 +1,298 @@
+"""One worker slot: keep a process in it, replace that process, and empty the slot on request."""
+
+from time import monotonic
+from typing import Protocol
+
+from balancer.launcher.context import LauncherContext
+from balancer.launcher.workers.death_record import DeathRecord
+from balancer.launcher.workers.slot_processes import SlotProcesses
+from balancer.launcher.workers.worker_log import WorkerLog
+from balancer.launcher.workers.worker_process import WorkerProcess
+from balancer.process.child_process import NoProcess
+from balancer.process.event_loop import Alarm
+from balancer.process.restart_policy import RestartCause
+from balancer.process.worker_reports import Report
+
+
+class SlotObserver(Protocol):
+    """Owner of all slots, which handles the events that concern more than one."""
+
+    def on_boot_error(self, slot: "WorkerSlot", process: WorkerProcess, report: Report) -> None: ...
+    def on_failed(self, slot: "WorkerSlot") -> None: ...
+    def on_recycle_requested(self, slot: "WorkerSlot") -> None: ...
+    def on_not_replaced(self, slot: "WorkerSlot", trouble: str) -> None: ...
+    def on_settled(self, slot: "WorkerSlot") -> None: ...
+    def on_routes(self, pool: str, routes: tuple[str, ...]) -> None: ...
+    def on_leaving_long(self, slot: "WorkerSlot") -> None: ...
+    def on_restart(self, restart_cause: RestartCause) -> None: ...
+
+
+class WorkerSlot:
+    """One numbered position in a pool. The slot keeps its name when its process is replaced."""
+
+    def __init__(
+        self,
+        name: str,
+        pool: str,
+        handler: str,
+        number: int,
+        context: LauncherContext,
+        observer: SlotObserver,
+    ) -> None:
+        self.name = name
+        self.pool = pool
+        self.handler = handler
+        """Handler of the current process, and of those that are started when it dies."""
+        self.processes = SlotProcesses(name, number, context, self)
+        self.death_record = DeathRecord()
+        self.log = WorkerLog(name, context.console)
+        self.why = "starting"
+        """Why the slot has no process in rotation; empty if it has one."""
+        self.has_failed = False
+        """True if the slot stays empty until a user asks for a process, because none can start."""
+        self.is_given_up = False
+        """True if the slot is removed from the balancer and only a successor can fill it."""
+        self.is_retired = False
+        self.is_drained = False
+        """True if the slot stays empty until a user asks for a process."""
+        self.was_ever_ready = False
+        self.failed_replacement = (0.0, "")
+        """When the latest successor that failed was started, and why it failed."""
+        self._context = context
+        self._observer = observer
+        self._replacement_reason, self._replacement_at = "", 0.0
+        self._is_stopping = False
+        self._restart_alarm = Alarm(context.loop)
+
+    @property
+    def restart_at(self) -> float | None:
+        """When the next process starts, while a restart is scheduled."""
+        return self._restart_alarm.due_at
+
+    # --- start and restart ------------------------------------------------------------------------
+
+    def start(self) -> None:
+        """Start a process for the slot."""
+        self._restart_alarm.cancel()
+        if self.processes.successor is not None:
+            return  # it takes over, or its failure starts another process
+        try:
+            self.processes.current = self.processes.start(self.handler)
+        except NoProcess as error:
+            self.death_record.record_start_error(str(error))
+            self.log.write(f"{error}; {self._restart()}", "warning", event="died")
+
+    def _restart(self, *, is_asked_for: bool = False) -> str:
+        """Start another process now or later, or give the slot up. Return what is done, as text."""
+        cause = self.death_record.last_death
+        if self.processes.successor is not None:
+            self.why = cause
+            return "its successor is on its way"
+        if not self._context.config.restart and not is_asked_for:
+            self._give_up(f"{cause}; restart is off")
+            return f"not restarted (--no-restart): 'ready {self.name}' starts a new process"
+        delay_s = self.death_record.delay_s()
+        if delay_s is None:
+            self.has_failed = True
+            self._give_up(f"{cause}; failed to start again and again")
+            self._context.loop.after(0, lambda: self._observer.on_failed(self))
+            return f"given up after too many failed starts: 'ready {self.name}' tries again"
+        self.why = cause
+        self._observer.on_restart(self.death_record.restart_cause)
+        if delay_s == 0:
+            self.start()
+            return "restarting at once"
+        self._restart_alarm.set(delay_s, self.start)
+        return f"restarting in {delay_s:.1f} s"
+
+    def _give_up(self, why: str) -> None:
+        self.why = why
+        self.is_given_up = True
+        self._context.send_to_balancer({"op": "removed", "slot": self.name})
+
+    def on_balancer_started(self) -> None:
+        """Tell a new balancer what it must know of the slot."""
+        if self.is_given_up and self.processes.successor is None:
+            self._context.send_to_balancer({"op": "removed", "slot": self.name})
+        self.processes.connect_new_balancer()
+
+    def on_booted(self, process: WorkerProcess) -> None:
+        """Handle a process that has bound its socket."""
+        if process is self.processes.current:
+            self.was_ever_ready = True
+            self.why = "connecting"
+        self._observer.on_routes(self.pool, process.routes)
+        self.processes.connect(process)
+
+    def on_ready(self, process: WorkerProcess) -> None:
+        """Handle the balancer's report that the worker has answered over its link. A balancer that
+        was frozen may report this too late, when the process is already ending."""
+        if not process.is_alive or process.is_stopping or process.kill_reason:
+            return
+        was_in_rotation = process.was_ever_in_rotation
+        process.on_in_rotation()
+        if process is self.processes.successor:
+            self._take_over(process)
+        elif process is self.processes.current:
+            self.why = self.death_record.stack = ""
+            self.log.write_ready(process, self.death_record, was_in_rotation=was_in_rotation)
+
+    # --- replacement ------------------------------------------------------------------------------
+
+    def fill(self, handler: str, why: str) -> None:
+        """Start a process for a slot that was drained or has failed for good."""
+        self.is_drained = self.has_failed = False
+        self.replace(handler, why)
+
+    def replace(self, handler: str, why: str) -> None:
+        """Start a successor, which takes over from the current process if there is one.
+
+        ``on_settled`` follows when that is finished. If the successor fails, ``on_not_replaced``
+        comes first.
+        """
+        assert self.processes.successor is None, "a successor is starting already"
+        if self.is_given_up:
+            self._context.send_to_balancer({"op": "add", "slot": self.name, "pool": self.pool})
+        self._replacement_reason, self._replacement_at = why, monotonic()
+        try:
+            self.processes.successor = self.processes.start(handler)
+        except NoProcess as error:
+            trouble = str(error)
+            self._context.loop.after(0, lambda: self._on_no_successor(trouble))
+
+    def replace_busy(self, process: WorkerProcess, request: str | None) -> None:
+        """Start a successor of a process that is busy for unusually long. The old one may still
+        finish."""
+        has_successor = self.processes.successor is not None
+        if process is self.processes.current and not has_successor and not self._is_stopping:
+            self.replace(self.handler, f"{process.pid} is still busy with request {request}")
+
+    def _take_over(self, successor: WorkerProcess) -> None:
+        """Make the successor the current process, and let the old one finish."""
+        old = self.processes.hand_over()
+        self.handler = successor.handler
+        self.death_record.forget_failures()
+        self.has_failed = self.is_given_up = self.is_drained = False
+        self.was_ever_ready = True
+        self.why = self.death_record.stack = ""
+        self.log.write_replaced(successor, old, self._replacement_reason)
+        if old is not None:
+            self._observer.on_restart(RestartCause.RECYCLED)
+            usual_s = self._context.config.limits.reclaim_after_s
+            self._context.loop.after(usual_s, lambda: self._observer.on_leaving_long(self))
+        self._report_if_settled()
+        if successor.recycle_reason:
+            self._observer.on_recycle_requested(self)
+
+    def _on_no_successor(self, trouble: str) -> None:
+        """Handle a successor that cannot take over: the current process continues."""
+        if self._is_stopping or self.is_retired:
+            return
+        if self.processes.current is not None:
+            self.processes.connect(self.processes.current)
+        elif self.is_given_up:
+            self.has_failed = True
+            self._give_up(trouble)
+        else:
+            self.start()
+        self.failed_replacement = self._replacement_at, trouble
+        self._observer.on_not_replaced(self, trouble)
+        self._report_if_settled()
+
+    def on_recycle_requested(self, process: WorkerProcess) -> None:
+        """Handle a process that has reached a limit. A successor is recycled after it has taken
+        over."""
+        if process is self.processes.current:
+            self._observer.on_recycle_requested(self)
+
+    def _report_if_settled(self) -> None:
+        """Report this in the next turn of the loop, because the caller may be in the middle of
+        changing slots."""
+        if self.processes.is_settled:
+            self._context.loop.after(0, lambda: self._observer.on_settled(self))
+
+    # --- retire, drain, stop ----------------------------------------------------------------------
+
+    def retire(self) -> None:
+        """Give up the slot and let its processes finish. ``on_settled`` follows when the last one
+        has ended."""
+        self.is_retired = True
+        self._release()
+
+    def drain(self) -> None:
+        """Let the processes finish, and keep the slot empty until ``replace`` is called."""
+        self.is_drained = self.is_given_up = True
+        self.has_failed = False
+        self.why = "drained by hand"
+        self._release()
+
+    def _release(self) -> None:
+        self._restart_alarm.cancel()
+        self._context.send_to_balancer({"op": "retire", "slot": self.name})
+        self.processes.release_all()
+        self._report_if_settled()
+
+    def stop(self) -> None:
+        """Let all processes finish their requests, and kill those that do not stop in time."""
+        self._is_stopping = True
+        self._restart_alarm.cancel()
+        for process in self.processes:
+            process.stop()
+
+    def kill(self) -> None:
+        """Kill all processes and start no other."""
+        self._is_stopping = True
+        self._restart_alarm.cancel()
+        for process in self.processes:
+            process.kill("stopping")
+
+    # --- lost links and ended processes -----------------------------------------------------------
+
+    def on_lost(self, process: WorkerProcess, cause: str, request: str | None) -> None:
+        """Handle the balancer's report of a lost link."""
+        is_current = process is self.processes.current
+        if process.is_alive and is_current and not self._is_stopping:
+            self.why = f"unresponsive: {cause}"
+        process.on_lost(request)
+
+    def on_link_lost(self, process: WorkerProcess) -> None:
+        """Handle a process that runs without a link."""
+        if process in self.processes.leaving:
+            process.stop()  # it cannot receive requests any more
+        else:
+            self.processes.connect(process)
+
+    def on_boot_error(self, process: WorkerProcess, report: Report) -> None:
+        if process not in self.processes.leaving:
+            self._observer.on_boot_error(self, process, report)
+
+    def on_ended(self, process: WorkerProcess) -> None:
+        if process is self.processes.current:
+            self.processes.current = None
+            self._on_current_ended(process)
+        elif process is self.processes.successor:
+            self.processes.successor = None
+            self._on_no_successor(process.boot_error or process.kill_reason or process.cause)
+        else:
+            self.processes.leaving.remove(process)
+            self._on_left(process)
+
+    def _on_current_ended(self, process: WorkerProcess) -> None:
+        if self._is_stopping:
+            return
+        self.death_record.record_death(process)
+        next_step = self._restart(is_asked_for=process.is_spoilt)
+        if self.death_record.stack:
+            self.log.publish_stack(self.death_record.stack, process.held_request)
+        # The error of a handler that cannot start is in the log already. How its first process
+        # ended adds nothing.
+        if self.was_ever_ready or not process.boot_error or self.death_record.restarts > 1:
+            self.log.write_death(process, next_step)
+
+    def _on_left(self, process: WorkerProcess) -> None:
+        if process.kill_reason or not process.is_stopping:
+            self.log.write_death_while_leaving(process)
+        if self.processes.is_settled and (self.is_drained or self.is_retired):
+            event = "retired" if self.is_retired else "drained"
+            self.log.write(f"{event}: finished its last request and exited", event=event)
+        self._report_if_settled()

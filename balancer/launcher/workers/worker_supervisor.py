@@ -1,0 +1,287 @@
+"""All worker slots: their processes, the balancer's messages about them, and when a pool has
+failed."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from itertools import count
+
+from balancer.config.cluster import Config, to_json
+from balancer.config.pools import (
+    Pool,
+    standby_notes,
+    with_any_route,
+    with_names_as_routes,
+    with_reported_routes,
+)
+from balancer.control.channel import Message
+from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
+from balancer.launcher.workers.rolling_restart import RollingRestart
+from balancer.launcher.workers.worker_process import WorkerProcess
+from balancer.launcher.workers.worker_slot import WorkerSlot
+from balancer.process.restart_policy import RestartCause
+from balancer.process.worker_reports import Report
+
+
+class WorkerSupervisor:
+    """Own all worker slots. ``fail`` ends the cluster; it takes the reason and the exit code."""
+
+    def __init__(self, context: LauncherContext, fail: Callable[[str, int], None]) -> None:
+        self._context = context
+        self._fail = fail
+        self._slots: dict[str, WorkerSlot] = {}
+        self._slot_numbers = count()
+        self._rolling_restart = RollingRestart(context, self._slots, self._add)
+        self._tracebacks: set[str] = set()
+        self._boot_failed: set[str] = set()
+        self._routes: dict[str, tuple[str, ...]] = {}
+        """By pool: the routes that its workers' methods serve."""
+        self._former_pools: dict[str, Pool] = {}
+        """Pools of earlier configurations, without their workers. Some may still have workers, if a
+        reload goes on or has stopped."""
+        self._first_pools = {pool for _, pool, _ in context.config.worker_slots()}
+        self.restarts: Counter[str] = Counter()
+        """Number of restarts by cause."""
+        context.endpoints.configure(context.config)
+        for slot, pool, handler in context.config.worker_slots():
+            self._add(slot, pool, handler)
+        self._told_loading = self.loading_pools
+
+    def __iter__(self) -> Iterator[WorkerSlot]:
+        """Iterate in the order of the configuration. Slots that it no longer names come last."""
+        wanted = [name for name, _, _ in self._context.config.worker_slots()]
+        names = dict.fromkeys([*wanted, *self._slots])
+        return iter([self._slots[name] for name in names if name in self._slots])
+
+    @property
+    def is_alive(self) -> bool:
+        return any(slot.processes.is_any_alive for slot in self)
+
+    @property
+    def pids(self) -> set[int]:
+        """Pids of processes that may not have been reaped."""
+        return {process.pid for slot in self for process in slot.processes}
+
+    @property
+    def loading_pools(self) -> set[str]:
+        """The pools whose functions are not known yet, because their first worker still starts."""
+        config = self._context.config
+        unknown = {pool.name for pool in config.pools if pool.handler} - self._routes.keys()
+        return {name for name in unknown if self._may_start(name)}
+
+    def _may_start(self, pool: str) -> bool:
+        """Return False if no worker of the pool will start without a command or a reload."""
+        slots = [slot for slot in self._slots.values() if slot.pool == pool]
+        return not slots or any(
+            slot.processes.is_any_alive or not (slot.has_failed or slot.is_drained)
+            for slot in slots
+        )
+
+    def start(self) -> None:
+        for note in standby_notes(self._context.config.pools):
+            self._context.console.write("cluster", note, "warning")
+        for slot in self:
+            slot.start()
+
+    def reap(self) -> None:
+        for slot in self:
+            for process in slot.processes:
+                process.reap()
+
+    def reload(self, config: Config) -> None:
+        """Apply a new configuration: the limits immediately, then the workers one after another."""
+        for pool in self.config_with_routes().pools:
+            former = replace(pool, handler=None, workers=0, endpoints=(), slot_numbers=None)
+            self._former_pools[pool.name] = former
+        # A pool that returns after its removal may have other functions.
+        present = {pool.name for pool in self.config_for_balancer().pools}
+        self._routes = {name: self._routes[name] for name in present & self._routes.keys()}
+        self._context.config = config
+        self._context.endpoints.configure(config)
+        self.reconfigure_balancer()
+        self.forget_errors()
+        self._rolling_restart.reload(is_new_config=True)
+
+    def reload_code(self) -> None:
+        """Replace the workers by new ones, which import their handlers again."""
+        self.forget_errors()
+        self._rolling_restart.reload(is_new_config=False)
+
+    def stop(self) -> None:
+        """Let all workers finish their requests, and kill those that do not stop in time."""
+        self._rolling_restart.stop()
+        for slot in self:
+            slot.stop()
+
+    def kill(self) -> None:
+        """Kill all workers and start no other."""
+        self._rolling_restart.stop()
+        for slot in self:
+            slot.kill()
+
+    def find(self, name: str) -> WorkerSlot | None:
+        return self._slots.get(name)
+
+    def restart(self, names: Sequence[str]) -> int:
+        """Replace these workers, one at a time in each pool. Return how many of them were not about
+        to be replaced already."""
+        return self._rolling_restart.restart(names)
+
+    @property
+    def is_reloading(self) -> bool:
+        return self._rolling_restart.is_reloading
+
+    def scale(self, config: Config) -> None:
+        """Apply a configuration in which only the numbers of workers have changed."""
+        self._context.config = config
+        self._rolling_restart.scale()
+
+    def stop_replacing(self) -> None:
+        """Begin no further replacement, because the cluster is shutting down."""
+        self._rolling_restart.stop()
+
+    def _add(self, name: str, pool: str, handler: str) -> WorkerSlot:
+        number = next(self._slot_numbers)
+        slot = self._slots[name] = WorkerSlot(name, pool, handler, number, self._context, self)
+        return slot
+
+    def on_routes(self, pool: str, routes: tuple[str, ...]) -> None:
+        """Tell the balancer the routes of a new worker's methods, before it connects to the
+        worker."""
+        if self._routes.get(pool) != routes:
+            self._routes[pool] = routes
+            self.reconfigure_balancer()
+
+    def follow_loading_pools(self) -> None:
+        """Tell the balancer if a pool has given up its start, or has begun it again."""
+        if self.loading_pools != self._told_loading:
+            self.reconfigure_balancer()
+
+    def reconfigure_balancer(self) -> None:
+        """Send the balancer the latest limits, pools and endpoints."""
+        self._told_loading = self.loading_pools
+        message = {"op": "reconfigure", "config": to_json(self.config_with_routes())}
+        self._context.send_to_balancer(message)
+
+    def config_with_routes(self) -> Config:
+        """Return the latest configuration. A pool without ``routes`` has those of its workers'
+        functions. With HTTP, one without functions that have names gets its own name."""
+        config = self._context.config
+        # Only workers need the variables, which may be large or secret.
+        bare = [replace(pool, env=(), worker=()) for pool in config.pools]
+        pools = with_any_route(with_reported_routes(bare, self._routes), self.loading_pools)
+        if config.http is not None:
+            pools = with_names_as_routes(pools)
+        pools = tuple(map(self._context.endpoints.apply, pools))
+        return replace(config, pools=pools, key=self._context.worker_key)
+
+    def config_for_balancer(self) -> Config:
+        """Return the latest configuration, with the pools of workers that have not ended yet."""
+        config = self.config_with_routes()
+        leftover = [self._former_pools[name] for name in self._removed_pools()]
+        return replace(config, pools=(*config.pools, *leftover))
+
+    def _removed_pools(self) -> list[str]:
+        """Return the pools that have workers, but are no longer configured."""
+        configured = {pool.name for pool in self._context.config.pools}
+        return sorted({slot.pool for slot in self} - configured)
+
+    # --- the balancer -----------------------------------------------------------------------------
+
+    def on_balancer_started(self) -> None:
+        """Tell a new balancer what it must know: the workers to connect to, and those that will not
+        return."""
+        known = {slot for slot, _, _ in self._context.config.worker_slots()}
+        for slot in self:
+            if slot.name not in known and not slot.is_retired:
+                self._context.send_to_balancer({"op": "add", "slot": slot.name, "pool": slot.pool})
+            slot.on_balancer_started()
+        if self._removed_pools():
+            self.reconfigure_balancer()  # it forgets these pools with their last workers
+
+    def on_balancer_message(self, message: Message) -> None:
+        """Handle what the balancer says of a worker process. Ignore it if the process is gone."""
+        slot = self._slots.get(message["slot"])
+        process = slot.processes.find(message["incarnation"]) if slot is not None else None
+        if slot is None or process is None:
+            return
+        match message:
+            case {"op": "ready"}:
+                slot.on_ready(process)
+                self._rolling_restart.on_taken_over(slot)
+            case {"op": "released"}:
+                process.on_released()
+            case {"op": "lost", "cause": cause, "request": request}:
+                slot.on_lost(process, cause, request)
+            case {"op": "hung", "request": request}:
+                process.on_hung(request)
+            case {"op": "unneeded", "request": request}:
+                process.on_unneeded(request)
+            case {"op": "recycle", "why": why}:
+                process.request_recycling(why)
+            case {"op": "replace", "request": request}:
+                slot.replace_busy(process, request)
+
+    # --- events of the slots ----------------------------------------------------------------------
+
+    def on_boot_error(self, slot: WorkerSlot, process: WorkerProcess, report: Report) -> None:
+        """Handle a handler that could not be set up. Log the worker's own error, each one once."""
+        is_successor = process is slot.processes.successor
+        # A slot that was added during the start may report the error before the first ones do.
+        is_first = not is_successor or (
+            slot.processes.current is None and self._is_starting(slot.pool)
+        )
+        if report["event"] == "unknown_handler" and not slot.was_ever_ready and is_first:
+            self._fail(report["error"], BAD_CONFIGURATION)
+            return
+        trace = report.get("traceback", report["error"])
+        if self.is_new_error(trace):
+            slot.log.write(f"cannot start:\n{trace.rstrip()}", "error", event="failed")
+        if not slot.was_ever_ready:  # the first process of a slot that was added is a successor
+            self._boot_failed.add(slot.name)
+            self._judge_boot_failure(slot.pool, report["error"])
+
+    def is_new_error(self, traceback: str) -> bool:
+        """Return True for each traceback once, until the next reload."""
+        is_new = traceback not in self._tracebacks
+        self._tracebacks.add(traceback)
+        return is_new
+
+    def forget_errors(self) -> None:
+        """Have every traceback logged again."""
+        self._tracebacks.clear()
+
+    def _is_starting(self, pool: str) -> bool:
+        """Return True for a pool of the first configuration that has had no ready worker yet."""
+        was_ever_ready = any(slot.was_ever_ready for slot in self if slot.pool == pool)
+        return pool in self._first_pools and not was_ever_ready
+
+    def _judge_boot_failure(self, pool: str, error: str) -> None:
+        """End the cluster if every worker of the pool has failed to start and none ever did. A pool
+        that a reload has added only stops that reload."""
+        names = {slot.name for slot in self if slot.pool == pool}
+        if self._is_starting(pool) and self._boot_failed >= names:
+            self._context.console.release()
+            self._fail(f"no worker of pool '{pool}' could start: {error}", POOL_FAILED)
+
+    def on_failed(self, failed: WorkerSlot) -> None:
+        """End the cluster if this was the last slot of its pool that had not failed for good. With
+        the option ``reload`` the cluster waits for the next save instead."""
+        of_pool = [slot for slot in self if slot.pool == failed.pool]
+        if all(slot.has_failed for slot in of_pool) and not self._context.config.reload:
+            self._fail(f"every worker of pool '{failed.pool}' failed: {failed.why}", POOL_FAILED)
+
+    def on_restart(self, restart_cause: RestartCause) -> None:
+        self.restarts[restart_cause] += 1
+
+    def on_recycle_requested(self, slot: WorkerSlot) -> None:
+        self._rolling_restart.on_recycle_requested(slot)
+
+    def on_not_replaced(self, slot: WorkerSlot, trouble: str) -> None:
+        self._rolling_restart.on_not_replaced(slot, trouble)
+
+    def on_settled(self, slot: WorkerSlot) -> None:
+        self._rolling_restart.on_settled(slot)
+
+    def on_leaving_long(self, slot: WorkerSlot) -> None:
+        self._rolling_restart.on_leaving_long(slot)

@@ -1,0 +1,1 @@
+"""Sockets and keys that several processes use."""

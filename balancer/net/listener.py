@@ -1,0 +1,230 @@
+"""Bind the public address, accept connections, and limit their number."""
+
+import math
+import os
+import selectors
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from errno import (
+    EADDRNOTAVAIL,
+    ECONNABORTED,
+    ECONNRESET,
+    EHOSTDOWN,
+    EHOSTUNREACH,
+    EMFILE,
+    ENETDOWN,
+    ENETUNREACH,
+    ENFILE,
+    ENOBUFS,
+    ENOMEM,
+    ENOPROTOOPT,
+    EOPNOTSUPP,
+    EPERM,
+    EPROTO,
+    ETIMEDOUT,
+)
+from pathlib import Path
+from time import monotonic
+
+from balancer.process.descriptor_limit import DESCRIPTORS_PER_WORKER, OTHER_DESCRIPTORS
+
+ACCEPTED_PER_TURN = 16
+NO_DESCRIPTORS_PAUSE_S = 0.1
+FULL_LOG_INTERVAL_S = 60.0
+WORKERS_MIN = 256
+"""Reserve descriptors for at least this many workers, because a reload may add some."""
+_BACKLOG = 1024
+_KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
+"""With these settings the kernel detects a vanished host within half a minute (tcp(7)).
+TCP_USER_TIMEOUT is not set, because it would also disconnect a client that is slow to read its
+replies."""
+_NOTHING_LEFT = {EMFILE, ENFILE, ENOBUFS, ENOMEM}
+_ENDED_ALREADY = {
+    *(ECONNABORTED, ECONNRESET, EHOSTDOWN, EHOSTUNREACH, ENETDOWN, ENETUNREACH),
+    *(ENOPROTOOPT, EOPNOTSUPP, EPERM, EPROTO, ETIMEDOUT),
+}
+"""Errors of the new connection, not of the listener: "treat them like EAGAIN" (accept(2))."""
+
+
+class CannotBind(Exception):
+    """The address cannot be bound. The text gives the reason and a remedy."""
+
+
+class NoDescriptors(Exception):
+    """No file descriptors are left for now."""
+
+
+class Acceptor:
+    """Accept connections and pass each socket to ``on_accepted``.
+
+    The listener is registered in ``selector``; ``after`` schedules a delayed call. While ``room()``
+    is 0 or less, new connections wait in the kernel's accept backlog. ``on_full`` is then called,
+    at most once a minute.
+    """
+
+    def __init__(
+        self,
+        listener: "Listener",
+        selector: selectors.BaseSelector,
+        after: Callable[[float, Callable[[], None]], object],
+        *,
+        room: Callable[[], int],
+        on_full: Callable[[], None],
+        on_accepted: Callable[[socket.socket], None],
+    ) -> None:
+        self._selector = selector
+        self._after = after
+        self._room = room
+        self._on_full = on_full
+        self._on_accepted = on_accepted
+        self._full_logged_at = -math.inf
+        self._listener = listener
+        self.address = self._listener.address
+        """The bound address, with the actual port if the port was a wildcard."""
+        self._listen()
+
+    def _listen(self) -> None:
+        self._selector.register(self._listener, selectors.EVENT_READ, self._accept)
+
+    def _accept(self) -> None:
+        """Accept waiting connections. The kernel keeps the rest for the next turn of the loop."""
+        room = self._room()
+        try:
+            if room <= 0:
+                raise NoDescriptors
+            for _ in range(min(room, ACCEPTED_PER_TURN)):
+                accepted = self._listener.accept()
+                if accepted is None:
+                    return
+                self._on_accepted(accepted)
+        except NoDescriptors:
+            # Descriptors become free when clients disconnect, so try again later.
+            self._selector.unregister(self._listener)
+            self._after(NO_DESCRIPTORS_PAUSE_S, self._listen)
+            if monotonic() - self._full_logged_at >= FULL_LOG_INTERVAL_S:
+                self._full_logged_at = monotonic()
+                self._on_full()
+
+    def close(self) -> None:
+        self._listener.close()
+
+
+class Listener:
+    """A non-blocking listening socket, TCP or Unix."""
+
+    def __init__(self, address: str, ipc_mode: int = 0o600) -> None:
+        """Bind the address. Raise CannotBind if it is taken or invalid. ``ipc_mode`` has the
+        permissions of a Unix socket."""
+        self._path = ""
+        scheme, _, place = address.partition("://")
+        try:
+            self._socket = self._bind_ipc(place, ipc_mode) if scheme == "ipc" else _bind_tcp(place)
+        except OSError as error:
+            fix = "stop what uses it, or give --bind another address"
+            if error.errno == EADDRNOTAVAIL:
+                fix = "give --bind an address of this machine"
+            raise CannotBind(f"cannot bind {address}: {error.strerror or error}; {fix}") from error
+        self._socket.setblocking(False)
+
+    def _bind_ipc(self, path: str, mode: int) -> socket.socket:
+        if _is_taken(path):
+            raise CannotBind(f"ipc://{path} is in use: give --bind another path")
+        listener = socket.socket(socket.AF_UNIX)
+        is_abstract = path.startswith("@")
+        before = os.umask(0o777 & ~mode)
+        try:
+            if not is_abstract:
+                with suppress(FileNotFoundError):
+                    os.unlink(path)
+            listener.bind("\0" + path[1:] if is_abstract else path)
+            listener.listen(_BACKLOG)
+        except BaseException:
+            listener.close()
+            raise
+        finally:
+            os.umask(before)
+        self._path = "" if is_abstract else path
+        return listener
+
+    @property
+    def address(self) -> str:
+        """The bound address, with the actual port if the port was a wildcard."""
+        if self._socket.family == socket.AF_UNIX:
+            name = os.fsdecode(self._socket.getsockname())
+            return f"ipc://@{name[1:]}" if name.startswith("\0") else f"ipc://{name}"
+        host, port, *_ = self._socket.getsockname()
+        return f"tcp://[{host}]:{port}" if ":" in host else f"tcp://{host}:{port}"
+
+    def fileno(self) -> int:
+        return self._socket.fileno()
+
+    def accept(self) -> socket.socket | None:
+        """Return the next connection, or None if there is none. Raise NoDescriptors if no file
+        descriptor is left; wait a while before the next call."""
+        try:
+            connection, _ = self._socket.accept()
+        except OSError as error:
+            if error.errno in _NOTHING_LEFT:
+                raise NoDescriptors from error
+            if not isinstance(error, BlockingIOError) and error.errno not in _ENDED_ALREADY:
+                raise
+            return None
+        connection.setblocking(False)
+        if connection.family != socket.AF_UNIX:
+            # macOS cannot set options on a connection that was already reset. Reading reports the
+            # reset.
+            with suppress(OSError):
+                _set_options(connection)
+        return connection
+
+    def close(self) -> None:
+        self._socket.close()
+        if self._path:
+            Path(self._path).unlink(missing_ok=True)
+
+
+def _set_options(connection: socket.socket) -> None:
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in _KEEPALIVE.items():
+        if hasattr(socket, name):
+            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+def _bind_tcp(place: str) -> socket.socket:
+    host, _, port = place.rpartition(":")
+    is_ipv6 = host.startswith("[")
+    listener = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET)
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind((host.strip("[]*"), 0 if port == "*" else int(port)))
+        listener.listen(_BACKLOG)
+    except BaseException:
+        listener.close()
+        raise
+    return listener
+
+
+def _is_taken(path: str) -> bool:
+    """Return True if a process listens there, or if the path is not a socket."""
+    is_abstract = path.startswith("@")
+    if not is_abstract and os.path.lexists(path) and not Path(path).is_socket():
+        return True
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.setblocking(False)
+        try:
+            probe.connect("\0" + path[1:] if is_abstract else path)
+        except BlockingIOError:
+            return True  # a process listens there, but its backlog is full
+        except OSError:
+            return False
+        return True
+
+
+def descriptors_for_clients(descriptors: int, workers: int) -> int:
+    """Return how many descriptors clients may use. Twice what the workers need is reserved, because
+    a reload links old and new workers at the same time. Without this reserve, a restarted worker
+    could not be linked until a client disconnects. Clients get at least half of all descriptors."""
+    for_workers = 2 * DESCRIPTORS_PER_WORKER * max(workers, WORKERS_MIN)
+    return max(descriptors - for_workers - OTHER_DESCRIPTORS, descriptors // 2)

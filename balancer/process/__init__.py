@@ -1,0 +1,1 @@
+"""Start, watch and end processes, and set their limits."""

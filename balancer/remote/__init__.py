@@ -1,0 +1,1 @@
+"""What connects other machines: the gateway for clients with a key, and a worker's supervisor."""

@@ -1,0 +1,103 @@
+"""Run the gateway, as the launcher starts it: ``python -m balancer.remote.gateway``."""
+
+import argparse
+import os
+import signal
+import socket
+import sys
+from contextlib import suppress
+from selectors import EVENT_READ
+
+import zmq
+
+from balancer.control.channel import Channel, Message
+from balancer.net.keys.curve import Authenticator
+from balancer.net.keys.key_file import KeyFile, KeyFileError
+from balancer.net.keys.self_test import Unprotected, prove_protection
+from balancer.net.listener import CannotBind, Listener
+from balancer.process.descriptor_limit import raise_descriptor_limit
+from balancer.process.event_loop import Loop
+from balancer.process.parent_death import attach_to_launcher
+from balancer.remote.gateway.curve_router import GatewayContext
+from balancer.remote.gateway.gateway import Gateway
+
+CONNECTIONS_MAX = 10_000
+DESCRIPTORS_PER_CONNECTION = 8
+"""A tunnel has 6, or 7 on macOS. libzmq closes those of an ended one a little later."""
+MESSAGE_BYTES_MAX_LEAST = 64 * 1024 * 1024
+PULSE_S = 1.0
+
+
+class GatewayProgram:
+    """Follows the commands of the launcher."""
+
+    def __init__(self, launcher: socket.socket) -> None:
+        self._loop = Loop()
+        self._launcher = Channel(launcher, self._loop.selector, self._on_message, self._stop)
+        self._gateway: Gateway | None = None
+        self._is_stopping = False
+
+    def run(self) -> None:
+        """Serve until the launcher says stop, and all clients have their last replies."""
+        while not self._is_stopping or (self._gateway is not None and self._gateway.tunnels):
+            self._loop.turn()
+
+    def _on_message(self, message: Message) -> None:
+        if message["op"] != "configure":
+            self._stop()
+            return
+        try:
+            self._gateway = self._open(message)
+        except (CannotBind, KeyFileError, Unprotected) as error:
+            self._launcher.send({"op": "cannot_serve", "error": str(error)})
+            self._stop()
+        else:
+            self._send_pulse()
+
+    def _open(self, settings: Message) -> Gateway:
+        descriptors = raise_descriptor_limit()
+        connections_max = min(CONNECTIONS_MAX, descriptors // DESCRIPTORS_PER_CONNECTION)
+        keys, zmq_context = KeyFile(settings["key"]), zmq.Context()
+        zmq_context.max_sockets = 2 * connections_max
+        authenticator = Authenticator(zmq_context, keys.secrets)
+        prove_protection(zmq_context, authenticator, keys.secrets()[0])
+        self._loop.selector.register(authenticator, EVENT_READ, authenticator.answer)
+        # Up to this size, a request above max_body gets the balancer's 413.
+        bytes_max = max(MESSAGE_BYTES_MAX_LEAST, 4 * settings["max_body_bytes"])
+        context = GatewayContext(zmq_context, self._loop.selector, settings["balancer"], bytes_max)
+        listener = Listener(settings["bind"])
+        keys.watch(self._loop.after, self._log)
+        return Gateway(context, listener, keys, connections_max, self._loop.after, self._log)
+
+    def _send_pulse(self) -> None:
+        self._launcher.send_log({"op": "serving"})
+        self._loop.after(PULSE_S, self._send_pulse)
+
+    def _log(self, text: str) -> None:
+        self._launcher.send_log({"op": "log", "text": text})
+
+    def _stop(self) -> None:
+        self._is_stopping = True
+
+
+def _avoid_preemption() -> None:
+    """Let our threads wait for a processor when they wake up (sched(7), SCHED_BATCH). Otherwise
+    libzmq's thread interrupts the main one for each message, and encrypts each alone."""
+    if sys.platform == "linux":
+        with suppress(OSError):  # a sandbox may forbid it
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m balancer.remote.gateway")
+    arguments = attach_to_launcher(parser)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.SIG_IGN)  # the launcher stops this process last
+    _avoid_preemption()
+    program = GatewayProgram(socket.socket(fileno=arguments.launcher_fd))
+    program.run()
+    os._exit(0)  # libzmq would wait for the sockets of open handshakes
+
+
+if __name__ == "__main__":
+    main()

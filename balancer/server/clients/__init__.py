@@ -1,0 +1,1 @@
+"""The balancer's side of the connections from clients."""

@@ -1,0 +1,300 @@
+"""Read messages from one client socket and buffer its replies.
+
+Reading and writing never block, and both are bounded. Requests that arrive faster than they are
+handled stay in the kernel's socket buffer, which slows the client down. Unread replies are kept up
+to a number of bytes. After a number of them, no further requests are read from the client.
+"""
+
+import contextlib
+import socket
+import time
+
+from balancer.core.events import ClientId
+from balancer.wire.encoding import LARGE_BYTES, WireError
+from balancer.wire.skipped_frames import FrameTooLarge
+from balancer.wire.zmtp.zmtp_frames import Message
+from balancer.wire.zmtp.zmtp_handshake import Peer
+from balancer.wire.zmtp.zmtp_heads import SMALL_BYTES, Framing, Head
+
+READ_BYTES = 64 * 1024
+READ_LARGE_BYTES = 1024 * 1024
+"""Most bytes of one read, in general and within a large frame."""
+PIECES_AT_ONCE = 64
+UNREAD_BYTES_MAX = 128 * 1024 * 1024
+"""Most reply bytes kept for a client that does not read. Small replies are kept in any case."""
+READING_BYTES_MAX = 1024 * 1024 * 1024
+"""Most reply bytes kept for a client that reads, but more slowly than it is answered. This is 64 of
+the largest replies."""
+READS_WITHIN_S = 2.0
+"""A client that has read nothing for this long does not read. The balancer itself is seldom paused
+for longer."""
+SMALL_ANSWER_BYTES = 1024
+"""A reply up to this size is always kept. An error in its place would hardly be smaller."""
+_NOSIGNAL = getattr(socket, "MSG_NOSIGNAL", 0)
+_HEAD_BYTES_MAX = 4096
+"""Upper bound for an envelope together with the frame head of the body."""
+
+Piece = bytes | bytearray | memoryview
+"""A part of the write buffer: a whole reply, or the body of a large reply. The envelope and frame
+head of a large reply are the piece before it. A memoryview is the rest of a partly sent piece. A
+bytearray holds protocol data, such as the greeting or a PONG, and no reply."""
+
+
+class ClientConnection:
+    """The connection to one client. Close it once ``has_ended`` is set."""
+
+    __slots__ = (
+        "_last_read_at",
+        "_last_sent",
+        "_peer",
+        "_receive",
+        "_send",
+        "_socket",
+        "_unread_max",
+        "_unsent",
+        "_unsent_bytes",
+        "has_ended",
+        "id",
+        "is_known_to_core",
+        "is_write_blocked",
+        "read_bytes",
+        "refusal",
+    )
+
+    def __init__(self, accepted: socket.socket, id: ClientId, peer: Peer, unread_max: int) -> None:
+        """Take over ``accepted``, a non-blocking socket. After ``unread_max`` unread replies, the
+        client has to read before more requests are read from it."""
+        self.id = id
+        self.is_known_to_core = False
+        """Set by the frontend: the core knows of this client."""
+        self.has_ended = False
+        """The client has disconnected or sent invalid data."""
+        self.refusal: WireError | None = None
+        """Why the client cannot work here: its kind of socket, or a frame that is too large."""
+        self.is_write_blocked = False
+        """The socket's send buffer is full. Call ``flush`` when the socket is writable."""
+        self.read_bytes = 0
+        """Number of bytes that the last ``receive`` read from the socket."""
+        self._socket = accepted
+        self._receive, self._send = accepted.recv, accepted.send
+        self._peer = peer
+        self._unread_max = unread_max
+        self._unsent: list[Piece] = []
+        self._unsent_bytes = 0
+        self._last_sent = b""
+        """The piece sent just before the unsent ones, if it may be the frame head of an unsent
+        body."""
+        self._last_read_at = 0.0
+        """When the client last read from a full send buffer, or when the buffer became full."""
+        self._send_protocol_bytes()
+
+    def fileno(self) -> int:
+        return self._socket.fileno()
+
+    @property
+    def is_greeted(self) -> bool:
+        """Return True if the handshake is complete."""
+        return self._peer.is_ready
+
+    @property
+    def has_partial_input(self) -> bool:
+        """Return True during the handshake and in the middle of a large request."""
+        return not self.is_greeted or self._peer.missing_bytes > 0
+
+    @property
+    def has_short_heads(self) -> bool:
+        """Return True for ZMTP 2 and 3."""
+        return self._peer.framing.has_short_heads
+
+    @property
+    def has_more(self) -> bool:
+        """Return True if ``receive`` can return more messages without reading the socket."""
+        return self._peer.has_more
+
+    # --- receiving --------------------------------------------------------------------------------
+
+    def receive(self, most: int) -> list[Message]:
+        """Return the messages that have arrived, at most ``most``."""
+        peer = self._peer
+        self.read_bytes = 0
+        try:
+            if not peer.has_more:
+                missing_bytes = peer.missing_bytes
+                data = self._read(self._piece_bytes(missing_bytes) if missing_bytes else READ_BYTES)
+                if data is None:
+                    if self.has_ended:
+                        peer.end()
+                    return []
+                self.read_bytes = len(data)
+                peer.feed(data)
+            messages = peer.take(most)
+        except WireError as error:
+            if isinstance(error, FrameTooLarge) or not self.is_greeted:
+                self.refusal = error
+                self._send_protocol_bytes()  # then libzmq does not connect again
+            self.has_ended = True
+            return []
+        if peer.to_send:
+            self._send_protocol_bytes()
+        return messages
+
+    def _piece_bytes(self, missing_bytes: int) -> int:
+        """Return how many bytes of a large frame to read at once. Of a frame that is discarded,
+        read little at a time, so that other clients do not wait for it."""
+        return min(missing_bytes, READ_BYTES if self._peer.is_skipping else READ_LARGE_BYTES)
+
+    def _read(self, most_bytes: int) -> bytes | None:
+        """Return None if no data is available or the connection has ended."""
+        try:
+            data = self._receive(most_bytes)
+        except BlockingIOError:
+            return None
+        except OSError:
+            data = b""
+        if not data:
+            self.has_ended = True
+        return data or None
+
+    # --- sending ----------------------------------------------------------------------------------
+
+    def queue_reply(self, envelope: bytes, body: bytes) -> bool:
+        """Queue a reply; ``flush`` sends it. Return False if the client has disconnected or its
+        write buffer is full."""
+        if self.has_ended or (self.is_write_blocked and not self.has_room_for(body)):
+            return False
+        size_bytes, framing = len(body), self._peer.framing
+        if size_bytes < SMALL_BYTES:
+            piece = envelope + framing.last_heads[size_bytes] + body
+        elif size_bytes < LARGE_BYTES:
+            piece = b"".join((envelope, framing.write(0, size_bytes), body))
+        else:
+            self._append(envelope + framing.write(0, size_bytes))
+            piece = body
+        self._unsent.append(piece)
+        self._unsent_bytes += len(piece)
+        return True
+
+    def has_room_for(self, body: bytes) -> bool:
+        """Return True if the reply can be kept until the client reads it. Small replies always
+        can."""
+        size_bytes = self._unsent_bytes
+        if len(body) <= SMALL_ANSWER_BYTES or size_bytes < UNREAD_BYTES_MAX:
+            return True
+        reads = self._last_read_at + READS_WITHIN_S >= time.monotonic()
+        return reads and size_bytes < READING_BYTES_MAX
+
+    @property
+    def must_read_first(self) -> bool:
+        """Return True if so many replies are unread that no more requests are read from the
+        client."""
+        return self.is_write_blocked and len(self._unsent) >= self._unread_max
+
+    def _send_protocol_bytes(self) -> None:
+        """Send protocol data, such as the greeting or a PONG. Drop it while the client does not
+        read."""
+        if not self.is_write_blocked:
+            self._append(bytearray(self._peer.to_send))
+            self.flush()
+        self._peer.to_send = b""
+
+    def _append(self, piece: Piece) -> None:
+        self._unsent.append(piece)
+        self._unsent_bytes += len(piece)
+
+    def flush(self) -> None:
+        """Send the queued replies. If some are left, call ``flush`` again when the socket is
+        writable."""
+        pieces, size_bytes = self._unsent, self._unsent_bytes
+        try:
+            if size_bytes >= LARGE_BYTES or self.is_write_blocked:
+                self._send_pieces()
+            elif pieces:
+                data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
+                sent_bytes = self._send(data, _NOSIGNAL)
+                if sent_bytes == size_bytes:
+                    pieces.clear()
+                    self._unsent_bytes = 0
+                    return
+                del pieces[: self._remove_sent(0, sent_bytes)]
+        except BlockingIOError:
+            pass
+        except OSError:
+            self.has_ended, self.is_write_blocked = True, False
+            return
+        if pieces and (not self.is_write_blocked or self._unsent_bytes < size_bytes):
+            self._last_read_at = time.monotonic()
+        self.is_write_blocked = bool(pieces)
+
+    def _send_pieces(self) -> None:
+        """Send until nothing is left. Raise BlockingIOError if the socket's send buffer is full."""
+        pieces, at = self._unsent, 0
+        try:
+            while at < len(pieces):
+                sent_bytes = self._socket.sendmsg(pieces[at : at + PIECES_AT_ONCE], (), _NOSIGNAL)
+                at = self._remove_sent(at, sent_bytes)
+        finally:
+            del pieces[:at]
+
+    def _remove_sent(self, at: int, sent_bytes: int) -> int:
+        """Account for ``sent_bytes``, sent from the piece at index ``at`` on. Return the index of
+        the first piece that is not completely sent."""
+        pieces = self._unsent
+        self._unsent_bytes -= sent_bytes
+        begin = at
+        while at < len(pieces) and sent_bytes >= len(pieces[at]):
+            sent_bytes -= len(pieces[at])
+            at += 1
+        if at > begin:
+            last = _complete_piece(pieces[at - 1])
+            self._last_sent = last if len(last) < _HEAD_BYTES_MAX else b""
+        if sent_bytes:
+            pieces[at] = memoryview(pieces[at])[sent_bytes:]
+        return at
+
+    def take_unsent(self) -> list[tuple[bytes, bytes]]:
+        """Return the replies that were not sent completely, each with its envelope. Call this only
+        after the connection has ended."""
+        pieces, framing = list(map(_complete_piece, self._unsent)), self._peer.framing
+        last = self._last_sent
+        if last and _find_last_head(last, framing)[1].start == len(last):
+            pieces.insert(0, last)
+        self._unsent, self._last_sent = [], b""
+        answers, rest = [], iter(pieces)
+        for piece in filter(None, rest):
+            at, head = _find_last_head(piece, framing)
+            body = piece[head.start :] or next(rest)  # a large body is a piece of its own
+            answers.append((piece[:at], body))
+        return answers
+
+    # --- closing ----------------------------------------------------------------------------------
+
+    def finish(self) -> None:
+        """Shut down the sending side, which tells the client that no more data follows."""
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_WR)
+
+    def discard(self) -> None:
+        """Read some data and drop it."""
+        self._read(READ_BYTES)
+
+    def close(self) -> None:
+        self._socket.close()
+        self._unsent, self._last_sent = [], b""  # other objects may refer to this one for longer
+
+
+def _complete_piece(piece: Piece) -> bytes:
+    """Return the complete piece, even if a part of it was sent. Return nothing for protocol
+    data."""
+    whole = piece.obj if isinstance(piece, memoryview) else piece
+    return whole if type(whole) is bytes else b""
+
+
+def _find_last_head(piece: bytes, framing: Framing) -> tuple[int, Head]:
+    """Return the position and the head of a reply's last frame."""
+    at = 0
+    while True:
+        head = framing.read(piece, at)
+        assert head is not None, "what was said is whole"
+        if not head.flags:
+            return at, head
+        at = head.start + head.size_bytes

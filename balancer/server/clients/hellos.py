@@ -1,0 +1,111 @@
+"""Messages that clients send to the balancer itself: hellos, with or without a wish.
+
+Balancers that do not know a wish only answer the hello. So no such message reaches a worker of an
+older cluster, and other requests need no field for it.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from balancer.core.events import (
+    Event,
+    PieceAsked,
+    Reason,
+    Refuse,
+    RequestArrived,
+    RequestCancelled,
+    RequestId,
+    StreamArrived,
+    StreamClosed,
+    StreamId,
+)
+from balancer.core.limits import Limits
+from balancer.server.clients.once_id_digest import once_id_digest
+from balancer.server.clients.open_requests import ClientRequest
+from balancer.wire import reply_encoding
+from balancer.wire.client_request import ID_LENGTH_MAX, is_cancellation
+from balancer.wire.encoding import Blob, WireError, decode_map
+from balancer.wire.streamed_payload import StreamedPayload
+
+
+class Hellos:
+    """Turns the wishes into events, and answers everything else."""
+
+    def __init__(self, cluster_run_id: str, open_requests: dict[RequestId, ClientRequest]) -> None:
+        """Answer with ``cluster_run_id``. Add what a stream asks for to ``open_requests``."""
+        self.cancelled: list[Event] = []
+        """What clients do not need any more. The caller handles these after the requests that
+        arrived with them."""
+        self._cluster_run_id = cluster_run_id
+        self._open_requests = open_requests
+
+    def handle(
+        self, request: RequestId, hello: ClientRequest, frames: Sequence[Blob], limits: Limits
+    ) -> tuple[Event | None, bytes | None]:
+        """Return the event of this message, and the answer to send now. One of them is None."""
+        try:
+            return self._handle(request, hello, frames, limits)
+        except WireError as error:
+            refusal = Refuse(request, Reason.MALFORMED, detail=str(error))
+            return None, reply_encoding.encode_refusal(refusal, hello.header.id)
+
+    def _handle(
+        self, request: RequestId, hello: ClientRequest, frames: Sequence[Blob], limits: Limits
+    ) -> tuple[Event | None, bytes | None]:
+        fields = decode_map(frames[-2])
+        begun, continued = _stream_id(fields, "stream"), _stream_id(fields, "next")
+        if begun is not None:
+            payload = hello.payload
+            data = payload if isinstance(payload, bytes) else payload.buffer
+            self._open_requests[request] = hello._replace(payload=StreamedPayload(data))
+            return StreamArrived(_to_arrival(request, hello, frames[0]), begun), None
+        if continued is not None:
+            self._open_requests[request] = hello
+            return PieceAsked(_to_arrival(request, hello, frames[0]), continued), None
+        closed = _stream_id(fields, "close")
+        if closed is not None:
+            self.cancelled.append(StreamClosed(hello.connection.id, closed))
+        elif is_cancellation(frames):
+            self.cancelled += _find_cancelled(self._open_requests, hello)
+        welcome = reply_encoding.encode_welcome(
+            self._cluster_run_id, hello.header.id, limits.max_body_bytes, limits.deadline_s
+        )
+        return None, welcome
+
+
+def _stream_id(fields: Mapping[str, Any], name: str) -> StreamId | None:
+    """Return the id of a stream, or None if there is no such field. Raise WireError if it is
+    invalid."""
+    value = fields.get(name)
+    if value is None or (isinstance(value, bytes | str) and 0 < len(value) <= ID_LENGTH_MAX):
+        return value
+    raise WireError(f"{name} must be bytes or str, of 1 to {ID_LENGTH_MAX}")
+
+
+def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any) -> RequestArrived:
+    header = kept.header
+    return RequestArrived(
+        request,
+        kept.connection.id,
+        len(kept.payload),
+        header.timeout_s,
+        header.try_timeout_s,
+        header.once,
+        header.priority,
+        once_id_digest(header) if header.once else None,
+        header.route,
+        sender,
+        header.key,
+    )
+
+
+def _find_cancelled(
+    requests: Mapping[RequestId, ClientRequest], hello: ClientRequest
+) -> list[Event]:
+    """Return an event for each request with the connection, envelope and id of this hello."""
+    key = hello.connection, hello.envelope, hello.header.id
+    return [
+        RequestCancelled(request)
+        for request, (connection, envelope, header, _) in requests.items()
+        if (connection, envelope, header.id) == key
+    ]

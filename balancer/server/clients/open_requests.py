@@ -1,0 +1,55 @@
+"""What is kept of client messages until they are answered, valid requests and others."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from balancer.core.events import (
+    Event,
+    RequestArrived,
+    RequestId,
+    RequestUnreadable,
+)
+from balancer.core.limits import Limits
+from balancer.server.clients.client_connection import ClientConnection
+from balancer.wire.client_request import (
+    INTRODUCTION,
+    ClientRequestId,
+    Header,
+    Unreadable,
+)
+from balancer.wire.encoding import Blob
+
+
+class ClientRequest(NamedTuple):
+    """An open request: how to answer it, its header and its payload, which is not decoded."""
+
+    connection: ClientConnection
+    envelope: bytes
+    header: Header
+    payload: Blob
+
+
+class UnreadableMessages:
+    """Invalid messages that are not answered yet. Each has an id from the same sequence as
+    requests."""
+
+    def __init__(self, request_ids: Iterator[RequestId]) -> None:
+        self._request_ids = request_ids
+        self._open: dict[RequestId, tuple[ClientConnection, bytes, ClientRequestId]] = {}
+
+    def to_event(
+        self, connection: ClientConnection, envelope: bytes, found: Unreadable, limits: Limits
+    ) -> Event | None:
+        """Return the event for a message. Return None for one that only introduces its sender."""
+        if found is INTRODUCTION:
+            return None
+        request = next(self._request_ids)
+        connection.is_known_to_core = True
+        self._open[request] = connection, envelope, found.id
+        if found.is_too_large:  # the core refuses it, like any request above max_body
+            return RequestArrived(request, connection.id, limits.max_body_bytes + 1)
+        return RequestUnreadable(request, connection.id, found.error)
+
+    def pop(self, request: RequestId) -> tuple[ClientConnection, bytes, ClientRequestId] | None:
+        """Return where to send the answer, or None if the id belongs to a valid request."""
+        return self._open.pop(request, None)

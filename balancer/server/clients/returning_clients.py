@@ -1,0 +1,219 @@
+"""Keep replies for clients with an identity (ZMQ_IDENTITY) until they reconnect.
+
+A ROUTER socket sends a reply to the connection that has the identity at that time, and so does this
+module. For the core, all successive connections with one identity are the same client. Two
+simultaneous connections with one identity are two clients. Each gets only its own replies, and none
+are kept for it.
+"""
+
+import select
+from collections import deque
+from collections.abc import Callable, Iterable
+from time import monotonic
+
+from balancer.core.events import ClientId
+from balancer.core.limits import Limits
+from balancer.server.clients.client_connection import SMALL_ANSWER_BYTES, ClientConnection
+from balancer.wire import reply_encoding
+
+AWAY_BYTES_MAX = 128 * 1024 * 1024
+"""Most reply bytes kept for all disconnected clients together. Small replies are kept in any
+case."""
+AWAY_ANSWERS_MAX = 65_536
+CHECK_INTERVAL_S = 1.0
+"""Interval at which disconnected clients are checked for expired replies."""
+_HUNG_UP = getattr(select, "POLLRDHUP", 0) | select.POLLHUP | select.POLLERR
+
+Identity = tuple[bool, bytes]
+"""True if the client speaks ZMTP 2 or 3, which determines how its envelopes are encoded, and the
+client's identity."""
+KeptReply = tuple[float, bytes, bytes]
+"""A kept reply: when it expires, its envelope and its body."""
+
+
+class Client:
+    """A client that has an identity, across its connections."""
+
+    __slots__ = ("answers", "connection", "id", "key")
+
+    def __init__(self, key: Identity, connection: ClientConnection) -> None:
+        self.key = key
+        self.id = connection.id
+        self.connection: ClientConnection | None = connection
+        """None while the client is disconnected."""
+        self.answers: deque[KeptReply] = deque()
+        """Replies to send when the client reconnects."""
+
+
+class ReturningClients:
+    """All clients with an identity, connected or not. ``after`` schedules a delayed call.
+    ``have_open`` returns the clients with open requests."""
+
+    def __init__(
+        self,
+        after: Callable[[float, Callable[[], None]], None],
+        have_open: Callable[[], Iterable[ClientId]],
+        on_reply_queued: Callable[[ClientConnection], None],
+    ) -> None:
+        """``on_reply_queued`` is called with each connection that has a new reply to flush."""
+        self._after = after
+        self._have_open = have_open
+        self._on_reply_queued = on_reply_queued
+        self._identities: dict[ClientConnection, Identity] = {}
+        """Identities of all open connections that have one."""
+        self._connections_by_identity: dict[Identity, list[ClientConnection]] = {}
+        """Open connections by identity."""
+        self._clients: dict[Identity, Client] = {}
+        """Clients that will get their replies even if they disconnect first."""
+        self._by_id: dict[ClientId, Client] = {}
+        """The same clients by their id in the core."""
+        self._disconnected: dict[ClientId, Client] = {}
+        self._kept = self._kept_bytes = 0
+        """Number and total size of the kept replies."""
+        self._is_check_scheduled = False
+        self.lost = 0
+        """Number of replies that could not be delivered to any client."""
+
+    # --- connections ------------------------------------------------------------------------------
+
+    def add_connection(self, connection: ClientConnection, identity: bytes) -> None:
+        """Register a connection. Its client has just sent an identity, and no request yet."""
+        key = connection.has_short_heads, identity
+        others = self._connections_by_identity.setdefault(key, [])
+        client = self._clients.get(key)
+        if not all(map(_has_hung_up, others)):
+            self._clients.pop(key, None)
+        elif client is not None:
+            connection.id, connection.is_known_to_core = client.id, True
+            client.connection = connection
+            self._disconnected.pop(client.id, None)
+            # Wait for the next turn, because the rest of the greeting has to be sent first.
+            self._after(0.0, lambda: self._send_kept(client))
+        else:
+            self._clients[key] = self._by_id[connection.id] = Client(key, connection)
+        others.append(connection)
+        self._identities[connection] = key
+
+    def remove_connection(self, connection: ClientConnection, resend_until: float) -> bool:
+        """Remove a connection that has ended. Return True if its client may reconnect, so that its
+        requests go on. Replies that were not sent completely are kept until then and sent again."""
+        key = self._identities.pop(connection, None)
+        if key is None:
+            return False
+        self._connections_by_identity[key].remove(connection)
+        if not self._connections_by_identity[key]:
+            del self._connections_by_identity[key]
+        client = self._by_id.get(connection.id)
+        if client is None:
+            return False
+        if client.connection is connection:
+            if self._clients.get(key) is not client:  # another client uses the same identity
+                self._forget(client)
+                return False
+            client.connection = None
+            self._disconnected[client.id] = client
+            self._schedule_check()
+        for envelope, body in connection.take_unsent():
+            self.queue_reply(connection, envelope, body, resend_until)
+        return True
+
+    # --- replies ----------------------------------------------------------------------------------
+
+    def queue_reply(
+        self,
+        connection: ClientConnection,
+        envelope: bytes,
+        body: bytes,
+        ends_at: float,
+    ) -> None:
+        """Send a reply if the request's connection has ended. It goes to the client's new
+        connection, or is kept until the client reconnects, at most until ``ends_at``."""
+        client = self._by_id.get(connection.id)
+        current = client.connection if client is not None else None
+        if client is None:
+            self.lost += 1
+        elif current is None or current.has_ended:
+            self._keep(client, envelope, body, ends_at)
+        else:
+            self._queue_now(current, envelope, body)
+
+    def _queue_now(self, connection: ClientConnection, envelope: bytes, body: bytes) -> None:
+        if not connection.queue_reply(envelope, body):
+            connection.queue_reply(envelope, reply_encoding.shorten(body))
+        self._on_reply_queued(connection)
+
+    def _keep(self, client: Client, envelope: bytes, body: bytes, ends_at: float) -> None:
+        if self._kept >= AWAY_ANSWERS_MAX or ends_at <= monotonic():
+            self.lost += 1
+            return
+        if self._kept_bytes >= AWAY_BYTES_MAX and len(body) > SMALL_ANSWER_BYTES:
+            body = reply_encoding.shorten(body)
+        client.answers.append((ends_at, envelope, body))
+        self._kept += 1
+        self._kept_bytes += len(body)
+
+    def _take(self, client: Client) -> KeptReply:
+        kept = client.answers.popleft()
+        self._kept -= 1
+        self._kept_bytes -= len(kept[2])
+        return kept
+
+    def _send_kept(self, client: Client) -> None:
+        """Send the kept replies to a client that has reconnected."""
+        now = monotonic()
+        while client.answers and client.connection is not None and not client.connection.has_ended:
+            ends_at, envelope, body = self._take(client)
+            if ends_at <= now:
+                self.lost += 1
+            else:
+                self._queue_now(client.connection, envelope, body)
+
+    # --- clients that do not reconnect ------------------------------------------------------------
+
+    def _schedule_check(self) -> None:
+        if not self._is_check_scheduled:
+            self._is_check_scheduled = True
+            self._after(CHECK_INTERVAL_S, self._check_disconnected)
+
+    def _check_disconnected(self) -> None:
+        """Drop expired replies, and forget disconnected clients without replies or open
+        requests."""
+        self._is_check_scheduled = False
+        now, have_open = monotonic(), set(self._have_open())
+        for client in list(self._disconnected.values()):
+            for _ in range(len(client.answers)):
+                kept = self._take(client)
+                if kept[0] <= now:
+                    self.lost += 1
+                else:
+                    self._keep(client, kept[1], kept[2], kept[0])
+            if not client.answers and client.id not in have_open:
+                self._forget(client)
+        if self._disconnected:
+            self._schedule_check()
+
+    def _forget(self, client: Client) -> None:
+        """Treat the client from now on like one without an identity."""
+        del self._by_id[client.id]
+        if self._clients.get(client.key) is client:
+            del self._clients[client.key]
+        self._disconnected.pop(client.id, None)
+        while client.answers:
+            self._take(client)
+            self.lost += 1
+
+
+def kept_until(limits: Limits, arrived_at: float, timeout_s: float | None) -> float:
+    """Return when the time of a request ends that arrived then and asked for ``timeout_s``."""
+    wanted_s = limits.deadline_s if timeout_s is None else timeout_s
+    return arrived_at + min(wanted_s, limits.deadline_max_s)
+
+
+def _has_hung_up(connection: ClientConnection) -> bool:
+    """Return True if the client has closed the connection, even if some of its data is still
+    unread."""
+    if connection.has_ended:
+        return True
+    poll = select.poll()
+    poll.register(connection, _HUNG_UP)
+    return bool(poll.poll(0))

@@ -1,0 +1,1 @@
+"""The balancer's connections to workers."""

@@ -1,0 +1,136 @@
+"""Connect to a worker with CURVE, and end the link without a lost request if its key is removed."""
+
+from collections.abc import Sequence
+from time import monotonic
+
+import zmq
+
+from balancer.core.events import Event, Forward, WorkerId
+from balancer.core.limits import Limits
+from balancer.net.keys.key_file import KeyFileError, read_secrets
+from balancer.net.zmq_socket import Part
+from balancer.server.links.worker_link import Link
+from balancer.wire.encoding import Blob
+from balancer.wire.worker_supervision import KEY_REMOVED_REPLY
+from balancer.wire.zmtp.curve_handshake import WRONG_KEY
+from balancer.wire.zmtp.worker_handshake import Capabilities
+
+KEY_CHECK_S = 0.25
+KEY_REMOVED = "the key of its connection was removed from the key file"
+NO_HANDSHAKE = (
+    "it does not complete the handshake: it is starting, stopping or busy with an earlier request"
+)
+
+
+class KeySettings:
+    """What all links with a key share. A reload replaces the limits."""
+
+    def __init__(self, path: str, limits: Limits) -> None:
+        self.limits = limits
+        self.problem = ""
+        """Why the key file has never been read."""
+        self._path = path
+        self._secrets: tuple[bytes, ...] = ()
+        self._read_again_at = 0.0
+
+    def read_secrets(self) -> tuple[bytes, ...]:
+        """Return the secrets that the file has now, or had last. The balancer must be able to
+        restart while the file is missing, so there may be none."""
+        self._read_again_at = monotonic() + KEY_CHECK_S
+        try:
+            self._secrets = read_secrets(self._path)
+        except KeyFileError as error:
+            self.problem = str(error)
+        return self._secrets
+
+    def has(self, secret: bytes) -> bool:
+        """Return True if the file had this secret a moment ago."""
+        is_recent = monotonic() < self._read_again_at
+        return secret in (self._secrets if is_recent else self.read_secrets())
+
+
+class KeyedLink(Link):
+    """A link with one secret. Its tasks tell the worker's supervisor when the worker hangs."""
+
+    def __init__(
+        self,
+        context: zmq.Context[zmq.Socket[bytes]],
+        worker: WorkerId,
+        endpoint: str,
+        settings: KeySettings,
+        secret: bytes,
+        *,
+        must_ping: bool,
+        beside_older: bool,
+        max_body_bytes: int,
+        capabilities: Capabilities,
+    ) -> None:
+        self.is_accepted = False
+        """The handshake has succeeded."""
+        self._settings = settings
+        self._secret = secret
+        super().__init__(
+            context,
+            worker,
+            endpoint,
+            is_ours=False,
+            must_ping=must_ping,
+            beside_older=beside_older,
+            max_body_bytes=max_body_bytes,
+            capabilities=capabilities,
+            secret=secret,
+        )
+
+    def send_request(
+        self, name: str, attempt: Forward, payload: Blob, route: str | None = None
+    ) -> bool:
+        self._check_key()
+        return super().send_request(name, self._limited(attempt), payload, route)
+
+    def send_batch(
+        self,
+        names: Sequence[str],
+        attempts: Sequence[Forward],
+        payloads: Sequence[Blob],
+        routes: Sequence[str | None] = (),
+    ) -> bool:
+        self._check_key()
+        return super().send_batch(names, [*map(self._limited, attempts)], payloads, routes)
+
+    def ask_next(self, name: str, attempt: Forward) -> bool:
+        return super().ask_next(name, self._limited(attempt))
+
+    def _limited(self, one: Forward) -> Forward:
+        """Return the attempt with the time after which a local worker would be killed. With
+        overtime, that is the time until the request's deadline."""
+        limits = self._settings.limits
+        if limits.overtime:
+            return one
+        left_s = max(0.0, one.expires_at - monotonic()) + limits.hang_kill_after_s
+        return Forward(
+            one.worker,
+            one.request,
+            one.attempt,
+            min(one.remaining_s, left_s),
+            one.expires_at,
+            one.wants_time,
+            one.declined,
+        )
+
+    def _check_key(self) -> None:
+        if not self._settings.has(self._secret):
+            self._lose(KEY_REMOVED)
+
+    def _to_event(self, frames: Sequence[Part]) -> Event | None:
+        if frames != KEY_REMOVED_REPLY:
+            return super()._to_event(frames)
+        self._on_sent(False, 0)
+        self._lose(KEY_REMOVED)
+        return None
+
+    def _on_monitor_event(self, event: int) -> None:
+        self.is_accepted = self.is_accepted or event == zmq.EVENT_HANDSHAKE_SUCCEEDED
+        if self.is_accepted or event == zmq.EVENT_CONNECT_RETRIED:
+            super()._on_monitor_event(event)
+        else:
+            self._lose(WRONG_KEY if event == zmq.EVENT_HANDSHAKE_FAILED_AUTH else NO_HANDSHAKE)

@@ -1,0 +1,200 @@
+"""Connect to workers that the launcher does not start, and reconnect whenever a link ends."""
+
+import math
+import random
+import selectors
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
+from time import monotonic
+
+from balancer.core.events import Event, WorkerId, WorkerLost
+from balancer.core.limits import Limits
+from balancer.server.links.host_names import HostNames
+from balancer.server.links.keyed_link import KeySettings
+from balancer.server.links.worker_diagnosis import Diagnosis
+from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
+
+REDIAL_FIRST_S = 0.05
+REDIAL_MAX_S = 5.0
+REDIAL_WITH_KEY_MAX_S = 1.25
+LOG_INTERVAL_S = 60.0
+UNRESOLVED = "its host name cannot be resolved: check the name and the name server"
+_FAILURES_COUNTED_MAX = 16
+
+
+@dataclass(slots=True)
+class Endpoint:
+    slot: str
+    address: str
+    probe: bool
+    follows_another: bool
+    """The slot had another address before."""
+    failures: int = 0
+    worker: WorkerId | None = None
+    """The worker id of the latest link."""
+    diagnosis: Diagnosis | None = None
+    """The latest examination of the address. One precedes each link."""
+    problem: str = ""
+    """Why the latest connection failed or ended; empty once the worker is ready."""
+    logged_at: dict[str, float] = field(default_factory=dict)
+    """When each problem since the worker was last ready was logged."""
+    numeric_address: str = ""
+    """The address of the latest connection, without a host name."""
+    failed_diagnoses: int = 0
+    """Chooses among the addresses of a host name."""
+    capabilities: Capabilities = CURRENT
+    untried_secrets: list[bytes] = field(default_factory=list)
+
+
+class Endpoints:
+    """The configured worker addresses. ``dial`` opens a link, and ``is_linked`` returns True if an
+    address has one. ``emit`` gets a WorkerLost for each diagnosis that finds no usable worker."""
+
+    def __init__(
+        self,
+        dial: Callable[[WorkerId, Endpoint, bytes | None], None],
+        is_linked: Callable[[str], bool],
+        selector: selectors.BaseSelector,
+        emit: Callable[[Event], None],
+        after: Callable[[float, Callable[[], None]], None],
+    ) -> None:
+        self._dial = dial
+        self._is_linked = is_linked
+        self._selector = selector
+        self._emit = emit
+        self._after = after
+        self._endpoints: dict[str, Endpoint] = {}
+        self._dials = count(1)
+        self._host_names = HostNames(after)
+        self.key: KeySettings | None = None
+
+    def configure(self, key_path: str | None, limits: Limits) -> None:
+        """Use CURVE for all tcp addresses if there is a key file. Call this before ``add``."""
+        if self.key is not None:
+            self.key.limits = limits
+        elif key_path is not None:
+            self.key = KeySettings(key_path, limits)
+
+    def add(self, slot: str, address: str, probe: bool) -> None:
+        """Keep a link to this address. If the slot had another address, the old link stays until
+        the new one is ready."""
+        older = self._endpoints.get(slot)
+        if older is not None and older.address == address:
+            older.probe = probe
+            return
+        if older is not None:
+            self.remove(slot)
+        endpoint = Endpoint(slot, address, probe, follows_another=older is not None)
+        self._endpoints[slot] = endpoint
+        self._redial(endpoint)
+
+    def remove(self, slot: str) -> None:
+        """Stop reconnecting. The current link stays until the core has released it."""
+        diagnosis = self._endpoints.pop(slot).diagnosis
+        if diagnosis is not None:
+            diagnosis.close()
+
+    def clear(self) -> None:
+        for slot in list(self._endpoints):
+            self.remove(slot)
+
+    def problems(self) -> dict[str, str]:
+        """Return by slot why its worker cannot be used, where that is known."""
+        return {slot: one.problem for slot, one in self._endpoints.items() if one.problem}
+
+    def record_problem(self, loss: WorkerLost) -> bool:
+        """Keep the cause of the loss. Return True if it differs from the slot's previous one, and
+        was not logged within the last minute of this outage."""
+        endpoint = self._endpoints.get(loss.worker.slot)
+        if endpoint is None or endpoint.worker != loss.worker or endpoint.problem == loss.cause:
+            return False
+        if loss.undelivered and endpoint.problem:
+            return False  # a task that was not sent reports the same loss a second time
+        endpoint.problem = loss.cause
+        if monotonic() < endpoint.logged_at.get(loss.cause, -math.inf) + LOG_INTERVAL_S:
+            return False
+        endpoint.logged_at[loss.cause] = monotonic()
+        return True
+
+    def on_ready(self, worker: WorkerId) -> None:
+        if worker.slot in self._endpoints:
+            self._endpoints[worker.slot].failures = 0
+            self._endpoints[worker.slot].problem = ""
+            self._endpoints[worker.slot].logged_at.clear()
+
+    def try_next_secret(self, worker: WorkerId) -> bool:
+        """Open another link after a failed handshake. Return False if no secret is left."""
+        endpoint = self._endpoints.get(worker.slot)
+        if endpoint is None or endpoint.worker != worker or not endpoint.untried_secrets:
+            return False
+        self._dial_with_secret(endpoint)
+        return True
+
+    def on_link_closed(self, worker: WorkerId) -> None:
+        """Schedule a reconnect if the closed link belongs to a configured address."""
+        endpoint = self._endpoints.get(worker.slot)
+        if endpoint is not None and endpoint.worker == worker:
+            longest_s = REDIAL_MAX_S if self.key is None else REDIAL_WITH_KEY_MAX_S
+            pause_s = min(longest_s, REDIAL_FIRST_S * 2**endpoint.failures)
+            endpoint.failures = min(endpoint.failures + 1, _FAILURES_COUNTED_MAX)
+            self._after(pause_s * random.uniform(0.8, 1.2), lambda: self._redial(endpoint))
+
+    def _redial(self, endpoint: Endpoint) -> None:
+        if self._is_wanted(endpoint):
+            self._host_names.resolve(endpoint.address, partial(self._diagnose, endpoint))
+
+    def _is_wanted(self, endpoint: Endpoint) -> bool:
+        """Return False if the slot was removed or has a new address."""
+        return self._endpoints.get(endpoint.slot) is endpoint
+
+    def _diagnose(self, endpoint: Endpoint, addresses: list[str]) -> None:
+        if not self._is_wanted(endpoint):
+            return
+        if not addresses:
+            self._fail(endpoint, UNRESOLVED)
+            return
+        endpoint.numeric_address = addresses[endpoint.failed_diagnoses % len(addresses)]
+        if self._is_linked(endpoint.numeric_address):
+            # The address is still linked under another slot that is being removed. Two links to one
+            # worker could give it two requests at once, so try again later.
+            self._after(REDIAL_FIRST_S, lambda: self._redial(endpoint))
+            return
+        key = self.key if endpoint.address.startswith("tcp://") else None
+        on_result = partial(self._on_diagnosis, endpoint, key)
+        endpoint.diagnosis = Diagnosis(self._selector, self._after, on_result, key is not None)
+        endpoint.diagnosis.start(endpoint.numeric_address)
+
+    def _on_diagnosis(
+        self, endpoint: Endpoint, key: KeySettings | None, result: Capabilities | str
+    ) -> None:
+        if self._is_linked(endpoint.numeric_address):
+            self._redial(endpoint)  # another slot has connected in the meantime
+            return
+        if isinstance(result, str):
+            endpoint.failed_diagnoses += 1
+            self._fail(endpoint, result)
+            return
+        endpoint.capabilities = result
+        if key is None:
+            self._dial(self._new_worker(endpoint), endpoint, None)
+        elif secrets := key.read_secrets():
+            endpoint.untried_secrets = [*secrets]
+            self._dial_with_secret(endpoint)
+        else:
+            self._fail(endpoint, key.problem)
+
+    def _dial_with_secret(self, endpoint: Endpoint) -> None:
+        # The last secret comes first, because a link with it outlasts the change of the key.
+        self._dial(self._new_worker(endpoint), endpoint, endpoint.untried_secrets.pop())
+
+    def _fail(self, endpoint: Endpoint, cause: str) -> None:
+        worker = self._new_worker(endpoint)
+        self._emit(WorkerLost(worker, cause))
+        self.on_link_closed(worker)
+
+    def _new_worker(self, endpoint: Endpoint) -> WorkerId:
+        # Numbers are shared by all slots. A slot that is removed and added again thus gets new ids.
+        endpoint.worker = WorkerId(endpoint.slot, next(self._dials))
+        return endpoint.worker

@@ -1,0 +1,163 @@
+"""Connect to one of our own workers: a Unix stream beside its ZeroMQ connection.
+
+The stream carries every message below LARGE_BYTES and its reply. It costs less than ZeroMQ, and
+tells whether a worker that died had read its request.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+import zmq
+
+from balancer.core.events import Event, Forward, Outcome, ReplyArrived, WorkerId, WorkerReply
+from balancer.net.unix_stream import Stream, connect
+from balancer.net.zmq_socket import has_message
+from balancer.server.links.worker_link import Link
+from balancer.wire.binary_task import KEEPS_EMPTY, pack_message
+from balancer.wire.encoding import LARGE_BYTES, Blob
+from balancer.wire.stream_frames import frame_of
+
+STREAMED_BYTES_MAX = LARGE_BYTES - 4096
+"""A payload below this size fits into a message on the stream, together with its header."""
+# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_ANSWER = Outcome.ANSWER
+
+
+class StreamLink(Link):
+    """A connection to one of our own workers. If its stream closes, no further task is sent."""
+
+    def __init__(
+        self,
+        context: zmq.Context[zmq.Socket[bytes]],
+        worker: WorkerId,
+        endpoint: str,
+        stream_path: str,
+        *,
+        must_ping: bool,
+        beside_older: bool = False,
+        max_body_bytes: int,
+    ) -> None:
+        """Start to connect. Raise OSError if the worker does not listen at ``stream_path``, and
+        ZMQError if no descriptors are left for the sockets."""
+        stream = connect(stream_path, max_body_bytes)
+        try:
+            super().__init__(
+                context,
+                worker,
+                endpoint,
+                is_ours=True,
+                must_ping=must_ping,
+                beside_older=beside_older,
+                max_body_bytes=max_body_bytes,
+            )
+        except BaseException:
+            stream.close()
+            raise
+        self._stream: Stream | None = stream
+        """None after it has closed while a reply was expected on the ZeroMQ socket."""
+        self._is_streaming = False
+        """The last task was sent over the stream, which also carries its reply."""
+
+    def filenos(self) -> list[int]:
+        descriptors = super().filenos()
+        return descriptors if self._stream is None else [*descriptors, self._stream.fileno()]
+
+    # --- tasks ------------------------------------------------------------------------------------
+
+    def streams(self, size_bytes: int) -> bool:
+        """Return True if such a payload goes over the stream, which reports a failed delivery."""
+        return self._stream is not None and size_bytes < STREAMED_BYTES_MAX
+
+    def send_request(
+        self, name: str, attempt: Forward, payload: Blob, route: str | None = None
+    ) -> bool:
+        stream = self._stream
+        if (
+            stream is None
+            or route is not None
+            or attempt.declined
+            or type(payload) is not bytes
+            or len(payload) >= STREAMED_BYTES_MAX
+            or self._expected_replies
+            or self._loss_cause is not None
+        ):
+            return super().send_request(name, attempt, payload, route)
+        self._is_streaming = True
+        message = pack_message(
+            name,
+            attempt.attempt,
+            attempt.remaining_s,
+            attempt.expires_at,
+            int(attempt.wants_time) | KEEPS_EMPTY if self.keeps_empty else attempt.wants_time,
+            payload,
+        )
+        is_sent = stream.offer_message(message)
+        # An inlined ``_on_sent``: this runs for every request.
+        self._expected_replies, self._was_undelivered = int(is_sent), not is_sent
+        return is_sent
+
+    def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
+        if not self._may_send():
+            return False
+        stream = self._stream
+        self._is_streaming = stream is not None and sum(map(len, frames)) < LARGE_BYTES
+        if stream is None or not self._is_streaming:
+            return super().send(frames, requests)
+        return self._on_sent(stream.offer(frames), requests)
+
+    # --- replies ----------------------------------------------------------------------------------
+
+    def read_reply(self) -> Event | None:
+        stream = self._stream
+        if stream is None or not self._expected_replies or not self._is_streaming:
+            event = super().read_reply()
+            if event is None or stream is None:
+                self._check_unused_stream()
+            return event
+        piece = stream.receive_piece()
+        frames: Sequence[bytes] | None = None
+        if piece is not None:
+            if self._expected_replies == 1 and not stream.has_begun and not self._is_pinging:
+                # The usual case: a successful reply, complete and in one frame.
+                value = frame_of(piece)
+                if value and len(value) <= self._max_body_bytes:
+                    self._expected_replies = 0
+                    return ReplyArrived(self.worker, WorkerReply(_ANSWER, 200, value))
+            frames = stream.assemble(piece)
+        if frames is not None:
+            return self._to_event(frames)
+        has_message(self._socket)  # else its descriptor stays readable after the handshake
+        if stream.has_ended:
+            self._lose_stream(stream)
+        return None
+
+    def _check_unused_stream(self) -> None:
+        """Read a stream on which no reply is expected, so that it does not wake the loop again and
+        again."""
+        stream = self._stream
+        if stream is None:
+            if not self._expected_replies:
+                self._lose("its connection closed")
+        elif stream.receive() is not None:
+            self._lose("it sent a reply without a request")
+        elif stream.has_ended and not self._expected_replies:
+            self._lose_stream(stream)
+
+    def _lose_stream(self, stream: Stream) -> None:
+        self._lose("its connection closed")
+        # Data that the worker never read was certainly not processed. Only a stream reports this.
+        self._was_undelivered = self._was_undelivered or stream.was_unread
+
+    def take_closed_stream(self) -> Stream | None:
+        """Return a stream that closed while a reply is still expected on the ZeroMQ socket, else
+        None. The caller must unregister and close it."""
+        stream = self._stream
+        if stream is None or not stream.has_ended or self._loss_cause is not None:
+            return None
+        self._stream = None
+        return stream
+
+    def close(self) -> None:
+        super().close()
+        if self._stream is not None:
+            self._stream.close()

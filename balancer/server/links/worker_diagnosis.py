@@ -1,0 +1,153 @@
+"""Diagnose a worker's address over a short connection of its own, without blocking.
+
+The result says how to configure the link to the worker, or why there can be none.
+"""
+
+import errno
+import os
+import selectors
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from balancer.wire.encoding import WireError
+from balancer.wire.zmtp.worker_handshake import TIMEOUT_S, Capabilities, Step, examine
+
+NO_LISTENER = "no process listens at its address"
+_NOT_ACCEPTED = "it accepts no connection: it is frozen or cannot be reached"
+_CONNECT_ERRORS: dict[int | None, str] = {
+    errno.ECONNREFUSED: NO_LISTENER,
+    errno.ENOENT: NO_LISTENER,
+    errno.EAGAIN: _NOT_ACCEPTED,
+    errno.EACCES: "permission denied: let the cluster's user write to its socket",
+    errno.EMFILE: "the balancer has no file descriptor left: raise `ulimit -n`",
+}
+
+
+class Diagnosis:
+    """One examination of an address. Unless it is closed before, it calls ``on_result`` once: with
+    the worker's capabilities, or with the reason why the worker cannot be used."""
+
+    def __init__(
+        self,
+        selector: selectors.BaseSelector,
+        after: Callable[[float, Callable[[], None]], None],
+        on_result: Callable[[Capabilities | str], None],
+        has_key: bool = False,
+    ) -> None:
+        self._selector = selector
+        self._after = after
+        self._on_result = on_result
+        self._handshake = examine(has_key)
+        self._socket: socket.socket | None = None
+        self._step: Step | None = None
+        """What the handshake waits for; None until the socket is connected."""
+        self._received = b""
+
+    def start(self, address: str) -> None:
+        """Start to connect. If that fails at once, ``on_result`` is called before this returns."""
+        try:
+            self._socket = _connect(address)
+        except OSError as error:
+            self._finish(_describe(error))
+            return
+        self._selector.register(self._socket, selectors.EVENT_WRITE, self._on_ready)
+        self._after(TIMEOUT_S, partial(self._on_timeout, None))
+
+    def close(self) -> None:
+        if self._socket is not None:
+            self._selector.unregister(self._socket)
+            self._socket.close()
+            self._socket = None
+
+    def _on_ready(self) -> None:
+        if self._socket is None:
+            return
+        if self._step is None:
+            self._begin_if_connected(self._socket)
+        else:
+            self._read(self._socket, self._step)
+
+    def _begin_if_connected(self, connection: socket.socket) -> None:
+        if number := connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self._finish(_describe(OSError(number, os.strerror(number))))
+            return
+        try:
+            connection.getpeername()
+        except OSError:
+            return
+        self._selector.modify(connection, selectors.EVENT_READ, self._on_ready)
+        self._advance(connection, partial(next, self._handshake))
+
+    def _read(self, connection: socket.socket, step: Step) -> None:
+        try:
+            data = connection.recv(step.read_bytes - len(self._received))
+        except BlockingIOError:
+            return
+        except OSError:
+            data = b""
+        self._received += data
+        if not data:
+            self._advance(connection, lambda: self._handshake.throw(EOFError()))
+        elif len(self._received) == step.read_bytes:
+            received, self._received = self._received, b""
+            self._advance(connection, lambda: self._handshake.send(received))
+
+    def _on_timeout(self, step: Step | None) -> None:
+        self._on_ready()  # the balancer itself may have been the slow one
+        if self._socket is None or self._step is not step:
+            return
+        if step is None:
+            self._finish(_NOT_ACCEPTED)
+        else:
+            self._advance(self._socket, lambda: self._handshake.throw(TimeoutError()))
+
+    def _advance(self, connection: socket.socket, resume: Callable[[], Step]) -> None:
+        """Run the handshake until it has a result or needs more bytes."""
+        try:
+            step = self._step = resume()
+        except StopIteration as end:
+            self._finish(end.value)
+            return
+        except WireError as error:
+            self._finish(str(error))
+            return
+        # These few bytes fit into the socket's buffer. The next read reports a closed connection.
+        with suppress(OSError):
+            connection.send(step.to_send)
+        if step.read_bytes:
+            self._after(step.timeout_s, partial(self._on_timeout, step))
+        else:
+            self._advance(connection, lambda: self._handshake.send(b""))
+
+    def _finish(self, result: Capabilities | str) -> None:
+        self.close()
+        self._on_result(result)
+
+
+def _connect(address: str) -> socket.socket:
+    """Return a socket that has started to connect to a ZeroMQ address."""
+    scheme, _, place = address.partition("://")
+    target: str | tuple[str, int]
+    if scheme == "ipc":
+        family, target = socket.AF_UNIX, "\0" + place[1:] if place.startswith("@") else place
+    else:
+        host, _, port = place.rpartition(":")
+        family = socket.AF_INET6 if host.startswith("[") else socket.AF_INET
+        target = host.strip("[]"), int(port)
+    connection = socket.socket(family)
+    try:
+        connection.setblocking(False)
+        if scheme == "tcp":
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.connect(target)
+    except OSError as error:
+        if error.errno != errno.EINPROGRESS:
+            connection.close()
+            raise
+    return connection
+
+
+def _describe(error: OSError) -> str:
+    return _CONNECT_ERRORS.get(error.errno, f"the connection failed: {error.strerror or error}")

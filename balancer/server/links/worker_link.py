@@ -1,0 +1,291 @@
+"""Connect to one worker process: a strict REQ socket, with a monitor that reports its death.
+
+``stream_link`` adds a Unix stream for our own workers, which carries all tasks except large ones.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from operator import attrgetter
+from typing import Any
+
+import zmq
+
+from balancer.core.events import (
+    END_STATUS,
+    PIECE_STATUS,
+    BatchReplied,
+    Event,
+    Forward,
+    PieceArrived,
+    ReplyArrived,
+    WorkerConnected,
+    WorkerId,
+    WorkerLost,
+    WorkerReady,
+)
+from balancer.net.keys.silence import CHECK_INTERVAL_S, Silence
+from balancer.net.zmq_socket import Part, ZmqSocket, has_message
+from balancer.server.links import worker_socket
+from balancer.wire import worker_messages
+from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
+from balancer.wire.encoding import Blob
+from balancer.wire.task_timeouts import TaskTimeouts, read_task_timeouts
+from balancer.wire.worker_reply import (
+    decode_batch_reply,
+    decode_pong,
+    decode_took_s,
+    decode_worker_reply,
+    is_marked_as_last,
+)
+from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
+
+_NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
+_DECLINED = attrgetter("declined")
+
+ASKED_FOR_REPLACEMENT = "its handler asked to be replaced"
+SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
+_EXTRA_FRAMES = 2
+"""A header, and one frame more to detect a message with too many."""
+
+
+class Link:
+    """A connection to one worker process. It is used once: after WorkerLost, close it and open
+    another."""
+
+    def __init__(
+        self,
+        context: zmq.Context[zmq.Socket[bytes]],
+        worker: WorkerId,
+        endpoint: str,
+        *,
+        is_ours: bool,
+        must_ping: bool,
+        beside_older: bool = False,
+        max_body_bytes: int,
+        capabilities: Capabilities = CURRENT,
+        secret: bytes | None = None,
+    ) -> None:
+        """Start to connect. Raise ZMQError if no descriptors are left for the sockets. A worker
+        that ``is_ours`` runs our runtime on this machine: it shares our clock, and its replies are
+        valid msgpack."""
+        self.worker = worker
+        self.address = self.numeric_address = endpoint
+        """If the address was configured with a host name, ``Links`` puts that into the first."""
+        self.keeps_empty = False
+        """True if None and empty texts are results in the worker's pool."""
+        self._is_ours = is_ours
+        self._must_ping = must_ping
+        self._beside_older = beside_older
+        self._max_body_bytes = max_body_bytes
+        self._is_new = False
+        """The handshake has succeeded, but WorkerConnected was not emitted yet."""
+        self._is_pinging = False
+        self.task_timeouts: TaskTimeouts | None = None
+        """None until the worker has answered the ping."""
+        self._expected_replies = 0
+        """Number of requests that the worker has not answered yet. It is above 1 only for a
+        batch."""
+        self._loss_cause: str | None = None
+        """Why the link is lost, or None."""
+        self._was_undelivered = False
+        """The last task was certainly not delivered."""
+        self._exit_cause: str | None = None
+        """How the worker's process ended, once the launcher has reported it."""
+        self.counts_bytes = worker_socket.counts_bytes(endpoint, capabilities)
+        """True if ``watch_silence`` detects a lost host."""
+        self._silence: Silence | None = None
+        self._socket, self._monitor = worker_socket.connect(
+            context, endpoint, capabilities, max_body_bytes, secret
+        )
+        self._messages = ZmqSocket(self._socket)
+
+    @property
+    def loss_cause(self) -> str | None:
+        """Why the link is lost, or None."""
+        return self._loss_cause
+
+    def filenos(self) -> list[int]:
+        """Return the monitor's descriptor first, then those that replies arrive on."""
+        return [self._monitor.fileno(), int(self._socket.fileno())]
+
+    def send_request(
+        self, name: str, attempt: Forward, payload: Blob, route: str | None = None
+    ) -> bool:
+        """Send a request, which the worker knows by ``name``. Return as ``send`` does."""
+        return self.send(
+            worker_messages.encode_task(
+                name,
+                attempt.attempt,
+                attempt.remaining_s,
+                attempt.expires_at if self._is_ours else None,
+                payload,
+                attempt.wants_time,
+                route,
+                attempt.declined,
+                self.keeps_empty,
+            )
+        )
+
+    def send_batch(
+        self,
+        names: Sequence[str],
+        attempts: Sequence[Forward],
+        payloads: Sequence[Blob],
+        routes: Sequence[str | None] = (),
+    ) -> bool:
+        """Send several requests in one message. ``routes`` is empty if none has a route. Return as
+        ``send`` does."""
+        has_declined = any(map(_DECLINED, attempts))
+        if self._is_ours and not routes and not has_declined:
+            # The usual case, without Python code for each request.
+            flags = KEEPS_EMPTY * self.keeps_empty
+            frames = [pack_tasks(names, map(_NUMBERS, attempts), flags), *payloads]
+        else:
+            headers = [
+                (name, one.attempt, one.remaining_s, one.expires_at if self._is_ours else None)
+                for name, one in zip(names, attempts, strict=True)
+            ]
+            declined = [*map(_DECLINED, attempts)] if has_declined else []
+            frames = worker_messages.encode_batch(
+                headers, payloads, routes, declined, self.keeps_empty
+            )
+        return self.send(frames, len(payloads))
+
+    def ask_next(self, name: str, attempt: Forward) -> bool:
+        """Ask for the next piece of the worker's stream. Return as ``send`` does."""
+        expires_at = attempt.expires_at if self._is_ours else None
+        return self.send(worker_messages.encode_next(name, attempt.remaining_s, expires_at))
+
+    def close_stream(self) -> bool:
+        """Ask the worker to end its stream. Return as ``send`` does."""
+        return self.send(worker_messages.CLOSE_MESSAGE)
+
+    def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
+        """Send a message with this number of requests. Return False if it was certainly not
+        delivered. The worker may have died since the last ``watch``; only ``read`` reports that.
+
+        Sending does not lose the wake-up for the reply: libzmq checks for input when a send begins,
+        and the reply cannot arrive before the last frame was sent.
+        """
+        if not self._may_send():
+            return False
+        try:
+            self._messages.send(frames[:-1], frames[-1])
+        except zmq.ZMQError:
+            return self._on_sent(False, requests)  # EAGAIN: no connection
+        return self._on_sent(True, requests)
+
+    def _may_send(self) -> bool:
+        """Return True if the worker is connected and has answered everything."""
+        if self._expected_replies:
+            return False
+        self._was_undelivered = self._loss_cause is not None
+        return not self._was_undelivered
+
+    def _on_sent(self, is_sent: bool, requests: int) -> bool:
+        self._expected_replies = requests if is_sent else 0
+        self._was_undelivered = not is_sent
+        return is_sent
+
+    def read_reply(self) -> Event | None:
+        """Return the reply that has arrived, or None. After None, call ``read`` for other events. A
+        request has only one reply, so do not call this again after one."""
+        if not self._expected_replies:
+            has_message(self._socket)  # else its descriptor stays readable after the handshake
+            return None
+        frames = self._messages.receive(self._expected_replies + _EXTRA_FRAMES)
+        return self._to_event(frames) if frames is not None else None
+
+    def _to_event(self, frames: Sequence[Part]) -> Event | None:
+        """Return the event for a complete reply. Return None if it is an invalid one to a ping,
+        or leaves a batch unanswered. Both lose the worker."""
+        expected, self._expected_replies = self._expected_replies, 0
+        if is_marked_as_last(frames):
+            self._loss_cause = ASKED_FOR_REPLACEMENT  # its disconnect may have been seen first
+            if expected > 1 and len(frames) == 2:
+                return None
+        if self._is_pinging:
+            self._is_pinging = False
+            if len(frames[-1]):
+                self.task_timeouts = read_task_timeouts(frames[0]) if self._is_ours else {}
+                return WorkerReady(self.worker, decode_pong(frames))
+            self._lose("it sent an empty reply to the ping")
+            return None
+        if expected > 1:
+            replies, took_s = decode_batch_reply(
+                frames, expected, self._max_body_bytes, self._is_ours
+            )
+            return BatchReplied(self.worker, replies, took_s)
+        reply = decode_worker_reply(frames, self._max_body_bytes, self._is_ours)
+        if len(frames) == 1:
+            return ReplyArrived(self.worker, reply)
+        took_s = decode_took_s(frames)
+        if took_s is None and reply.status in (PIECE_STATUS, END_STATUS):
+            return PieceArrived(self.worker, reply)
+        return ReplyArrived(self.worker, reply, took_s)
+
+    def _lose(self, cause: str) -> None:
+        self._loss_cause = self._loss_cause or cause
+
+    def read(self) -> Iterator[Event]:
+        """Return all events since the last call. Replies are read before and after the monitor,
+        because a worker's last reply arrives just before the event that reports its death."""
+        yield from self._replies()
+        self.watch()
+        if self._exit_cause is not None:
+            self._lose(self._exit_cause)
+        if self._is_new:
+            self._is_new = False
+            is_remote = self.numeric_address.startswith("tcp://")
+            host = self.numeric_address.rpartition(":")[0] if is_remote else ""
+            yield WorkerConnected(self.worker, self._beside_older, host)
+            if not self._must_ping:
+                yield WorkerReady(self.worker)
+            else:
+                self._is_pinging = self.send(worker_messages.PING)
+                if not self._is_pinging:
+                    self._lose("its connection closed")
+        if self._loss_cause is not None:
+            yield from self._replies()
+            cause = self._loss_cause
+            yield WorkerLost(self.worker, cause, self._was_undelivered, is_silent=cause == SILENT)
+
+    def watch(self) -> None:
+        """Read the monitor, so that ``send`` knows if the worker has died. ``read`` returns the
+        events."""
+        for event, value in self._monitor.read():
+            if event == zmq.EVENT_CONNECTED and self.counts_bytes:
+                self._silence = Silence(value, worker_socket.SILENCE_MAX_S)
+            else:
+                self._on_monitor_event(event)
+
+    def watch_silence(
+        self, after: Callable[[float, Callable[[], None]], None], on_lost: Callable[["Link"], None]
+    ) -> None:
+        """Check the connection until the link ends. ``after`` schedules a delayed call."""
+        if self._socket.closed or self._loss_cause is not None:
+            return
+        if self._silence is not None and self._silence.check():
+            self._lose(SILENT)
+            on_lost(self)
+        else:
+            after(CHECK_INTERVAL_S, lambda: self.watch_silence(after, on_lost))
+
+    def _on_monitor_event(self, event: int) -> None:
+        if event in worker_socket.LOSS_CAUSES:
+            self._lose(worker_socket.LOSS_CAUSES[event])
+        else:
+            self._is_new = True
+
+    def record_exit(self, cause: str) -> None:
+        """Record that the worker's process has ended. No further reply will come, and the next
+        ``read`` reports the loss."""
+        self._exit_cause = cause
+
+    def close(self) -> None:
+        self._monitor.close()
+        self._socket.close(0)
+
+    def _replies(self) -> Iterator[Event]:
+        # POLLIN may be set without a message (zeromq/libzmq issue 4527), so try to receive one.
+        while (event := self.read_reply()) is not None:
+            yield event

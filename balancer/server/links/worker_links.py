@@ -1,0 +1,304 @@
+"""Open, poll and close the links to all workers, and send them their tasks."""
+
+import selectors
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import zmq
+
+from balancer.core.events import (
+    CloseStream,
+    Event,
+    Forward,
+    ForwardBatch,
+    Released,
+    WorkerId,
+    WorkerLost,
+)
+from balancer.server.links.keyed_link import KEY_REMOVED, KeyedLink
+from balancer.server.links.static_workers import Endpoint, Endpoints
+from balancer.server.links.stream_link import StreamLink
+from balancer.server.links.worker_link import ASKED_FOR_REPLACEMENT, Link
+from balancer.wire.encoding import Blob
+from balancer.wire.task_timeouts import TaskTimeouts
+from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
+
+NO_DESCRIPTORS_PAUSE_S = 0.5
+"""Shorter than ``revive_grace``, because descriptors may run out while all workers are being
+connected."""
+EXIT_GRACE_S = 0.05
+"""How long a worker's connection may stay open after its process exited, so that its last reply can
+be read. If it stays open longer, a child process of the worker still holds it."""
+
+
+class Links:
+    """All links to workers. Their descriptors are registered in ``selector``, with a callback as
+    each key's data. Events go to ``emit``; ``after`` schedules a delayed call."""
+
+    def __init__(
+        self,
+        context: zmq.Context[zmq.Socket[bytes]],
+        max_body_bytes: int,
+        selector: selectors.BaseSelector,
+        emit: Callable[[Event], None],
+        after: Callable[[float, Callable[[], None]], None],
+    ) -> None:
+        self.open: dict[WorkerId, Link] = {}
+        self.endpoints = Endpoints(self._dial_endpoint, self._is_linked, selector, emit, after)
+        self.task_timeouts: dict[str, TaskTimeouts] = {}
+        """By slot: the limits of its latest lost worker, if that had any."""
+        self._pools_keeping_empty: set[str] = set()
+        self._context = context
+        self._max_body_bytes = max_body_bytes
+        self._selector = selector
+        self._emit = emit
+        self._after = after
+        self._readable: list[Link] = []
+        """Links with a readable descriptor."""
+        self.needs_check: dict[Link, None] = {}
+        """Links that may have more events than a reply, which no descriptor will report. Used as an
+        ordered set."""
+
+    def keep_empty_in(self, pools: set[str]) -> None:
+        """Have the workers of these pools, and of no others, send None and empty texts as
+        results."""
+        self._pools_keeping_empty = pools
+        for link in self.open.values():
+            self._configure(link)
+
+    def _configure(self, link: Link) -> None:
+        link.keeps_empty = link.worker.slot.rpartition("-")[0] in self._pools_keeping_empty
+
+    # --- events -----------------------------------------------------------------------------------
+
+    def take_readable(self) -> list[Link]:
+        """Return the links with a readable descriptor, to ``read_reply`` from each."""
+        links = self._readable.copy()
+        self._readable.clear()
+        return links
+
+    def read_reply(self, link: Link) -> Event | None:
+        """Return the worker's reply. Other events are left to ``check_links``."""
+        if self.open.get(link.worker) is not link:  # closed since it became readable
+            return None
+        event = link.read_reply()
+        if event is None:
+            self.needs_check[link] = None
+        return event
+
+    def check_links(self) -> Iterator[Event]:
+        """Return everything but ordinary replies. A lost link is closed immediately before its own
+        WorkerLost is returned, not together with other lost links. Until then ``send`` refuses new
+        tasks for it, and its WorkerLost reports such a task as undelivered."""
+        needs_check, self.needs_check = self.needs_check, {}
+        for link in needs_check:
+            if self._is_open(link):
+                yield from self._check_link(link)
+
+    def _check_link(self, link: Link) -> Iterator[Event]:
+        for event in link.read():
+            if isinstance(event, WorkerLost):
+                self._keep_task_timeouts(link)
+                is_refused = isinstance(link, KeyedLink) and not link.is_accepted
+                has_successor = is_refused and self.endpoints.try_next_secret(link.worker)
+                self._close(link)
+                if has_successor:
+                    return
+            yield event
+            if not self._is_open(link):
+                return  # lost, or released because of this event
+        stream = link.take_closed_stream() if isinstance(link, StreamLink) else None
+        if stream is not None:
+            self._selector.unregister(stream)
+            stream.close()
+
+    def _keep_task_timeouts(self, link: Link) -> None:
+        if link.task_timeouts:
+            self.task_timeouts[link.worker.slot] = link.task_timeouts
+        elif link.task_timeouts is not None:
+            self.task_timeouts.pop(link.worker.slot, None)
+
+    def _is_open(self, link: Link) -> bool:
+        return self.open.get(link.worker) is link
+
+    # --- tasks ------------------------------------------------------------------------------------
+
+    def forward(self, action: Forward, name: str, payload: Blob, route: str | None) -> None:
+        """Send a request to its worker. ``name`` is its id for the worker."""
+        link = self.open.get(action.worker)
+        if link is None or not link.send_request(name, action, payload, route):
+            self._report_undelivered(action.worker, link)
+
+    def forward_batch(
+        self,
+        action: ForwardBatch,
+        names: Sequence[str],
+        payloads: Sequence[Blob],
+        routes: Sequence[str | None],
+    ) -> None:
+        """Send several requests to one worker in one message."""
+        link = self.open.get(action.worker)
+        if link is None or not link.send_batch(names, action.tries, payloads, routes):
+            self._report_undelivered(action.worker, link)
+
+    def ask_next(self, action: Forward, name: str) -> None:
+        """Ask the worker of a stream for its next piece."""
+        link = self.open.get(action.worker)
+        if link is None or not link.ask_next(name, action):
+            self._report_undelivered(action.worker, link)
+
+    def close_stream(self, action: CloseStream) -> None:
+        """Have a worker end its stream."""
+        link = self.open.get(action.worker)
+        if link is None or not link.close_stream():
+            self._report_undelivered(action.worker, link)
+
+    def _report_undelivered(self, worker: WorkerId, link: Link | None) -> None:
+        """Report that a task certainly did not reach the worker. ``link`` is None if there is no
+        link."""
+        cause = link.loss_cause if link is not None else None
+        if cause is None or cause not in (KEY_REMOVED, ASKED_FOR_REPLACEMENT):
+            cause = "it had already disconnected"
+        self._emit(WorkerLost(worker, cause, undelivered=True))
+        if link is not None:
+            self.needs_check[link] = None
+
+    def watch(self, worker: WorkerId, size_bytes: int) -> None:
+        """Look whether the worker has died, so that a task of this size counts as undelivered."""
+        link = self.open.get(worker)
+        if link is not None and not (isinstance(link, StreamLink) and link.streams(size_bytes)):
+            link.watch()
+
+    # --- opening ----------------------------------------------------------------------------------
+
+    def dial(
+        self,
+        worker: WorkerId,
+        address: str,
+        *,
+        stream_path: str = "",
+        is_ours: bool,
+        must_ping: bool,
+        beside_older: bool = False,
+        capabilities: Capabilities = CURRENT,
+    ) -> None:
+        """Open a link. WorkerConnected and WorkerReady follow, or WorkerLost. ``stream_path`` is
+        the path of the worker's Unix stream, or empty if it has none."""
+        self._open(
+            lambda: self._link_to(
+                worker, address, stream_path, is_ours, must_ping, beside_older, capabilities
+            ),
+            address,
+        )
+
+    def _open(self, new_link: Callable[[], Link], address: str) -> None:
+        try:
+            link = new_link()
+        except zmq.ZMQError:
+            # No descriptors are left. Try again later, because clients may disconnect.
+            self._after(NO_DESCRIPTORS_PAUSE_S, lambda: self._open(new_link, address))
+            return
+        link.address = address
+        self._configure(link)
+        self.open[link.worker] = link
+        monitor, *replies = link.filenos()
+        for descriptor in replies:
+            callback = partial(self._readable.append, link)
+            self._selector.register(descriptor, selectors.EVENT_READ, callback)
+        self._selector.register(monitor, selectors.EVENT_READ, lambda: self._on_monitor_event(link))
+        if link.counts_bytes:
+            link.watch_silence(self._after, self._on_monitor_event)
+        self.needs_check[link] = None
+
+    def _link_to(
+        self,
+        worker: WorkerId,
+        address: str,
+        stream_path: str,
+        is_ours: bool,
+        must_ping: bool,
+        beside_older: bool,
+        capabilities: Capabilities,
+    ) -> Link:
+        if stream_path:
+            # If the Unix stream fails, ZeroMQ's connection carries everything and shows the death.
+            with suppress(OSError):
+                return StreamLink(
+                    self._context,
+                    worker,
+                    address,
+                    stream_path,
+                    must_ping=must_ping,
+                    beside_older=beside_older,
+                    max_body_bytes=self._max_body_bytes,
+                )
+        return Link(
+            self._context,
+            worker,
+            address,
+            is_ours=is_ours,
+            must_ping=must_ping,
+            beside_older=beside_older,
+            max_body_bytes=self._max_body_bytes,
+            capabilities=capabilities,
+        )
+
+    def _on_monitor_event(self, link: Link) -> None:
+        """Read the monitor immediately, so that a dead worker gets no task in this turn."""
+        link.watch()
+        self.needs_check[link] = None
+
+    def _dial_endpoint(self, worker: WorkerId, endpoint: Endpoint, secret: bytes | None) -> None:
+        arguments = (self._context, worker, endpoint.numeric_address)
+        options: dict[str, Any] = {
+            "must_ping": endpoint.probe,
+            "beside_older": endpoint.follows_another,
+            "max_body_bytes": self._max_body_bytes,
+            "capabilities": endpoint.capabilities,
+        }
+        if secret is None:
+            self._open(partial(Link, *arguments, is_ours=False, **options), endpoint.address)
+        else:
+            assert self.endpoints.key is not None
+            self._open(
+                partial(KeyedLink, *arguments, self.endpoints.key, secret, **options),
+                endpoint.address,
+            )
+
+    def _is_linked(self, address: str) -> bool:
+        return any(link.numeric_address == address for link in self.open.values())
+
+    # --- closing ----------------------------------------------------------------------------------
+
+    def record_exit(self, worker: WorkerId, cause: str) -> None:
+        """Record that the worker's process exited. If its connection does not close soon, close the
+        link."""
+
+        def give_up() -> None:
+            link = self.open.get(worker)
+            if link is not None:
+                link.record_exit(cause)
+                self.needs_check[link] = None
+
+        self._after(EXIT_GRACE_S, give_up)
+
+    def release(self, action: Released) -> None:
+        """Close the link to a worker that the core no longer needs."""
+        link = self.open.get(action.worker)
+        if link is not None:
+            self._close(link)
+
+    def _close(self, link: Link) -> None:
+        del self.open[link.worker]
+        for descriptor in link.filenos():
+            self._selector.unregister(descriptor)
+        link.close()
+        self.endpoints.on_link_closed(link.worker)
+
+    def close(self) -> None:
+        """Close all links without waiting."""
+        self.endpoints.clear()
+        for link in list(self.open.values()):
+            self._close(link)

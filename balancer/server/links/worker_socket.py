@@ -1,0 +1,92 @@
+"""Open the REQ socket for one worker, and say what the events of its monitor mean.
+
+Each socket option has a measured reason. IMMEDIATE=0: with 1, libzmq drops replies that have
+arrived but were not read when the worker dies. RECONNECT_IVL is an hour, because a queued task must
+not reach the worker's successor. REQ_RELAXED is off, because a late reply would be taken for the
+reply to the next request. Heartbeats detect frozen processes and vanished hosts. Only a timeout
+detects a busy loop.
+"""
+
+import zmq
+
+from balancer.net.keys import silence
+from balancer.net.keys.curve import protect_client
+from balancer.net.zmq_socket import Monitor
+from balancer.server.links.worker_diagnosis import NO_LISTENER
+from balancer.wire import size_limits
+from balancer.wire.zmtp.worker_handshake import Capabilities
+
+HEARTBEAT_IVL_MS = 500
+HEARTBEAT_TIMEOUT_MS = 1500
+SILENCE_MAX_S = (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000
+HANDSHAKE_IVL_MS = 1000
+CURVE_HANDSHAKE_IVL_MS = 1500
+"""CURVE needs one more round trip. This is less than the time after which a worker logs a peer."""
+CONNECT_TIMEOUT_MS = 1500
+"""Without it, the kernel repeats a lost SYN with pauses of up to a minute."""
+_NEVER_RECONNECT_MS = 3_600_000
+
+LOSS_CAUSES: dict[int, str] = {
+    zmq.EVENT_DISCONNECTED: "its connection closed",
+    zmq.EVENT_CONNECT_RETRIED: NO_LISTENER,
+    zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "the handshake failed",
+    zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "it does not speak ZMTP",
+    zmq.EVENT_HANDSHAKE_FAILED_AUTH: "it refused the connection",
+}
+"""The monitor has one other event, which means that the worker can get tasks."""
+
+
+def counts_bytes(address: str, capabilities: Capabilities) -> bool:
+    """Return True if the link detects silence by the bytes of its connection. libzmq's own timeout
+    does not tell a lost host from a worker that has crashed."""
+    is_tcp = address.startswith("tcp://")
+    return is_tcp and capabilities.answers_heartbeats and silence.has_counters()
+
+
+def connect(
+    context: zmq.Context[zmq.Socket[bytes]],
+    address: str,
+    capabilities: Capabilities,
+    max_body_bytes: int,
+    secret: bytes | None = None,
+) -> tuple[zmq.Socket[bytes], Monitor]:
+    """Return a socket that has started to connect, and its monitor. Raise ZMQError if no
+    descriptors are left."""
+    request = context.socket(zmq.REQ)
+    _configure(request, capabilities, max_body_bytes)
+    if secret is not None:
+        _configure_for_network(request, secret)
+    usable = zmq.EVENT_HANDSHAKE_SUCCEEDED if capabilities.sends_ready else zmq.EVENT_CONNECTED
+    events = int(usable) | sum(LOSS_CAUSES)
+    if counts_bytes(address, capabilities):
+        request.heartbeat_timeout = silence.FRAME_TIMEOUT_MS
+        events |= int(zmq.EVENT_CONNECTED)  # it tells the link the descriptor to watch
+    try:
+        monitor = Monitor(context, request, events)
+    except zmq.ZMQError:
+        request.close(0)
+        raise
+    request.ipv6 = "[" in address  # by default, libzmq finds only IPv4 addresses
+    request.connect(address)
+    return request, monitor
+
+
+def _configure_for_network(request: zmq.Socket[bytes], secret: bytes) -> None:
+    protect_client(request, secret)
+    request.handshake_ivl = CURVE_HANDSHAKE_IVL_MS
+    request.connect_timeout = CONNECT_TIMEOUT_MS
+    # Keepalive detects the vanished host of a worker that answers no heartbeats.
+    request.tcp_keepalive = 1
+    request.tcp_keepalive_idle, request.tcp_keepalive_intvl, request.tcp_keepalive_cnt = 15, 5, 3
+
+
+def _configure(request: zmq.Socket[bytes], capabilities: Capabilities, max_body_bytes: int) -> None:
+    request.linger = 0
+    request.immediate = 0
+    request.reconnect_ivl = _NEVER_RECONNECT_MS
+    request.maxmsgsize = size_limits.worker_frame_bytes_max(max_body_bytes)
+    # Without READY, tasks are sent during the handshake, and their own timeout applies.
+    request.handshake_ivl = HANDSHAKE_IVL_MS if capabilities.sends_ready else 0
+    if capabilities.answers_heartbeats:
+        request.heartbeat_ivl = HEARTBEAT_IVL_MS
+        request.heartbeat_timeout = HEARTBEAT_TIMEOUT_MS

@@ -1,0 +1,1 @@
+"""What the balancer reports: counters, traces and log messages."""

@@ -1,0 +1,208 @@
+"""Word the log messages and events about requests and workers."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from balancer.core.events import (
+    STATUS,
+    Action,
+    Answer,
+    Ejected,
+    FailedTry,
+    Forward,
+    ForwardBatch,
+    Readmitted,
+    Reason,
+    Refuse,
+    Spoilt,
+    TryFailed,
+    Why,
+)
+from balancer.text.printable_text import printable_line
+
+ERROR_CHARACTERS_MAX = 500
+HANDLER_ERROR = "handler_error"
+_FAILURE_TEXT = {
+    Why.DIED: "lost {}, which died after",
+    Why.TIMEOUT: "got no reply from {} within",
+    Why.GARBLED: "got an invalid reply from {} after",
+    Why.UNDELIVERED: "did not reach {} after",
+    Why.RETRY: "was put off by {} after",
+    Why.EMPTY: "got an empty reply from {} after",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class LogMessage:
+    """One log message. ``fields`` are for programs. With an ``event`` field it also goes to event
+    subscribers."""
+
+    level: str
+    text: str
+    fields: dict[str, Any]
+    is_logged: bool = True
+    """False if the message is for event subscribers only."""
+
+
+def failed_try(
+    name: str, action: TryFailed, following: Sequence[Action], *, is_logged: bool
+) -> LogMessage:
+    """Describe an attempt that ended without a reply. ``following`` are the actions that result
+    from it."""
+    slot, why = action.worker.slot, action.why
+    text = f"request {name} {_FAILURE_TEXT[why].format(slot)} {_duration(action.took_s)}"
+    if action.is_overdue:
+        text += " (try_timeout); the worker is still busy and may answer"
+    for next_action in _forwards_in(following):
+        if next_action.request == action.request:
+            text += f"; forwarded to {next_action.worker.slot} (attempt {next_action.attempt})"
+            break
+    else:
+        if not any(
+            isinstance(a, Refuse | Answer) and a.request == action.request for a in following
+        ):
+            waits = (
+                "; another worker still has it" if action.is_beside else "; waiting for a worker"
+            )
+            text += "" if action.is_overdue else waits
+    fields = {"event": "try_failed", "request": name, "worker": slot, "why": why.value}
+    level = "info" if why is Why.EMPTY else "warning"
+    return LogMessage(level, text, {**fields, "ms": ms(action.took_s)}, is_logged)
+
+
+def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> LogMessage:
+    """Describe a worker's reply. It is an event if it is an error or if earlier attempts failed."""
+    slot, reply, reason = action.worker.slot, action.reply, reason_of(action.reply.status)
+    status = f"{reply.status} {reason}".rstrip()
+    text = f"request {name} answered {status} by {slot} in {_duration(took_s)}"
+    fields: dict[str, Any] = {"request": name, "worker": slot, "status": reply.status}
+    fields |= {"reason": reason, "attempts": action.attempts, "ms": ms(took_s)}
+    fields["tried"] = _tried(action.tried)
+    if action.tried:
+        text += f", attempt {action.attempts} after {_format_attempts(action.tried)}"
+        is_hedge = all(one.why is Why.HEDGED for one in action.tried)
+        fields = {"event": "hedged" if is_hedge else "failed_over", **fields}
+    if not reason:
+        return LogMessage("info", text, fields, is_logged)
+    error = shortened(reply.error)
+    fields = {**fields, "event": reason, "error": error}
+    return LogMessage("warning", f"{text}: {printable_line(error)}", fields, is_logged)
+
+
+def reason_of(status: int) -> str:
+    """Return the reason word for the status of a worker's reply, or an empty string for success."""
+    return "" if status < 300 else {500: HANDLER_ERROR}.get(status, Reason.MALFORMED.value)
+
+
+def shortened(error: str) -> str:
+    return error if len(error) <= ERROR_CHARACTERS_MAX else error[:ERROR_CHARACTERS_MAX] + "…"
+
+
+def refused(name: str, action: Refuse, took_s: float, *, is_logged: bool) -> LogMessage:
+    status, reason = STATUS[action.reason], action.reason.value
+    text = f"request {name} answered {status} {reason} in {_duration(took_s)}"
+    if action.tried:
+        text += f", tried {_format_attempts(action.tried)}"
+    fields = {"event": "refused", "request": name, "status": status, "reason": reason}
+    fields |= {"attempts": action.attempts, "ms": ms(took_s), "tried": _tried(action.tried)}
+    return LogMessage("warning", text, fields, is_logged)
+
+
+def dropped(name: str, took_s: float, *, is_cancelled: bool) -> LogMessage:
+    """Describe a request that was dropped because its client disconnected or cancelled it."""
+    reason = "cancelled it" if is_cancelled else "disconnected"
+    text = f"request {name} dropped after {_duration(took_s)}: its client {reason}"
+    return LogMessage("info", text, {"request": name, "ms": ms(took_s)})
+
+
+def overtime(slot: str, request: str) -> LogMessage:
+    """Describe a worker that is busy for longer than ``try_timeout`` and is allowed to finish."""
+    text = (
+        f"worker {slot} is still busy with request {request}: a new process replaces it, but it "
+        "may finish while the client waits; if requests need this long, set a longer --try-timeout "
+        "and --overtime"
+    )
+    return LogMessage("warning", text, {"event": "overtime", "worker": slot, "request": request})
+
+
+def overloaded() -> LogMessage:
+    text = (
+        "the workers are overloaded: requests that cannot end within their timeouts get 503; "
+        "send fewer requests, or add workers"
+    )
+    return LogMessage("warning", text, {"event": "overloaded"})
+
+
+def spoilt(action: Spoilt) -> LogMessage:
+    slot = action.worker.slot
+    text = f"worker {slot} failed {action.errors} requests in a row while others succeeded: "
+    text += "a new process replaces it" if action.is_ours else "restart it on its machine"
+    return LogMessage("warning", text, {"event": "spoilt", "worker": slot})
+
+
+def ejected(action: Ejected) -> LogMessage:
+    slot = action.worker.slot
+    text = f"worker {slot} is out of rotation for {action.duration_s:g} s: it failed"
+    text += " several requests in a row"
+    return LogMessage("warning", text, {"event": "ejected", "worker": slot})
+
+
+def readmitted(action: Readmitted) -> LogMessage:
+    slot = action.worker.slot
+    text = f"worker {slot} is back in rotation after its ejection"
+    return LogMessage("info", text, {"event": "readmitted", "worker": slot})
+
+
+def in_rotation(slot: str) -> LogMessage:
+    return LogMessage("info", f"worker {slot} is in rotation", {"event": "ready", "worker": slot})
+
+
+def lost(slot: str, cause: str) -> LogMessage:
+    fields = {"event": "lost", "worker": slot}
+    return LogMessage("warning", f"worker {slot} is lost: {cause}", fields)
+
+
+def unusable(slot: str, address: str, cause: str) -> LogMessage:
+    """Describe why there is no link to the worker at a configured address."""
+    text = f"worker {slot} at {address} cannot be used: {cause}; still trying to connect"
+    return LogMessage("warning", text, {"event": "unusable", "worker": slot, "why": cause})
+
+
+def full(connections: int) -> LogMessage:
+    text = (
+        f"connection limit reached: {connections} clients. New clients wait until one "
+        "disconnects; raise `ulimit -n` to accept more"
+    )
+    return LogMessage("warning", text, {"event": "full"})
+
+
+def suppressed(number: int, *, is_logged: bool) -> LogMessage:
+    """Report the number of suppressed messages. The log and the event subscribers are counted
+    separately."""
+    fields = {} if is_logged else {"event": "left_out"}
+    return LogMessage("warning", f"{number} messages about requests suppressed", fields, is_logged)
+
+
+def ms(duration_s: float) -> float:
+    return round(duration_s * 1000, 1)
+
+
+def _forwards_in(actions: Sequence[Action]) -> Iterator[Forward]:
+    for action in actions:
+        if isinstance(action, ForwardBatch):
+            yield from action.tries
+        elif isinstance(action, Forward):
+            yield action
+
+
+def _format_attempts(tried: Sequence[FailedTry]) -> str:
+    return ", ".join(f"{t.worker} {t.why.value}" for t in tried)
+
+
+def _tried(tried: Sequence[FailedTry]) -> list[dict[str, Any]]:
+    return [{"worker": t.worker, "why": t.why.value, "ms": ms(t.took_s)} for t in tried]
+
+
+def _duration(duration_s: float) -> str:
+    return f"{duration_s:.2f} s" if duration_s >= 1 else f"{ms(duration_s):g} ms"

@@ -1,0 +1,361 @@
+"""Derive counters, traces and log messages from events and actions. No decision depends on them.
+
+A successful request is stored as one tuple when it ends. These tuples are counted in groups, when
+the counters are read or the list is full. Counting them one by one, between other work, costs twice
+as much.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from balancer.core.dispatcher import Dispatcher
+from balancer.core.events import (
+    STATUS,
+    Action,
+    Answer,
+    Ejected,
+    Event,
+    Forget,
+    Forward,
+    ForwardBatch,
+    Hedge,
+    PieceArrived,
+    PieceAsked,
+    Readmitted,
+    Refuse,
+    Replace,
+    ReplyArrived,
+    ReplyDropped,
+    RequestArrived,
+    RequestId,
+    RequestsArrived,
+    RequestUnreadable,
+    SlotAdded,
+    Spoilt,
+    StreamArrived,
+    TryFailed,
+    Why,
+    WorkerId,
+)
+from balancer.core.pools.worker_states import State
+from balancer.core.scheduling.overload import OVERLOADED
+from balancer.server.reports import log_messages
+from balancer.server.reports.log_filter import UNLOGGED_REFUSALS, Throttle, has_trouble
+from balancer.server.reports.log_messages import LogMessage
+from balancer.server.reports.statistics import Answered, Counters
+from balancer.server.reports.stream_requests import StreamRequests
+from balancer.server.reports.traces import AttemptTrace, RequestTrace, TraceHistory, continued
+
+UNCOUNTED_MAX = 256
+NAMES_MAX = 3
+"""At most this many of a worker's requests are listed by id."""
+_OF_WHOLE_BATCH = {Why.DIED, Why.TIMEOUT, Why.UNDELIVERED}
+"""Failures that hit all requests of a worker at once."""
+OVERLOAD_LOG_INTERVAL_S = 60.0
+
+
+class Monitoring:
+    def __init__(
+        self,
+        request_name: Callable[[int], str],
+        *,
+        has_access_log: bool = False,
+        find_worker: Callable[[WorkerId], object] = lambda worker: worker,
+    ) -> None:
+        """Observe requests. With ``has_access_log``, every completed request is logged.
+        ``find_worker`` returns None for a worker that the core has lost."""
+        self.is_watched = False
+        """Events have subscribers, which also get messages that are not logged."""
+        self.has_access_log = has_access_log
+        self._request_name = request_name
+        self._failed: dict[RequestId, tuple[AttemptTrace, ...]] = {}
+        """The failed attempts of open requests."""
+        self._last_failure: tuple[WorkerId, Why, float] | None = None
+        self._followers: set[RequestId] = set()
+        """Open requests whose latest attempt failed with a batch in which they were not first."""
+        self._streams = StreamRequests(find_worker)
+        self._open_streams = self._streams.by_worker
+        self._uncounted: list[Answered] = []
+        self._counters = Counters()
+        self._traces = TraceHistory(request_name)
+        self._throttle, self._watched_throttle = Throttle(), Throttle()
+        self._log_overload_at = 0.0
+
+    def record(
+        self, now: float, event: Event | None, actions: Sequence[Action]
+    ) -> list[LogMessage]:
+        """Count an event and its actions, and return the resulting log messages. ``event`` is None
+        if a timer caused the actions."""
+        if type(event) is RequestArrived:  # quicker than a pattern
+            self._counters.requests += 1
+        elif type(event) is not ReplyArrived:
+            self._count_event(event)
+        if self._open_streams or type(event) is PieceArrived or type(event) is PieceAsked:
+            actions = self._streams.join(now, event, actions)
+        messages: list[LogMessage] = []
+        uncounted = self._uncounted
+        for number, action in enumerate(actions):
+            # Almost all actions are of these two kinds, which are usually not logged.
+            if (
+                type(action) is Answer
+                and action.reply.status == 200
+                and not action.tried
+                and action.sticky is None
+            ):
+                request, worker, since = action.request, action.worker, action.arrived_at
+                uncounted.append((request, worker, since, action.started_at, now, action.route))
+                if self.has_access_log:
+                    messages.append(self._reply_message(now, action, is_logged=True))
+            elif type(action) is Forward and action.attempt == 1:
+                self._counters.first_tries += 1
+            else:
+                following = actions[number + 1 :]
+                messages += self._throttled(now, self._record_action(now, action, following))
+        if len(uncounted) >= UNCOUNTED_MAX:
+            self._count()
+        return messages
+
+    def _count_event(self, event: Event | None) -> None:
+        match event:
+            case RequestsArrived(arrivals):
+                self._counters.requests += len(arrivals)
+            case RequestUnreadable() | StreamArrived():
+                self._counters.requests += 1
+            case SlotAdded(slot, pool):
+                self._counters.add(slot, pool)
+
+    def _count(self) -> None:
+        """Count the successful requests stored so far."""
+        if self._uncounted:
+            self._counters.count_answers(self._uncounted)
+            self._traces.keep_answers(self._uncounted)
+            self._uncounted.clear()
+
+    # --- log messages -----------------------------------------------------------------------------
+
+    def _throttled(self, now: float, messages: Iterator[LogMessage]) -> Iterator[LogMessage]:
+        for message in messages:
+            if message.is_logged and self.has_access_log:
+                yield message
+                continue
+            throttle = self._throttle if message.is_logged else self._watched_throttle
+            suppressed = throttle.admit(now)
+            if suppressed:
+                yield log_messages.suppressed(suppressed, is_logged=message.is_logged)
+            if suppressed is not None:
+                yield message
+
+    def last_lines(self) -> Iterator[LogMessage]:
+        """Return the reports of suppressed messages that are still due at shutdown."""
+        for throttle, is_logged in ((self._throttle, True), (self._watched_throttle, False)):
+            suppressed = throttle.take_suppressed()
+            if suppressed:
+                yield log_messages.suppressed(suppressed, is_logged=is_logged)
+
+    def _record_action(
+        self, now: float, action: Action, following: Sequence[Action]
+    ) -> Iterator[LogMessage]:
+        totals = self._counters.totals
+        match action:
+            case Forward():
+                totals["failovers"] += 1
+            case ForwardBatch(_, batch):
+                totals["batches"] += 1
+                totals["batched"] += len(batch)
+                first_tries = [one.attempt for one in batch].count(1)
+                self._counters.first_tries += first_tries
+                totals["failovers"] += len(batch) - first_tries
+            case Hedge():
+                self._record_hedge(now, action)
+            case TryFailed():
+                is_follower = self._record_failed_try(now, action)
+                is_logged = action.why is not Why.EMPTY
+                if is_logged or self.is_watched:
+                    name = self._request_name(action.request)
+                    message = log_messages.failed_try(name, action, following, is_logged=is_logged)
+                    yield _as_repeat(message) if is_follower else message
+            case Answer():
+                is_follower = action.request in self._followers and action.reply.status == 200
+                self._record_reply(now, action)
+                is_logged = has_trouble(action) or self.has_access_log
+                if is_logged or self.is_watched:
+                    message = self._reply_message(now, action, is_logged=is_logged)
+                    yield _as_repeat(message) if is_follower else message
+            case Refuse():
+                self._record_refusal(now, action)
+                is_logged = action.reason not in UNLOGGED_REFUSALS or self.has_access_log
+                if is_logged or self.is_watched:
+                    name = self._request_name(action.request)
+                    took_s = now - action.arrived_at
+                    yield log_messages.refused(name, action, took_s, is_logged=is_logged)
+                if action.detail == OVERLOADED and now >= self._log_overload_at:
+                    self._log_overload_at = now + OVERLOAD_LOG_INTERVAL_S
+                    yield log_messages.overloaded()
+            case Replace(worker, requests):
+                yield log_messages.overtime(worker.slot, self.names(requests) or "")
+            case Spoilt():
+                yield log_messages.spoilt(action)
+            case Ejected(after_errors=False):
+                totals["ejections"] += 1
+                yield log_messages.ejected(action)
+            case Readmitted(after_errors=False):
+                yield log_messages.readmitted(action)
+            case ReplyDropped():
+                self._count()
+                self._counters.worker(action.worker.slot).record_busy(action.started_at, now)
+                totals["late_replies"] += 1
+            case Forget(request, _, is_cancelled):
+                totals["clients_gone"] += 1
+                tries = self._take_failed(request)
+                state = "cancelled" if is_cancelled else "gone"
+                self._traces.keep(RequestTrace(request, state, action.arrived_at, now, tries))
+                if self.has_access_log:
+                    name, took_s = self._request_name(request), now - action.arrived_at
+                    yield log_messages.dropped(name, took_s, is_cancelled=is_cancelled)
+
+    def _reply_message(self, now: float, action: Answer, *, is_logged: bool) -> LogMessage:
+        name, took_s = self._request_name(action.request), now - action.arrived_at
+        return log_messages.answered(name, action, took_s, is_logged=is_logged)
+
+    def _record_reply(self, now: float, action: Answer) -> None:
+        """Record a reply that followed failed attempts, that reports an error, or to a request with
+        a key."""
+        self._count()
+        self._counters.count_answer(action, now)
+        request, slot, status = action.request, action.worker.slot, action.reply.status
+        reason, error = log_messages.reason_of(status), log_messages.shortened(action.reply.error)
+        ended = "error" if reason else "answer"
+        last = AttemptTrace(slot, action.attempts, action.started_at, now, ended)
+        tries = continued(self._take_failed(request), last)
+        end = status, reason, error, action.sticky, action.route
+        trace = RequestTrace(request, "answered", action.arrived_at, now, tries, *end)
+        self._traces.keep(trace, is_troubled=bool(reason) or has_trouble(action))
+
+    def _take_failed(self, request: RequestId) -> tuple[AttemptTrace, ...]:
+        """Return the failed attempts of a request that ends, and forget them."""
+        self._followers.discard(request)
+        return self._failed.pop(request, ())
+
+    def _record_failed_try(self, now: float, action: TryFailed) -> bool:
+        """Return True if the same failure has been recorded for another request of the batch."""
+        failure = action.worker, action.why, now
+        is_follower = failure == self._last_failure and action.why in _OF_WHOLE_BATCH
+        self._last_failure = failure
+        if is_follower:
+            self._followers.add(action.request)
+        else:
+            self._followers.discard(action.request)
+        self._count()
+        self._counters.count_failed_try(action, now, is_follower=is_follower)
+        slot, started_at = action.worker.slot, now - action.took_s
+        failed = AttemptTrace(slot, action.attempt, started_at, now, action.why.value)
+        self._failed[action.request] = continued(self._failed.get(action.request, ()), failed)
+        return is_follower
+
+    def _record_hedge(self, now: float, action: Hedge) -> None:
+        self._count()
+        self._counters.count_hedge(action, now)
+        slot, forward, started_at = action.slow_worker.slot, action.forward, now - action.slow_s
+        slow = AttemptTrace(slot, forward.attempt - 1, started_at, now, Why.HEDGED.value)
+        self._failed[forward.request] = (*self._failed.get(forward.request, ()), slow)
+
+    def _record_refusal(self, now: float, action: Refuse) -> None:
+        status, reason = STATUS[action.reason], action.reason.value
+        self._counters.count_refusal(status, reason, now - action.arrived_at)
+        request, tries = action.request, self._take_failed(action.request)
+        self._traces.keep(
+            RequestTrace(request, "refused", action.arrived_at, now, tries, status, reason)
+        )
+
+    # --- queries ----------------------------------------------------------------------------------
+
+    def snapshot(self, dispatcher: Dispatcher, now: float) -> dict[str, Any]:
+        """Return the balancer's part of ``status --json``."""
+        self._count()
+        queue, totals = dispatcher.queue, self._counters.snapshot()
+        spent, allowed = dispatcher.retry_budget(now)
+        return {
+            "workers": {
+                slot: {**self._current_work(dispatcher, slot, now), **counters.snapshot()}
+                for slot, counters in self._counters.workers.items()
+            },
+            "pools": self._counters.pools(),
+            "queue": {"length": len(queue), "bytes": queue.size_bytes},
+            "totals": {
+                **totals,
+                "open": dispatcher.open_requests + self._streams.count_awaiting_clients(),
+                "retry_budget": {"spent": spent, "allowed": allowed},
+            },
+            "draining": dispatcher.is_draining,
+        }
+
+    def _current_work(self, dispatcher: Dispatcher, slot: str, now: float) -> dict[str, Any]:
+        """Describe what the slot's worker does now. Return an empty map for a removed slot."""
+        member = dispatcher.pools.current(slot)
+        if member is None:
+            return {}
+        held, alarm, state = member.held, member.alarm, member.state.value
+        if held is not None:
+            stream = self._open_streams.get(member.worker)
+            started_at = held.started_at if stream is None else stream.first.started_at
+            return {
+                "state": "busy" if member.state is State.LAST_RESORT else state,
+                "request": self.names(held.requests),
+                "request_age_ms": log_messages.ms(now - started_at),
+                "overdue_s": round(now - held.expires_at, 1),
+            }
+        if member.state is State.EJECTED and alarm is not None:
+            return {"state": state, "back_in_s": round(alarm.when - now, 1)}
+        return {"state": state}
+
+    def names(self, requests: Sequence[RequestId]) -> str | None:
+        """List a worker's requests by id. Of a batch, list the first few and the number of the
+        others."""
+        names = [self._request_name(self._streams.id_of(one)) for one in requests[:NAMES_MAX]]
+        if len(requests) > NAMES_MAX:
+            names.append(f"{len(requests) - NAMES_MAX} more")
+        return ", ".join(names) or None
+
+    def trace(
+        self, dispatcher: Dispatcher, question: Mapping[str, Any], now: float, date_s: float
+    ) -> list[dict[str, Any]]:
+        """Return traces: of the ``request`` with that id, or else of the ``last`` requests. With
+        ``troubled``, return only requests that had a failed attempt or were refused. ``date_s`` is
+        ``now`` in seconds since 1970."""
+        self._count()
+        name = question.get("request")
+        if name is not None:
+            found = [*self._traces.named(name), *self._open_trace(dispatcher, name)]
+        else:
+            found = self._traces.latest(question["last"], is_troubled=question["troubled"])
+        pools_for, to_json = dispatcher.pools_for, self._traces.to_json
+        return [to_json(trace, pools_for(trace.route), now, date_s) for trace in found]
+
+    def _open_trace(self, dispatcher: Dispatcher, name: str) -> Iterator[RequestTrace]:
+        for stream in self._open_streams.values():
+            first = stream.first
+            if self._request_name(first.request) == name:
+                piece = AttemptTrace(
+                    first.worker.slot, first.attempts, first.started_at, None, "running"
+                )
+                attempts = (*self._failed.get(first.request, ()), piece)
+                yield RequestTrace(first.request, "open", first.arrived_at, None, attempts)
+        for request in dispatcher.requests():
+            if self._request_name(request.id) == name:
+                tries = [*self._failed.get(request.id, ())]
+                running = (
+                    AttemptTrace(
+                        member.slot, len(tries) + 1, member.held.started_at, None, "running"
+                    )
+                    for member in dispatcher.pools.members()
+                    if member.held is not None
+                    and request.id in member.held.requests
+                    and member.state is not State.OVERDUE
+                )
+                yield RequestTrace(request.id, "open", request.arrived_at, None, (*tries, *running))
+
+
+def _as_repeat(message: LogMessage) -> LogMessage:
+    """Mark a message that says of one more request of a batch what was said of the first."""
+    return replace(message, fields={**message.fields, "is_repeat": True})

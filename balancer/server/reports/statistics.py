@@ -1,0 +1,213 @@
+"""Count requests, attempts and failures per worker, per pool and in total."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from balancer.control.histogram import Histogram, quantile_s
+from balancer.core.events import Answer, Hedge, RequestId, TryFailed, Why, WorkerId
+from balancer.server.reports.log_messages import reason_of
+
+UNSETTLED_MAX = 256
+NO_POOL = ""
+"""The pool name for requests that ended without a worker."""
+_FAILURES = {why.value: 0 for why in Why}
+_TOTALS = (
+    "failovers",
+    "hedged",
+    "batches",
+    "batched",
+    "late_replies",
+    "ejections",
+    "clients_gone",
+)
+
+
+@dataclass(slots=True)
+class PoolCounters:
+    latency: Histogram = field(default_factory=Histogram)
+    """Time from arrival to reply, for requests that the pool's workers answered. In the pool
+    NO_POOL, it covers refused requests."""
+    refused: int = 0
+    errors: int = 0
+    """Answers with the error of a handler."""
+    queue_time: Histogram = field(default_factory=Histogram)
+    """Time from arrival to the first attempt, for requests that were first sent to this pool."""
+    failures: Counter[str] = field(default_factory=Counter)
+    """Failed attempts in this pool, by reason."""
+
+    def snapshot(self) -> dict[str, Any]:
+        return {
+            "latency": _of_histogram(self.latency),
+            "queue_time": _of_histogram(self.queue_time),
+            "tries": {"answer": self._answers(), **_FAILURES, **self.failures},
+            "errors": self.errors,
+            "p50_ms": _in_ms(quantile_s(self.latency.counts, 0.5)),
+            "p99_ms": _in_ms(quantile_s(self.latency.counts, 0.99)),
+        }
+
+    def _answers(self) -> int:
+        return self.latency.counts.total() - self.refused
+
+
+@dataclass(slots=True)
+class WorkerCounters:
+    slot: str
+    pool: PoolCounters
+    failures: Counter[str] = field(default_factory=Counter)
+    busy_s: float = 0.0
+    busy_until: float = 0.0
+    took: Histogram = field(default_factory=Histogram)
+    """Duration of the attempts that ended with a reply."""
+
+    def record_busy(self, since: float, until: float) -> None:
+        """Add a busy period. Overlapping time counts once, so a batch counts as one period."""
+        self.busy_s += max(0.0, until - max(since, self.busy_until))
+        self.busy_until = until
+
+    def snapshot(self) -> dict[str, Any]:
+        counts = self.took.counts
+        return {
+            "served": counts.total(),
+            **_FAILURES,
+            **self.failures,
+            "busy_ms": round(self.busy_s * 1000, 1),
+            "p50_ms": _in_ms(quantile_s(counts, 0.5)),
+            "p99_ms": _in_ms(quantile_s(counts, 0.99)),
+        }
+
+
+class Counters:
+    """All counters. A removed slot keeps its counters, because totals must never decrease."""
+
+    def __init__(self) -> None:
+        self.requests = self.first_tries = 0
+        self._unsettled = 0
+        """Upper bound for the number of unsettled durations in each histogram."""
+        self.totals: Counter[str] = Counter()
+        self.by_status: Counter[int] = Counter()
+        self.by_reason: Counter[str] = Counter()
+        self._pools: dict[str, PoolCounters] = {NO_POOL: PoolCounters()}
+        self.workers: dict[str, WorkerCounters] = {}
+        """Counters by slot. Use ``worker`` for a slot that may not be known yet."""
+
+    def add(self, slot: str, pool: str) -> None:
+        """Assign the slot to a pool."""
+        counters = self._pools.setdefault(pool, PoolCounters())
+        if slot in self.workers:
+            self.workers[slot].pool = counters
+        else:
+            self.workers[slot] = WorkerCounters(slot, counters)
+
+    def worker(self, slot: str) -> WorkerCounters:
+        if slot not in self.workers:
+            self.add(slot, NO_POOL)
+        return self.workers[slot]
+
+    def count_answers(self, answers: Sequence["Answered"]) -> None:
+        """Count successful replies from the first worker asked, in the order in which they
+        arrived."""
+        last_replied: WorkerId | None = None
+        last_ended_at = 0.0
+        for _, replied, arrived_at, started_at, ended_at, _ in answers:
+            if replied is not last_replied or ended_at != last_ended_at:
+                last_replied, last_ended_at = replied, ended_at
+                worker = self.workers.get(replied.slot) or self.worker(replied.slot)
+                record_took, pool = worker.took.record, worker.pool
+                record_latency, record_queue_time = pool.latency.record, pool.queue_time.record
+                # An inlined ``record_busy``: this loop runs for every successful reply.
+                busy_until = worker.busy_until
+                worker.busy_s += ended_at - (started_at if started_at > busy_until else busy_until)
+                worker.busy_until = ended_at
+            record_took(ended_at - started_at)
+            record_latency(ended_at - arrived_at)
+            record_queue_time(started_at - arrived_at)
+        self.by_status[200] += len(answers)
+        self._settle_if_many(len(answers))
+
+    def count_answer(self, answer: Answer, ended_at: float) -> None:
+        """Count a reply that followed failed attempts, reports an error, or is for a key."""
+        worker, status = self.worker(answer.worker.slot), answer.reply.status
+        worker.took.record(ended_at - answer.started_at)
+        worker.pool.latency.record(ended_at - answer.arrived_at)
+        if not answer.tried:
+            worker.pool.queue_time.record(answer.started_at - answer.arrived_at)
+        worker.record_busy(answer.started_at, ended_at)
+        reason = reason_of(status)
+        self.by_status[status if reason else 200] += 1
+        if reason:
+            self.by_reason[reason] += 1
+            worker.pool.errors += 1
+        self._settle_if_many(1)
+
+    def count_failed_try(self, failed: TryFailed, ended_at: float, *, is_follower: bool) -> None:
+        """Count a failed attempt. ``is_follower`` is True for the requests of a batch but the
+        first. The pool counts attempts, and the worker counts each death once."""
+        worker, why = self.worker(failed.worker.slot), failed.why.value
+        if not (is_follower and failed.why is Why.DIED):
+            worker.failures[why] += 1
+        worker.pool.failures[why] += 1
+        started_at = ended_at - failed.took_s
+        worker.record_busy(started_at, ended_at)
+        if failed.attempt == 1:
+            worker.pool.queue_time.record(started_at - failed.arrived_at)
+        self._settle_if_many(1)
+
+    def count_hedge(self, hedge: Hedge, now: float) -> None:
+        """Count a request that another worker got, too, because this one was slow."""
+        self.totals["hedged"] += 1
+        worker, started_at = self.worker(hedge.slow_worker.slot), now - hedge.slow_s
+        worker.failures[Why.HEDGED.value] += 1
+        worker.pool.failures[Why.HEDGED.value] += 1
+        if hedge.forward.attempt == 2:
+            worker.pool.queue_time.record(started_at - hedge.arrived_at)
+        self._settle_if_many(1)
+
+    def count_refusal(self, status: int, reason: str, took_s: float) -> None:
+        self.by_status[status] += 1
+        self.by_reason[reason] += 1
+        no_pool = self._pools[NO_POOL]
+        no_pool.refused += 1
+        no_pool.latency.record(took_s)
+        self._settle_if_many(1)
+
+    def _settle_if_many(self, more: int) -> None:
+        """Settle the histograms now and then. It is not done each time, because it visits every
+        worker."""
+        self._unsettled += more
+        if self._unsettled < UNSETTLED_MAX:
+            return
+        self._unsettled = 0
+        for worker in self.workers.values():
+            worker.took.settle()
+        for pool in self._pools.values():
+            pool.latency.settle()
+            pool.queue_time.settle()
+
+    def pools(self) -> list[dict[str, Any]]:
+        return [{"name": name, **pool.snapshot()} for name, pool in self._pools.items()]
+
+    def snapshot(self) -> dict[str, Any]:
+        return {
+            "requests": self.requests,
+            "tries": self.first_tries + self.totals["failovers"] + self.totals["hedged"],
+            **{name: self.totals[name] for name in _TOTALS},
+            "answered": sum(self.by_status.values()),
+            "by_status": {str(status): n for status, n in sorted(self.by_status.items())},
+            "by_reason": dict(sorted(self.by_reason.items())),
+        }
+
+
+Answered = tuple[RequestId, WorkerId, float, float, float, str | None]
+"""Request, worker, arrival time, start and end of the attempt, and route. One is created for each
+request, and a plain tuple costs a quarter of a named one."""
+
+
+def _of_histogram(histogram: Histogram) -> dict[str, Any]:
+    counts = {str(number): count for number, count in sorted(histogram.counts.items())}
+    return {"counts": counts, "sum_s": round(histogram.sum_s, 6)}
+
+
+def _in_ms(duration_s: float | None) -> float | None:
+    return None if duration_s is None else round(duration_s * 1000, 3)

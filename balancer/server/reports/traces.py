@@ -1,0 +1,137 @@
+"""Keep traces of the latest requests: their attempts, results and durations.
+
+Requests with failures have a list of their own, so that thousands of successful ones do not
+displace them. Times are from the balancer's monotonic clock; a query passes the date that
+corresponds to ``now``.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import UTC, datetime
+from heapq import nlargest
+from typing import Any, NamedTuple
+
+from balancer.core.events import RequestId, Sticky
+from balancer.core.pools.pool import Pool
+from balancer.server.reports.log_messages import ms
+from balancer.server.reports.statistics import Answered
+
+TRACES_MAX = 1000
+"""Length of each of the two lists."""
+CLOSE_S = 1e-6
+"""Instants that are calculated from durations may differ by rounding errors."""
+
+
+class AttemptTrace(NamedTuple):
+    worker: str
+    attempt: int
+    started_at: float
+    ended_at: float | None
+    """None while the attempt is running."""
+    ended: str
+
+
+def continued(earlier: Sequence[AttemptTrace], ended: AttemptTrace) -> tuple[AttemptTrace, ...]:
+    """Return the attempts with this one at the end, which has its own number instead of the latest.
+    They differ if the worker was traced as slow or late before, and another one was asked, too."""
+    for one in earlier:
+        if one.worker == ended.worker and abs(one.started_at - ended.started_at) < CLOSE_S:
+            ended = ended._replace(attempt=one.attempt)
+    return (*earlier, ended)
+
+
+class RequestTrace(NamedTuple):
+    request: RequestId
+    state: str
+    arrived_at: float
+    ended_at: float | None
+    tries: Sequence[AttemptTrace]
+    status: int | None = None
+    reason: str = ""
+    error: str = ""
+    """The handler's error text, if the handler raised."""
+    sticky: Sticky | None = None
+    """Set if the request has a key: whether that key's own worker answered."""
+    route: str | None = None
+
+
+class TraceHistory:
+    def __init__(self, request_name: Callable[[int], str]) -> None:
+        self._request_name = request_name
+        self._good: deque[Answered | RequestTrace] = deque(maxlen=TRACES_MAX)
+        """Successful requests. Most are turned into traces only when a query needs them."""
+        self._troubled: deque[RequestTrace] = deque(maxlen=TRACES_MAX)
+
+    def keep(self, trace: RequestTrace, *, is_troubled: bool = True) -> None:
+        """Keep the trace of a completed request that needed several attempts or was not answered
+        successfully."""
+        (self._troubled if is_troubled else self._good).append(trace)
+
+    def keep_answers(self, answers: Iterable[Answered]) -> None:
+        """Keep requests that succeeded at the first attempt. All others are passed to ``keep``."""
+        self._good.extend(answers)
+
+    def named(self, name: str) -> Iterator[RequestTrace]:
+        """Return the traces of a completed request, if it is still kept."""
+        return (trace for trace in self._all() if self._request_name(trace.request) == name)
+
+    def latest(self, number: int, *, is_troubled: bool) -> list[RequestTrace]:
+        """Return the latest traces, oldest first. With ``is_troubled``, return only requests with
+        failures."""
+        known = self._troubled if is_troubled else self._all()
+        return nlargest(number, known, key=lambda trace: trace.ended_at or 0.0)[::-1]
+
+    def _all(self) -> Iterator[RequestTrace]:
+        yield from self._troubled
+        yield from map(_to_trace, self._good)
+
+    def to_json(
+        self, trace: RequestTrace, pools: Iterable[Pool], now: float, date_s: float
+    ) -> dict[str, Any]:
+        """Return the trace as JSON fields. ``pools`` serve its route. ``date_s`` is ``now`` in
+        seconds since 1970."""
+        arrived_at = trace.arrived_at
+        date = datetime.fromtimestamp(date_s - (now - arrived_at), UTC)
+        first = trace.tries[0].started_at if trace.tries else None
+        return {
+            "request": self._request_name(trace.request),
+            "arrived_at": date.isoformat(timespec="milliseconds"),
+            "state": trace.state,
+            "status": trace.status,
+            "reason": trace.reason,
+            "error": trace.error,
+            "sticky": trace.sticky,
+            "route": trace.route,
+            "pools": list(map(_pool_to_json, pools)),
+            "queued_ms": None if first is None else ms(first - arrived_at),
+            "took_ms": ms((now if trace.ended_at is None else trace.ended_at) - arrived_at),
+            "tries": [
+                {
+                    "worker": one.worker,
+                    "attempt": one.attempt,
+                    "after_ms": ms(one.started_at - arrived_at),
+                    "took_ms": ms((now if one.ended_at is None else one.ended_at) - one.started_at),
+                    "ended": one.ended,
+                }
+                for one in trace.tries
+            ],
+        }
+
+
+def _to_trace(answer: Answered | RequestTrace) -> RequestTrace:
+    if isinstance(answer, RequestTrace):
+        return answer
+    request, worker, arrived_at, started_at, ended_at, route = answer
+    tries = (AttemptTrace(worker.slot, 1, started_at, ended_at, "answer"),)
+    return RequestTrace(request, "answered", arrived_at, ended_at, tries, 200, route=route)
+
+
+def _pool_to_json(pool: Pool) -> dict[str, Any]:
+    """Return the pool's settings that decide which requests and workers come together."""
+    settings = pool.settings
+    return {
+        "pool": pool.name,
+        "weight": settings.weight,
+        "policy": settings.policy,
+        "overflow": settings.overflow,
+    }

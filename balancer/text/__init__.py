@@ -1,0 +1,1 @@
+"""Read and write text for people: units, numbers, quoted values and names of commands."""

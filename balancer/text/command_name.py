@@ -1,0 +1,71 @@
+"""Name commands that the reader has. Errors, usage and hints use these names."""
+
+import os
+import shlex
+import sys
+
+_SCRIPT = "failover-cluster"
+_ROOT = os.path.abspath(os.path.join(__file__, "..", "..", ".."))
+_CHECKOUT_SCRIPT = os.path.join(_ROOT, "run_cluster.py")
+PYTHON = shlex.quote(sys.orig_argv[0] if sys.orig_argv else sys.executable)
+"""This Python, as the user has typed it."""
+
+
+def command_name(program: str, module: str | None) -> str:
+    """Return the name for ``program``, the path in ``sys.argv[0]``, or for ``python -m module``."""
+    if module == "run_cluster":
+        return "python -m run_cluster"
+    name = os.path.basename(program)
+    # pipx can add a suffix to the name of the command.
+    return name if name.startswith(_SCRIPT) else "run_cluster.py"
+
+
+def _to_type(program: str, module: str | None) -> str:
+    """Return the command as it was typed. In another program, such as a worker or a client, return
+    one that this installation has."""
+    if module == "run_cluster":
+        return f"{PYTHON} -m run_cluster"
+    if os.path.basename(program) == "run_cluster.py":
+        return f"{PYTHON} {shlex.quote(program)}"
+    if os.path.basename(program).startswith(_SCRIPT):
+        return _shortest(program)
+    if os.path.exists(script := os.path.join(os.path.dirname(sys.executable), _SCRIPT)):
+        return _shortest(script)
+    start = [_CHECKOUT_SCRIPT] if os.path.exists(_CHECKOUT_SCRIPT) else ["-m", "run_cluster"]
+    return shlex.join([sys.executable, *start])
+
+
+def _shortest(path: str) -> str:
+    """Return only the name of the program if a shell would find it by that."""
+    name = os.path.basename(path)
+    places = (os.path.join(folder, name) for folder in os.get_exec_path())
+    found = next(filter(os.path.isfile, places), None)
+    return shlex.quote(
+        name if found and os.path.realpath(found) == os.path.realpath(path) else path
+    )
+
+
+def how_to_install(packages: str) -> str:
+    """Return a command that installs the packages for this Python. One from uv has no pip."""
+    from importlib.util import find_spec
+
+    python = shlex.quote(sys.executable)
+    if find_spec("pip") is not None:
+        return f"{python} -m pip install {packages}"
+    if any(os.path.isfile(os.path.join(folder, "uv")) for folder in os.get_exec_path()):
+        return f"uv pip install --python {python} {packages}"
+    return f"{python} -m ensurepip && {python} -m pip install {packages}"
+
+
+def how_to_get_dependencies(arguments: str) -> str:
+    """Return a hint for a Python without pyzmq or msgpack that was started with these arguments."""
+    if not os.path.exists(_CHECKOUT_SCRIPT):
+        return how_to_install("pyzmq msgpack")
+    install = f".venv/bin/pip install -e {shlex.quote(os.path.relpath(_ROOT))}"
+    return f"python3 -m venv .venv && {install} and then .venv/bin/python {arguments}"
+
+
+_SPEC = getattr(sys.modules["__main__"], "__spec__", None)
+PROGRAM = command_name(sys.argv[0], _SPEC and _SPEC.name)
+TO_TYPE = _to_type(sys.argv[0], _SPEC and _SPEC.name)
+"""How the user starts the program, for hints that can be copied."""

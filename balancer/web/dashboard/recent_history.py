@@ -1,0 +1,121 @@
+"""Keep the last status, the points of the last minutes, and recent events and stacks."""
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import asdict
+from typing import Any
+
+from balancer.control.channel import Message
+from balancer.control.chart_points import ChartPoints, Point
+from balancer.web.dashboard.public_fields import escaped_text, public_event, public_status
+
+FEED_MAX = 500
+EVENTS_OF_WORKER_MAX = 50
+REPLAYED_MAX = 1000
+WORKERS_MAX = 5000
+"""More than a cluster can have. The oldest entry, usually of a removed worker, is dropped first."""
+POINT_EVERY_S = 0.9
+"""Points are a second apart, however often the status is polled. The difference to one second
+allows for jitter."""
+FRESH_S = 3.0
+"""An older status counts as outdated."""
+
+
+class RecentHistory:
+    def __init__(self, clock: Callable[[], float], date: Callable[[], float]) -> None:
+        """``clock`` is monotonic; ``date`` is the wall clock that gives each point its time."""
+        self._clock = clock
+        self._date = date
+        self._status: Message | None = None
+        self._answered_at = 0.0
+        self._is_silent = True
+        self._history = ChartPoints()
+        self._last_point_at = float("-inf")
+        self.feed: deque[Message] = deque(maxlen=FEED_MAX)
+        self._keys: deque[tuple[str, str, str]] = deque(maxlen=REPLAYED_MAX)
+        self._replayed: frozenset[tuple[str, str, str]] = frozenset()
+        self._workers: dict[str, _WorkerHistory] = {}
+
+    @property
+    def status(self) -> Message | None:
+        """The last status, or None if it is outdated."""
+        return self._status if self.answers else None
+
+    @property
+    def answers(self) -> bool:
+        """True if the launcher responds. Its balancer may still be down."""
+        return not self._is_silent and self._clock() - self._answered_at < FRESH_S
+
+    @property
+    def last_known(self) -> Message | None:
+        """The last status, however old it is."""
+        return self._status
+
+    @property
+    def points(self) -> list[dict[str, Any]]:
+        return [asdict(point) for point in self._history.points]
+
+    def record_status(self, status: Mapping[str, Any]) -> Point | None:
+        """Store the status. Return the point that it added to the history, or None."""
+        self._status = public_status(status)
+        self._answered_at = self._clock()
+        self._is_silent = False
+        for worker in status["workers"]:
+            if worker.get("stack"):
+                self._history_of(worker["name"]).stack = escaped_text(worker["stack"])
+        if self._clock() - self._last_point_at < POINT_EVERY_S:
+            return None
+        self._last_point_at = self._clock()
+        points = self._history.points
+        last = points[-1] if points else None
+        self._history.add_status(self._date(), status)
+        return points[-1] if points and points[-1] is not last else None
+
+    def record_silence(self) -> None:
+        self._is_silent = True
+
+    def start_replay(self) -> None:
+        """Expect past events again, and ignore those that are known already."""
+        self._replayed = frozenset(self._keys)
+
+    def record_event(self, record: Mapping[str, Any]) -> Message | None:
+        """Store the event. Return its public fields, or None if it is known already or only repeats
+        another one for a further request of a batch."""
+        event = public_event(record)
+        key = (str(event.get("time")), str(event.get("source")), str(event.get("text")))
+        if key in self._replayed or record.get("is_repeat"):
+            return None
+        self._keys.append(key)
+        self.feed.append(event)
+        if name := event.get("worker"):
+            history = self._history_of(name)
+            if event.get("why") != "empty":  # an empty reply is no sign of trouble
+                history.events.append(event)
+            if record.get("event") == "stack" or record.get("stack"):
+                history.stack = escaped_text(record.get("stack") or record.get("text", ""))
+        return event
+
+    def worker(self, name: str) -> Message | None:
+        """Return the status, the events and the last stack of a worker; None if it is unknown."""
+        status = self._status or {"workers": []}
+        row = next((one for one in status["workers"] if one["name"] == name), None)
+        history = self._workers.get(name)
+        if row is None and history is None:
+            return None
+        history = history or _WorkerHistory()
+        return {"worker": row, "events": list(history.events), "stack": history.stack}
+
+    def _history_of(self, name: str) -> "_WorkerHistory":
+        if name not in self._workers:
+            if len(self._workers) >= WORKERS_MAX:
+                del self._workers[next(iter(self._workers))]
+            self._workers[name] = _WorkerHistory()
+        return self._workers[name]
+
+
+class _WorkerHistory:
+    __slots__ = ("events", "stack")
+
+    def __init__(self) -> None:
+        self.events: deque[Message] = deque(maxlen=EVENTS_OF_WORKER_MAX)
+        self.stack = ""

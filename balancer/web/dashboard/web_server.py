@@ -1,0 +1,26 @@
+"""Run the web server of the dashboard beside the task that watches the cluster."""
+
+import asyncio
+import socket
+
+from balancer.control.channel import Message
+from balancer.process.parent_death import watch
+from balancer.web.access import Access
+from balancer.web.connection_limits import LimitedProtocol, Server
+from balancer.web.dashboard.live_state import LiveState
+from balancer.web.dashboard.routes import Application
+from balancer.web.token_guard import guarded
+
+
+async def serve(
+    configuration: Message, access: Access, listener: socket.socket, launcher: socket.socket
+) -> None:
+    """Serve until the process is killed or a task fails; the launcher then starts a new process."""
+    watch(launcher.fileno())
+    token = configuration["token"]
+    state = LiveState(configuration["name"], is_admin=bool(token))
+    app = guarded(Application(state, token).asgi, access, probes=("/healthz", "/readyz"))
+    server = Server(app, LimitedProtocol)
+    async with asyncio.TaskGroup() as group:
+        group.create_task(state.watcher.run())
+        group.create_task(server.serve_at(listener, access))

@@ -1,0 +1,94 @@
+"""The ASGI application: POST asks the workers, GET describes them."""
+
+from typing import Any
+
+from starlette.requests import ClientDisconnect
+from starlette.requests import Request as HttpRequest
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from balancer.client.calls import PlainRequest, Request
+from balancer.web.gateway.cluster_clients import ClusterClients
+from balancer.web.gateway.cluster_paths import ClusterPaths
+from balancer.web.gateway.disconnects import while_connected
+from balancer.web.gateway.documentation import Documentation
+from balancer.web.gateway.json_responses import Refusal
+from balancer.web.gateway.piece_formats import accepted_format
+from balancer.web.gateway.piece_response import PieceResponse
+from balancer.web.gateway.replies import to_response
+from balancer.web.gateway.request_body import BodyMemory, read_payload
+from balancer.web.gateway.request_options import read_options
+from balancer.wire.reply import Reply
+
+
+class Application:
+    """Answers every request that the guard lets pass."""
+
+    def __init__(
+        self, clients: ClusterClients, paths: ClusterPaths, documentation: Documentation
+    ) -> None:
+        self._clients = clients
+        self._paths = paths
+        self._documentation = documentation
+        self._memory = BodyMemory()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request = HttpRequest(scope, receive)
+        try:
+            response = await self._respond(request)
+        except Refusal as refusal:
+            response = refusal.response()
+        except ClientDisconnect:
+            return
+        await response(scope, receive, send)
+
+    async def _respond(self, request: HttpRequest) -> ASGIApp:
+        if request.method != "POST":
+            return self._documentation.respond(request)
+        if self._paths.is_draining:
+            raise _draining()
+        options = read_options(
+            request, default_timeout_s=self._paths.deadline_s, max_s=self._paths.deadline_max_s
+        )
+        path = request.scope["path"]
+        if not self._paths.has(path):
+            options["timeout_s"] = await self._paths.wait_for(path, options["timeout_s"])
+        route = path[1:] or None
+        with self._memory.share(
+            body_max=self._paths.max_body_bytes, total_max=self._paths.queue_limit_bytes
+        ) as share:
+            packed = _pack(await read_payload(request, share), route=route, **options)
+            if self._clients.is_closed:
+                raise _draining()
+            answer = await while_connected(request.receive, self._ask(request, packed))
+        if not isinstance(answer, Reply):
+            return answer
+        if answer.reason == "no_route":
+            raise self._paths.not_found(path)
+        if self._clients.is_closed and _was_refused_unrun(answer):
+            raise _draining()  # the balancer had refused it, and no other one has started
+        return to_response(answer)
+
+    async def _ask(self, request: HttpRequest, packed: Request) -> Reply | PieceResponse:
+        """Return the reply of the cluster. If the client takes pieces, return their response as
+        soon as the first one is there."""
+        format = accepted_format(request.headers.getlist("accept"))
+        if format is None:
+            return await self._clients.send(packed)
+        response = PieceResponse(self._clients.stream(packed), format)
+        return await response.begin() or response
+
+
+def _pack(payload: Any, **options: Any) -> Request:
+    try:
+        return PlainRequest.pack(payload, **options)
+    except (TypeError, ValueError, OverflowError) as error:
+        raise Refusal(400, str(error)) from None
+
+
+def _was_refused_unrun(reply: Reply) -> bool:
+    return reply.reason == "connection_lost" and not reply.may_have_run
+
+
+def _draining() -> Refusal:
+    error = "the cluster is about to stop"
+    return Refusal(503, error, "draining", headers={"Retry-After": "1"})

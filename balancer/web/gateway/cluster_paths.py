@@ -1,0 +1,106 @@
+"""Which paths exist, and which route a request to each has."""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from balancer.control.channel import Message
+from balancer.core.pool_settings import NO_ROUTE
+from balancer.core.pools.routes import closeness
+from balancer.text.printable_text import excerpt
+from balancer.web.gateway.json_responses import Refusal
+
+TIMEOUT_MIN_S = 0.001
+"""The header of a request has whole milliseconds."""
+
+
+@dataclass(frozen=True)
+class Pool:
+    name: str
+    handler: str | None
+    routes: Sequence[str]
+    is_ready: bool
+    """False while the first worker starts. The routes may not be known before."""
+
+
+class ClusterPaths:
+    """The paths of a cluster, as they follow from its pools.
+
+    Each route is a path, and ``/`` is a request without a route. If there is only one pool, and it
+    has no routes, its name is a path, too.
+    """
+
+    def __init__(self, cluster: Message) -> None:
+        self.is_draining = False
+        """True if the cluster is about to stop and takes no new requests."""
+        self._has_changed = asyncio.Event()
+        self.update(cluster)
+
+    def update(self, cluster: Message) -> None:
+        """Use this description by the launcher from now on."""
+        self.pools = [Pool(**pool) for pool in cluster["pools"]]
+        self.deadline_s: float = cluster["deadline_s"]
+        self.deadline_max_s: float = cluster["deadline_max_s"]
+        self.max_body_bytes: int = cluster["max_body_bytes"]
+        self.queue_limit_bytes: int = cluster["queue_limit_bytes"]
+        self._has_changed.set()
+        self._has_changed = asyncio.Event()
+
+    def all(self) -> dict[str, list[Pool]]:
+        """Return every path with the pools that serve it. A path may have a ``*`` for any text."""
+        paths: dict[str, list[Pool]] = {}
+        for pool in self.pools:
+            for route in pool.routes or (NO_ROUTE, *self._name_of_only_pool()):
+                paths.setdefault(f"/{route}", []).append(pool)
+        return paths
+
+    def drain(self) -> None:
+        """Note that the cluster is about to stop, so that no request waits for a pool."""
+        self.is_draining = True
+        self._has_changed.set()
+
+    async def wait_for(self, path: str, timeout_s: float) -> float:
+        """Wait until a pool that is starting serves this path, and return the time that is left.
+        Raise Refusal if none does."""
+        clock = asyncio.get_running_loop().time
+        ends_at = clock() + timeout_s
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(ends_at):
+                while not self.has(path) and self._starting() and not self.is_draining:
+                    await self._has_changed.wait()
+        if not self.has(path):
+            raise self.refusal(path)
+        return max(ends_at - clock(), TIMEOUT_MIN_S)
+
+    def has(self, path: str) -> bool:
+        """Return True if a request to this path can be answered."""
+        route = path[1:] or None
+        return route in self._name_of_only_pool() or any(
+            closeness(pool.routes, route) for pool in self.pools
+        )
+
+    def refusal(self, path: str) -> Refusal:
+        """Return the error for a path that no pool is known to serve."""
+        if starting := self._starting():
+            names = ", ".join(starting)
+            error = f"still starting: {names}; not all paths are known yet, so try again later"
+            return Refusal(503, error, "no_workers", headers={"Retry-After": "1"})
+        return self.not_found(path)
+
+    def _starting(self) -> list[str]:
+        """Return the pools whose routes are not known yet."""
+        return [pool.name for pool in self.pools if not pool.is_ready and not pool.routes]
+
+    def not_found(self, path: str) -> Refusal:
+        """Return the error for a path that does not exist."""
+        paths = [*self.all()]
+        error = f"there is no {excerpt(path)}; this cluster has {', '.join(paths)}"
+        if path.startswith(("/health", "/ready", "/live", "/metrics")):
+            error += "; /healthz, /readyz and /metrics are at the address of --dashboard"
+        return Refusal(404, error, "no_route", paths=paths)
+
+    def _name_of_only_pool(self) -> list[str]:
+        """Return the name of the pool if there is no other. While no pool has routes, the balancer
+        ignores the route of a request."""
+        return [pool.name for pool in self.pools if len(self.pools) == 1 and not pool.routes]

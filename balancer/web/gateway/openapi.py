@@ -1,0 +1,119 @@
+"""Describe the paths of the cluster as an OpenAPI document."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+from balancer.web.gateway.cluster_paths import ClusterPaths
+from balancer.web.gateway.handler_source import Description, describe
+from balancer.web.gateway.piece_formats import PIECE_FORMATS
+from balancer.web.gateway.request_options import HEADERS
+
+ANY_TEXT = "text"
+"""The name of the parameter that stands for the ``*`` of a route."""
+
+_ERRORS = {
+    "400": "The request cannot be read.",
+    "404": "There is no such path.",
+    "409": "A request with this Idempotency-Key was accepted before.",
+    "413": "The body is too large.",
+    "415": "The body has another Content-Encoding than gzip.",
+    "500": "The handler raised an error, or the request killed several workers.",
+    "503": "No worker can answer now.",
+    "504": "The time of the request is over.",
+}
+_TOKEN_ERRORS = {"401": "The token is missing, wrong or old."}
+
+
+class Operation(NamedTuple):
+    """What a POST to one path does."""
+
+    path: str
+    """It may have a ``*`` for any text."""
+    pools: str
+    """The names of the pools that serve it."""
+    handler: Description
+
+
+def operations(paths: ClusterPaths, import_path: Sequence[str]) -> Iterator[Operation]:
+    """Yield every path with the description of the handler that is asked first."""
+    for path, pools in paths.all().items():
+        method = path.rpartition("/")[2]
+        described = describe(pools[0].handler, method, import_path)
+        yield Operation(path, ", ".join(pool.name for pool in pools), described)
+
+
+def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dict[str, Any]:
+    """Return the document for a cluster of this name."""
+    errors = (_ERRORS | _TOKEN_ERRORS) if needs_token else _ERRORS
+    document: dict[str, Any] = {
+        "openapi": "3.1.0",
+        "info": {"title": name, "version": "1"},
+        "paths": {
+            one.path.replace("*", f"{{{ANY_TEXT}}}"): {"post": _operation(one, errors)}
+            for one in described
+        },
+        "components": {"schemas": {"Error": _ERROR_SCHEMA}},
+    }
+    if needs_token:
+        document["components"]["securitySchemes"] = {"token": {"type": "http", "scheme": "bearer"}}
+        document["security"] = [{"token": []}]
+    return document
+
+
+_PIECES = {
+    one.media_type: {
+        "schema": {"type": "string", "description": "Each piece as JSON, as soon as it is there."}
+    }
+    for one in PIECE_FORMATS
+}
+
+_ERROR_SCHEMA = {
+    "type": "object",
+    "required": ["error", "reason", "may_have_run"],
+    "properties": {
+        "error": {"type": "string", "description": "What went wrong, for people."},
+        "reason": {"type": "string", "description": "One word for programs."},
+        "may_have_run": {
+            "type": "boolean",
+            "description": "False if no handler can have done the work.",
+        },
+    },
+}
+
+
+def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]:
+    text, request, answer, has_pieces = operation.handler
+    pieces = _PIECES if has_pieces else {}
+    errors = {
+        status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
+        for status, meaning in sorted(meanings.items())
+    }
+    described = {"summary": text.partition("\n")[0], "description": text} if text else {}
+    return {
+        **described,
+        "tags": [operation.pools],
+        "parameters": [*_path_parameters(operation.path), *_header_parameters()],
+        "requestBody": {"required": True, "content": _json(request)},
+        "responses": {
+            "200": {"description": "The handler's answer.", "content": _json(answer) | pieces},
+            **errors,
+        },
+    }
+
+
+def _path_parameters(path: str) -> Iterator[dict[str, Any]]:
+    if "*" in path:
+        yield _parameter(ANY_TEXT, "path", "Any text.") | {"required": True}
+
+
+def _header_parameters() -> Iterator[dict[str, Any]]:
+    for name, meaning in HEADERS.items():
+        yield _parameter(name, "header", meaning)
+
+
+def _parameter(name: str, place: str, meaning: str) -> dict[str, Any]:
+    return {"name": name, "in": place, "description": meaning, "schema": {"type": "string"}}
+
+
+def _json(schema: Any) -> dict[str, Any]:
+    return {"application/json": {"schema": schema}}

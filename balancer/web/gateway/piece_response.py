@@ -1,0 +1,85 @@
+"""Send a result in pieces, each as soon as the cluster has it and the HTTP client can take it."""
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+
+from starlette.requests import ClientDisconnect
+from starlette.types import Receive, Scope, Send
+
+from balancer.client.streams import END, ONE, PIECE
+from balancer.web.gateway.disconnects import while_connected
+from balancer.web.gateway.json_responses import NOT_JSON, encode_json
+from balancer.web.gateway.piece_formats import PieceFormat
+from balancer.web.gateway.replies import error_fields, not_json_reply, reply_headers
+from balancer.wire.reply import Reply
+
+
+class PieceResponse:
+    """The response for one stream. It has the status 200, because the status is sent before it is
+    known how the stream ends. An error after that is the last piece."""
+
+    def __init__(self, replies: AsyncGenerator[Reply, None], format: PieceFormat) -> None:
+        """``replies`` are those of ``ClusterClients.stream``. They are closed in the end."""
+        self._replies = replies
+        self._format = format
+        self._headers: dict[str, str] = {}
+        self._pieces = 0
+        self._unsent = b""
+
+    async def begin(self) -> Reply | None:
+        """Wait for the first piece. Return None if the response can be sent, else the error."""
+        first = await anext(self._replies)
+        self._headers = reply_headers(first)
+        error = self._encode(first)
+        if error is not None:
+            await self._replies.aclose()
+        return error
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Send the pieces. If the client hangs up, end the stream."""
+        with suppress(ClientDisconnect):
+            await while_connected(receive, self._send_all(send))
+
+    async def _send_all(self, send: Send) -> None:
+        async with aclosing(self._replies):
+            await send(self._start())
+            await self._send_unsent(send)
+            async for reply in self._replies:
+                error = self._encode(reply)
+                if error is not None:
+                    # The error may be only that of the next piece, but others have come before.
+                    fields = {**error_fields(error), "may_have_run": True, "pieces": self._pieces}
+                    self._unsent = self._format.error % encode_json(fields)
+                await self._send_unsent(send)
+                if error is not None:
+                    break
+        await send({"type": "http.response.body"})
+
+    def _start(self) -> dict[str, object]:
+        headers = {
+            **self._headers,
+            "Content-Type": self._format.media_type,
+            "X-Accel-Buffering": "no",  # NGINX would collect the pieces
+        }
+        encoded = [
+            (name.lower().encode(), text.encode("latin-1")) for name, text in headers.items()
+        ]
+        return {"type": "http.response.start", "status": 200, "headers": encoded}
+
+    async def _send_unsent(self, send: Send) -> None:
+        """Send what was encoded. This waits while the client has not read enough of the rest."""
+        chunk, self._unsent = self._unsent, b""
+        await send({"type": "http.response.body", "body": chunk, "more_body": True})
+
+    def _encode(self, reply: Reply) -> Reply | None:
+        """Encode the piece that the reply has, if any. Return the error that it has instead."""
+        if reply.status == END:
+            return None
+        if reply.status not in (ONE, PIECE):
+            return reply
+        try:
+            self._unsent = self._format.piece % encode_json(reply.body)
+        except NOT_JSON as error:
+            return not_json_reply(reply, error)
+        self._pieces += 1
+        return None

@@ -1,0 +1,75 @@
+"""Write a reply of the cluster as an HTTP response: the result as JSON, the other fields as
+headers."""
+
+import math
+import reprlib
+from dataclasses import replace
+
+from starlette.responses import Response
+
+from balancer.web.gateway.json_responses import NOT_JSON, json_response
+from balancer.wire.places import find_problem
+from balancer.wire.reply import Reply
+
+
+def to_response(reply: Reply) -> Response:
+    """Return the response for any reply."""
+    headers = reply_headers(reply)
+    if reply.status != 200:
+        return json_response(error_fields(reply), reply.status, headers)
+    if isinstance(reply.body, bytes):
+        return Response(reply.body, 200, headers, "application/octet-stream")
+    try:
+        return json_response(reply.body, 200, headers)
+    except NOT_JSON as error:
+        return to_response(not_json_reply(reply, error))
+
+
+def not_json_reply(reply: Reply, error: Exception) -> Reply:
+    """Return the reply that says why the result of this one cannot be written as JSON."""
+    problem = find_problem(reply.body, _json_problem) or str(error)
+    if isinstance(error, RecursionError):
+        problem = "it is nested too deeply; return a flat list"
+    text = f"the handler's answer cannot be written as JSON: {problem}"
+    return replace(reply, status=500, body=None, error=text, reason="not_json", may_have_run=True)
+
+
+def _json_problem(part: object, is_key: bool) -> str:
+    if isinstance(part, float) and not math.isfinite(part):
+        return f"JSON has no {part}; return None or a str"
+    if part is None or isinstance(part, str | int | float):
+        return ""
+    if is_key:
+        return f"JSON has no key like {reprlib.repr(part)}; use a str"
+    return "" if isinstance(part, bytes) else f"JSON has no {type(part).__name__}; return a str"
+
+
+def reply_headers(reply: Reply) -> dict[str, str]:
+    """Return the fields of a reply that are headers of the response."""
+    headers = {"X-Attempts": str(reply.attempts)}
+    if reply.worker:
+        headers["X-Worker"] = reply.worker
+    if reply.sticky:
+        headers["X-Sticky"] = reply.sticky
+    if reply.tried:
+        headers["X-Tried"] = ", ".join(f"{one.worker} {one.why}" for one in reply.tried)
+    if isinstance(reply.id, str):
+        headers["X-Request-Id"] = reply.id.encode().decode("latin-1")
+    if reply.retry_after_ms is not None:
+        # The header has whole seconds. 0 would invite a client to try again at once.
+        headers["Retry-After"] = str(max(1, math.ceil(reply.retry_after_ms / 1000)))
+    return headers
+
+
+def error_fields(reply: Reply) -> dict[str, object]:
+    """Return the JSON object for the reply to a request that has failed."""
+    fields: dict[str, object] = {
+        "error": reply.error,
+        "reason": reply.reason,
+        "may_have_run": reply.may_have_run,
+    }
+    if reply.tried:
+        fields["tried"] = [{"worker": t.worker, "why": t.why, "ms": t.ms} for t in reply.tried]
+    if reply.retry_after_ms is not None:
+        fields["retry_after_ms"] = reply.retry_after_ms
+    return fields

@@ -1,0 +1,1 @@
+"""ZMTP, the protocol of ZeroMQ sockets: its handshakes and its frames."""

@@ -1,0 +1,56 @@
+"""The parts of a CURVE handshake that are not encrypted (https://rfc.zeromq.org/spec/26/)."""
+
+from balancer.wire.encoding import WireError
+from balancer.wire.zmtp.zmtp_heads import FRAMING, encode_command
+
+_SIGNATURE = b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f"
+_VERSION_AT, _MECHANISM_AT = 10, 12
+_MECHANISM = b"CURVE".ljust(20, b"\0")
+GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
+FIRST_BYTES = _VERSION_AT + 1
+"""How much of our greeting makes a client send all of its own. With more, a client without a key
+could disconnect before it has named its mechanism."""
+_HELLO_START = b"\x04\xc8\x05HELLO"
+OPENING_BYTES = len(GREETING) + 2 + 200
+"""A client's greeting and its HELLO command."""
+REFUSAL = encode_command(b"ERROR", b"\x03400")
+"""libzmq reports this to its user as HANDSHAKE_FAILED_AUTH."""
+
+TIMEOUT_S = 2.0
+BYTES_MAX = 4096
+"""A handshake needs some 600 bytes, and more for an identity and other metadata."""
+LOG_INTERVAL_S = 60.0
+"""Each of the following causes is logged at most this often."""
+
+TOO_SLOW = f"it did not complete its handshake within {TIMEOUT_S:g} s"
+TOO_LONG = f"it sent more than {BYTES_MAX} bytes before the end of its handshake"
+TOO_MANY = "too many handshakes are open, most of them from its host"
+INVALID = "its handshake is invalid: it needs a REQ or DEALER socket and both halves of the key"
+NO_KEY = "it has no key: give it the key file of this cluster"
+WRONG_KEY = "it has a wrong or an old key: give it the key file of this cluster"
+PLAIN = "it uses PLAIN, not CURVE: give it the key file of this cluster"
+NOT_CURVE = "it does not speak ZeroMQ with CURVE"
+_OTHER_MECHANISMS = {b"NULL": NO_KEY, b"PLAIN": PLAIN}
+
+
+def check_opening(data: bytes) -> None:
+    """Raise WireError, with the cause, if no client with CURVE begins with these bytes."""
+    if data[:1] not in (b"", b"\xff"):
+        raise WireError(NOT_CURVE)
+    if len(data) > _VERSION_AT and (not data[_VERSION_AT - 1] & 1 or data[_VERSION_AT] < 3):
+        raise WireError(NOT_CURVE)
+    mechanism = data[_MECHANISM_AT : _MECHANISM_AT + len(_MECHANISM)]
+    if len(mechanism) == len(_MECHANISM) and mechanism != _MECHANISM:
+        raise WireError(_OTHER_MECHANISMS.get(mechanism.rstrip(b"\0"), NOT_CURVE))
+    if not _HELLO_START.startswith(data[len(GREETING) : len(GREETING) + len(_HELLO_START)]):
+        raise WireError(NOT_CURVE)
+
+
+def command_names(data: bytes) -> list[bytes]:
+    """Return the names of the complete commands that a server has sent after its greeting."""
+    names, at = [], len(GREETING)
+    while at < len(data) and (head := FRAMING.read(data, at)) is not None:
+        at = head.start + head.size_bytes
+        if head.start < at <= len(data):
+            names.append(data[head.start + 1 : head.start + 1 + data[head.start]])
+    return names

@@ -1,0 +1,187 @@
+"""Find out by a ZMTP handshake what listens at a worker's address.
+
+libzmq tells neither the version of a peer nor why a handshake failed. The versions are
+distinguished as in https://rfc.zeromq.org/spec/37/, "Backwards Interoperability". This module does
+no I/O: ``examine`` yields what to send and to read.
+"""
+
+from collections.abc import Generator
+from typing import NamedTuple
+
+from balancer.text.printable_text import printable_line
+from balancer.wire.encoding import WireError
+from balancer.wire.zmtp import curve_handshake
+from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
+from balancer.wire.zmtp.zmtp_heads import COMMAND, FRAMING, encode_command
+
+TIMEOUT_S = 1.0
+OPTIONAL_TIMEOUT_S = 0.25
+"""How long to wait for bytes that a usable worker need not send."""
+
+_SIGNATURE_BYTES = 10
+_COMMAND_BYTES_MAX = 64 * 1024
+_SOCKET_TYPES_2 = b"PAIR PUB SUB REQ REP DEALER ROUTER PULL PUSH XPUB XSUB".split()
+_IDENTITY_FLAGS_1 = (0x00, 0x7E)
+"""libzmq 2 sets the reserved bits."""
+_HTTP_LINE_END = b" / HTTP/1.0\r\n\r\n"
+"""Makes a request line of our signature. In every version of ZMTP it is too short for a message, so
+it does no harm to a worker that was only slow."""
+
+_CLOSED = "it closes the connection in the handshake: check that it is a REP socket"
+_SILENT = "it does not answer the handshake: it is frozen, or it is not ZeroMQ"
+_NOT_ZMTP = "it does not speak ZeroMQ's protocol: check the address"
+_HTTP = "it speaks HTTP, not ZeroMQ: check the address"
+
+
+class Capabilities(NamedTuple):
+    """What a worker's ZeroMQ library supports."""
+
+    sends_ready: bool
+    """It speaks ZMTP 3. Only then does libzmq report the end of the handshake."""
+    answers_heartbeats: bool
+
+
+CURRENT = Capabilities(sends_ready=True, answers_heartbeats=True)
+_BEFORE_ZMTP_3 = Capabilities(sends_ready=False, answers_heartbeats=False)
+
+
+class Step(NamedTuple):
+    """Send ``to_send``, then pass exactly ``read_bytes`` received bytes to the generator. If they
+    do not arrive, throw TimeoutError or EOFError into it."""
+
+    read_bytes: int
+    to_send: bytes = b""
+    timeout_s: float = TIMEOUT_S
+
+
+def examine(has_key: bool = False) -> Generator[Step, bytes, Capabilities]:
+    """Return the peer's capabilities. Raise WireError with the reason if it cannot be a worker."""
+    try:
+        start = yield from _read_start()
+        if has_key:
+            return (yield from _examine_curve(start))
+        if start[0] != GREETING[0]:
+            return (yield from _examine_1(start))
+        if not (yield Step(_SIGNATURE_BYTES - len(start)))[-1] & 1:
+            return _BEFORE_ZMTP_3  # version 1 with a long identity
+        (major,) = yield Step(1, GREETING[_SIGNATURE_BYTES : _SIGNATURE_BYTES + 1])
+        return (yield from _examine_3() if major >= 3 else _examine_2())
+    except TimeoutError:
+        raise WireError(_SILENT) from None
+    except EOFError:
+        raise WireError(_CLOSED) from None
+
+
+def _read_start() -> Generator[Step, bytes, bytes]:
+    try:
+        return (yield Step(2, GREETING[:_SIGNATURE_BYTES]))
+    except TimeoutError:
+        # Some web servers send nothing before the end of a request.
+        start = yield Step(2, _HTTP_LINE_END)
+        raise WireError(_HTTP if start == b"HT" else _SILENT) from None
+
+
+def _examine_curve(start: bytes) -> Generator[Step, bytes, Capabilities]:
+    """Accept a greeting with CURVE. The key is left to the link, so the worker logs no refusal."""
+    if start[0] != GREETING[0]:
+        raise WireError(_HTTP if start == b"HT" else curve_handshake.NOT_CURVE)
+    ours, version_bytes = curve_handshake.GREETING, curve_handshake.FIRST_BYTES
+    start += yield Step(version_bytes - len(start), ours[_SIGNATURE_BYTES:version_bytes])
+    curve_handshake.check_opening(start)
+    rest = ours[version_bytes:]
+    try:
+        # libzmq disconnects at the last byte of a greeting with another mechanism, perhaps before
+        # it has named its own.
+        theirs = yield Step(len(rest), rest[:-1], OPTIONAL_TIMEOUT_S)
+        yield Step(0, rest[-1:])  # so that a worker without a key can log the cause
+    except TimeoutError:
+        theirs = yield Step(len(rest), rest[-1:])
+    curve_handshake.check_opening(start + theirs)
+    return Capabilities(sends_ready=True, answers_heartbeats=theirs[0] >= 1)
+
+
+def _examine_1(start: bytes) -> Generator[Step, bytes, Capabilities]:
+    """Accept an identity frame, which is all that version 1 tells."""
+    if start in (b"HT", b"<h", b"<!"):  # an error page may come without a status line
+        raise WireError(_HTTP)
+    size_bytes, flags = start
+    if not size_bytes or flags not in _IDENTITY_FLAGS_1:
+        raise WireError(_NOT_ZMTP)
+    if (yield Step(size_bytes - 1)).startswith(b"\0"):  # no socket can choose such an identity
+        raise WireError(_NOT_ZMTP)
+    return _BEFORE_ZMTP_3
+
+
+def _examine_2() -> Generator[Step, bytes, Capabilities]:
+    (number,) = yield Step(1)
+    if number >= len(_SOCKET_TYPES_2):
+        raise WireError(_NOT_ZMTP)
+    _check_socket_type(_SOCKET_TYPES_2[number])
+    return _BEFORE_ZMTP_3
+
+
+def _examine_3() -> Generator[Step, bytes, Capabilities]:
+    ours = GREETING[_SIGNATURE_BYTES + 1 :]
+    greeting, unsent = yield from _read_first(len(ours), ours)
+    minor, mechanism = greeting[0], greeting[1:21].rstrip(b"\0")
+    if mechanism == b"CURVE":
+        raise WireError("it requires CURVE security: start the cluster with --key and its key file")
+    if mechanism != b"NULL":
+        raise WireError(f"it requires {_shown(mechanism)} security: turn that off on its socket")
+    yield Step(0, unsent)
+    head, unsent = yield from _read_first(2, encode_ready(b"REQ"))
+    _check_ready((yield from _read_command(head)))
+    if minor >= 1:
+        return CURRENT
+    # libzmq 4.0 to 4.2 all announce version 3.0, but only 4.2 answers heartbeats.
+    try:
+        head = yield Step(2, unsent + encode_command(b"PING", bytes(2)), OPTIONAL_TIMEOUT_S)
+        answers = (yield from _read_command(head)).startswith((b"\x04PONG", b"\x04PING"))
+    except (TimeoutError, EOFError, WireError):
+        answers = False
+    return Capabilities(sends_ready=True, answers_heartbeats=answers)
+
+
+def _read_first(size_bytes: int, ours: bytes) -> Generator[Step, bytes, tuple[bytes, bytes]]:
+    """Return the peer's next bytes, and what is unsent of ``ours``. Send it only if the peer waits
+    for it, because a peer that refuses our part disconnects without sending its own."""
+    try:
+        return (yield Step(size_bytes, timeout_s=OPTIONAL_TIMEOUT_S)), ours
+    except TimeoutError:
+        return (yield Step(size_bytes, ours)), b""
+
+
+def _read_command(start: bytes) -> Generator[Step, bytes, bytes]:
+    while (head := FRAMING.read(start, 0)) is None:
+        start += yield Step(1)
+    if head.flags != COMMAND or head.size_bytes > _COMMAND_BYTES_MAX:
+        raise WireError(_NOT_ZMTP)
+    return (yield Step(head.size_bytes))
+
+
+def _check_ready(command: bytes) -> None:
+    name, properties = _split_field(command, 1)
+    if name == b"ERROR":
+        raise WireError("it refuses the connection: check which addresses its ZAP handler allows")
+    if name != b"READY":
+        raise WireError(_NOT_ZMTP)
+    while properties:
+        name, properties = _split_field(properties, 1)
+        value, properties = _split_field(properties, 4)
+        if name.lower() == b"socket-type":
+            _check_socket_type(value)
+
+
+def _split_field(data: bytes, length_bytes: int) -> tuple[bytes, bytes]:
+    """Return the field that follows its length at the start of ``data``, and the rest."""
+    end = length_bytes + int.from_bytes(data[:length_bytes], "big")
+    return data[length_bytes:end], data[end:]
+
+
+def _check_socket_type(name: bytes) -> None:
+    if name not in (b"REP", b"ROUTER"):
+        raise WireError(f"its socket type is {_shown(name)}: a worker needs a REP socket")
+
+
+def _shown(name: bytes) -> str:
+    return printable_line(name[:20].decode(errors="replace")) or "unknown"

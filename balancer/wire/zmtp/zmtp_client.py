@@ -1,0 +1,58 @@
+"""The client's side of a ZMTP connection to a balancer of the same version.
+
+Parts of this package use it in place of libzmq, which wakes threads of its own for each message.
+"""
+
+from collections.abc import Sequence
+
+from balancer.wire.zmtp.zmtp_frames import Decoder
+from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
+from balancer.wire.zmtp.zmtp_heads import FRAMING, MORE, SMALL_BYTES
+
+_REPLY_BYTES_MAX = 1024 * 1024 * 1024
+_REPLY_FRAMES = 3
+_MESSAGES_MAX = 1 << 30
+_HEADS = [FRAMING.write(MORE, size_bytes) for size_bytes in range(SMALL_BYTES)]
+
+
+def encode_opening(identity: bytes) -> bytes:
+    """Return what a client sends first. Requests may follow at once."""
+    return GREETING + encode_ready(b"DEALER", identity)
+
+
+OPENING = encode_opening(b"")
+
+
+def encode_message(frames: Sequence[bytes]) -> bytes:
+    parts: list[bytes] = []
+    for frame in frames:
+        size_bytes = len(frame)
+        is_small = size_bytes < SMALL_BYTES
+        parts += (_HEADS[size_bytes] if is_small else FRAMING.write(MORE, size_bytes), frame)
+    parts[-2] = FRAMING.write(0, len(frames[-1]))
+    return b"".join(parts)
+
+
+class ReplyDecoder:
+    """Decodes what the balancer sends."""
+
+    def __init__(self, frames_max: int = _REPLY_FRAMES) -> None:
+        self.is_ready = False
+        """The balancer has read our part of the handshake."""
+        self._greeting_bytes = len(GREETING)
+        """How many bytes of the balancer's greeting are still to come."""
+        self._decoder = Decoder(FRAMING, _REPLY_BYTES_MAX, frames_max)
+
+    def feed(self, data: bytes) -> None:
+        """Add received bytes. Take the messages before the next call."""
+        if self._greeting_bytes:
+            greeting_bytes = min(self._greeting_bytes, len(data))
+            self._greeting_bytes -= greeting_bytes
+            data = data[greeting_bytes:]
+        self._decoder.feed(data)
+
+    def take(self) -> list[Sequence[bytes]]:
+        """Return the frames of each complete message. Raise WireError for invalid data."""
+        messages = self._decoder.take(_MESSAGES_MAX)
+        self.is_ready |= bool(self._decoder.commands)  # the first command is READY
+        return [frames for frames, _ in messages]

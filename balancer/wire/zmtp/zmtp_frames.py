@@ -1,0 +1,246 @@
+"""Decode ZMTP messages from a byte stream."""
+
+from balancer.wire.encoding import LARGE_BYTES, WireError
+from balancer.wire.envelope import ENVELOPE_FRAME_BYTES_MAX, RETURNED_FRAMES_MAX, count_frames
+from balancer.wire.skipped_frames import CLAIM_BYTES_MAX, DISCARDED, TOO_LARGE, FrameTooLarge
+from balancer.wire.zmtp.zmtp_heads import COMMAND, MORE, Framing, Head
+
+_TINY_BYTES = 4096
+
+Message = tuple[list[bytes], bytes]
+"""The frames, and the encoded envelope, which precedes the reply."""
+
+
+def _take_usual(data: bytes, at: int, most: int, messages: list[Message]) -> int:
+    """Append the next messages while they have the usual form: a small request id, an empty frame,
+    perhaps a small header, and a small body. Return the position of the first other message. This
+    costs half of decoding them one frame at a time."""
+    end = len(data)
+    for _ in range(most):
+        if at + 1 >= end or data[at] != MORE or not data[at + 1]:
+            break
+        empty_at = at + 2 + data[at + 1]
+        start = empty_at + 4
+        if start > end:
+            break
+        heads = data[empty_at : start - 1]
+        stop = start + data[start - 1]
+        if heads == _EMPTY_AND_LAST:
+            if stop > end:
+                break
+            frames = [data[at + 2 : empty_at], b"", data[start:stop]]
+        elif heads == _EMPTY_AND_MORE:
+            header = data[start:stop]
+            start = stop + 2
+            if start > end or data[stop] or start + data[start - 1] > end:
+                break
+            stop = start + data[start - 1]
+            frames = [data[at + 2 : empty_at], b"", header, data[start:stop]]
+        else:
+            break
+        messages.append((frames, data[at : empty_at + 2]))
+        at = stop
+    return at
+
+
+_EMPTY_AND_LAST = b"\x01\x00\x00"
+_EMPTY_AND_MORE = b"\x01\x00\x01"
+"""The head of an empty frame, and the head without its size of the next one: the last, or not."""
+
+
+FRAMES_PER_MESSAGE = 16
+"""Most frames that ``take`` reads for each message wanted. Almost no message has more."""
+
+
+def _continues_envelope(frames: list[bytes], size_bytes: int) -> bool:
+    """Return True if the next frame may belong to an envelope that is too long."""
+    return len(frames) < RETURNED_FRAMES_MAX and size_bytes <= ENVELOPE_FRAME_BYTES_MAX
+
+
+class Decoder:
+    """Decodes messages: ``feed`` it received bytes and ``take`` complete messages. ``take`` raises
+    WireError for invalid data, once it has returned all messages before them."""
+
+    __slots__ = (
+        "_announced_bytes_max",
+        "_at",
+        "_data",
+        "_done",
+        "_frame_bytes_max",
+        "_frames",
+        "_frames_max",
+        "_is_kept",
+        "_is_last",
+        "_pieces",
+        "_placeholders",
+        "commands",
+        "framing",
+        "has_more",
+        "missing_bytes",
+    )
+
+    def __init__(self, framing: Framing, frame_bytes_max: int, frames_max: int) -> None:
+        """Keep at most ``frames_max`` frames of a message, or its whole envelope. Discard larger
+        frames than ``frame_bytes_max`` if they arrive in pieces."""
+        self.framing = framing
+        self.commands: list[bytes] = []
+        """Commands received between messages. The caller removes them."""
+        self.missing_bytes = 0
+        """Number of bytes still missing of a large frame."""
+        self.has_more = False
+        """The last ``take`` stopped at its limit, so there may be more messages."""
+        self._frame_bytes_max = frame_bytes_max
+        self._announced_bytes_max = max(frame_bytes_max, CLAIM_BYTES_MAX)
+        self._frames_max = frames_max
+        self._data, self._at = b"", 0
+        """Received bytes, and the position up to which they were taken."""
+        self._frames: list[bytes] = []
+        """Frames of the incomplete message."""
+        self._pieces: list[bytes] = []
+        """Pieces of the incomplete large frame."""
+        self._is_last = self._is_kept = False
+        """Whether the large frame is the last of its message, and whether its content is kept."""
+        self._placeholders: list[bytes] = []
+        """Placeholders for the large frame if its content is discarded."""
+        self._done: list[Message] = []
+        """Complete messages that ended with a large frame."""
+
+    def feed(self, data: bytes) -> None:
+        """Add received bytes. First take all messages, because the rest is copied."""
+        if self.missing_bytes:
+            data = self._feed_large(data)
+        left = self._data[self._at :]
+        self._data, self._at = left + data if left else data, 0
+
+    def take(self, most: int) -> list[Message]:
+        """Return the next messages, at most ``most``. A command counts as one."""
+        messages, self._done = self._done, []
+        room, frames_room = most - len(messages), FRAMES_PER_MESSAGE * most
+        data, at, frames = self._data, self._at, self._frames
+        if self.framing.has_short_heads and not frames:
+            at = _take_usual(data, at, room, messages)
+            room = most - len(messages)
+        end, has_short_heads = len(data), self.framing.has_short_heads
+        begin = at
+        is_all_here = not frames
+        envelope = b""
+        while at < end and room > 0 and frames_room > 0:
+            flags = data[at]
+            frames_room -= 1
+            if flags <= MORE and has_short_heads and at + 1 < end:
+                start = at + 2
+                stop = start + data[at + 1]
+                if stop > end:
+                    break
+            else:
+                try:
+                    head = self._next_head(data, at)
+                except WireError:
+                    if not messages:
+                        raise
+                    room = 0  # so that the next call raises the error
+                    break
+                if head is None:
+                    break
+                flags, start, size_bytes = head
+                stop = start + size_bytes
+                if stop > end:
+                    if size_bytes >= LARGE_BYTES:
+                        self._begin_large(data[start:], size_bytes, flags)
+                        at = end
+                    break
+                if size_bytes >= LARGE_BYTES and self._is_large_envelope_frame(flags):
+                    self._append_discarded()
+                    at, is_all_here = stop, False
+                    continue
+                if flags & COMMAND:
+                    self.commands.append(data[start:stop])
+                    room -= 1
+                    begin = at = stop
+                    # libzmq may send a command between the frames of a message. It is not part of
+                    # the message.
+                    is_all_here = not frames
+                    continue
+            at = stop
+            if len(frames) < self._frames_max or _continues_envelope(frames, stop - start):
+                frames.append(data[start:stop])
+            if not flags:
+                messages.append((frames, envelope or self._envelope(frames)))
+                self._frames = frames = []  # a large frame looks at the frames before it
+                envelope = b""
+                begin, is_all_here = at, True
+                room -= 1
+            elif not frames[-1]:  # after a second empty frame, ``_envelope`` finds the end
+                envelope, is_all_here = data[begin:at] if is_all_here else b"", False
+        self._at, self.has_more = at, room <= 0 or frames_room <= 0
+        return messages
+
+    def _next_head(self, data: bytes, at: int) -> Head | None:
+        head = self.framing.read(data, at)
+        if head is not None:
+            if head.size_bytes > self._announced_bytes_max:
+                raise FrameTooLarge(f"a frame of {head.size_bytes} bytes")
+            if head.flags & COMMAND and head.size_bytes >= LARGE_BYTES:
+                raise WireError(f"a command of {head.size_bytes} bytes")
+        return head
+
+    def _envelope(self, frames: list[bytes]) -> bytes:
+        """Encode the envelope again, for a message that arrived in pieces or has no body."""
+        if any(frame is DISCARDED for frame in frames):
+            return b""
+        write = self.framing.write
+        end = count_frames([*map(len, frames)])
+        return b"".join(write(MORE, len(frame)) + frame for frame in frames[:end])
+
+    def ends_with(self, command: bytes) -> bool:
+        """Return True if nothing was received after this command."""
+        return self._data.endswith(command)
+
+    @property
+    def is_skipping(self) -> bool:
+        """Return True if the missing bytes of a large frame will be discarded."""
+        return self.missing_bytes > 0 and not self._is_kept
+
+    # --- large frames that arrive in pieces: joining the pieces each time would cost too much -----
+
+    def _begin_large(self, data: bytes, size_bytes: int, flags: int) -> None:
+        self.missing_bytes = size_bytes - len(data)
+        self._is_last = not flags
+        self._placeholders = []
+        if self._is_large_envelope_frame(flags):
+            self._placeholders = [DISCARDED]
+        elif size_bytes > self._frame_bytes_max:
+            self._placeholders = [TOO_LARGE, TOO_LARGE]
+        self._is_kept = len(self._frames) < self._frames_max and not self._placeholders
+        if self._is_kept:
+            self._pieces.append(data)
+
+    def _is_large_envelope_frame(self, flags: int) -> bool:
+        return flags == MORE and b"" not in self._frames
+
+    def _append_discarded(self) -> None:
+        if len(self._frames) < self._frames_max:
+            self._frames.append(DISCARDED)
+
+    def _feed_large(self, data: bytes) -> bytes:
+        """Add data to the large frame. Return what follows that frame."""
+        piece = data[: self.missing_bytes]
+        self.missing_bytes -= len(piece)
+        if self._is_kept and len(piece) < _TINY_BYTES and len(self._pieces[-1]) < _TINY_BYTES:
+            # Join tiny pieces: objects of a few bytes would take 20 times the size of the frame.
+            self._pieces[-1] += piece
+        elif self._is_kept:
+            self._pieces.append(piece)
+        if not self.missing_bytes:
+            self._end_large()
+        return data[len(piece) :]
+
+    def _end_large(self) -> None:
+        if self._is_kept:
+            self._frames.append(b"".join(self._pieces))
+            self._pieces.clear()
+        elif len(self._frames) < self._frames_max:
+            self._frames += self._placeholders
+        if self._is_last:
+            self._done.append((self._frames, self._envelope(self._frames)))
+            self._frames = []

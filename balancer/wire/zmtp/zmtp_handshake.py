@@ -1,0 +1,250 @@
+"""The ZMTP handshake and commands, in the role of a ROUTER socket.
+
+The mechanism is NULL. Peers may use version 3.1 or 3.0 (https://rfc.zeromq.org/spec/37/ and 23),
+2.0 (15) or 1.0 (13). They are distinguished as described in 37, "Backwards Interoperability". A
+peer's identity (its routing id) is passed to ``on_identity``.
+"""
+
+from collections.abc import Callable
+
+from balancer.text.printable_text import printable_line
+from balancer.wire.encoding import WireError
+from balancer.wire.zmtp.zmtp_frames import Decoder, Message
+from balancer.wire.zmtp.zmtp_heads import FRAMING, OLD_FRAMING, Framing, encode_command
+
+_SIGNATURE = b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f"
+"""A peer of version 1.0 reads this as an empty routing id."""
+_VERSION_AT = len(_SIGNATURE)
+_GREETING_BYTES, _GREETING_2_BYTES = 64, 12
+_MECHANISM = b"NULL".ljust(20, b"\0")
+_MECHANISM_AT = _VERSION_AT + 2
+GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
+_GREETING_2 = _SIGNATURE + b"\x03\x06" + b"\x00\x00"
+"""Our version, the number for ROUTER, and an empty routing id."""
+_HTTP_METHODS = (b"GET ", b"POST ", b"HEAD ", b"PUT ", b"OPTIONS ", b"DELETE ", b"PATCH ", b"PRI ")
+"""HTTP/2, and so gRPC, begins with PRI."""
+_TLS_HANDSHAKE = b"\x16\x03"
+_SOCKET_TYPES = {b"REQ", b"DEALER", b"ROUTER"}
+_SOCKET_TYPES_2 = {3, 5, 6}
+"""The same socket types, by number."""
+
+
+def _encode_property(name: bytes, value: bytes) -> bytes:
+    return bytes((len(name),)) + name + len(value).to_bytes(4, "big") + value
+
+
+def encode_ready(socket_type: bytes, identity: bytes = b"") -> bytes:
+    """Encode the command that ends the handshake."""
+    kind = _encode_property(b"Socket-Type", socket_type)
+    return encode_command(b"READY", kind + _encode_property(b"Identity", identity))
+
+
+_READY = encode_ready(b"ROUTER")
+_IDENTITY_BYTES_MAX = 255
+_PING = b"\x04PING"
+_PING_CONTEXT_AT = len(_PING) + 2
+"""The context follows the time to live, which is in tenths of a second."""
+_PING_CONTEXT_BYTES_MAX = 16
+
+
+class Peer:
+    """The other end of a connection: ``feed`` it received bytes, send what ``to_send`` contains,
+    and ``take`` its messages. Both methods raise WireError if the peer is incompatible or sends
+    invalid data. Then close the connection."""
+
+    __slots__ = (
+        "_decoder",
+        "_greeting",
+        "_limits",
+        "_queued_bytes",
+        "_version",
+        "framing",
+        "is_quiet_since_ping",
+        "is_ready",
+        "on_identity",
+        "on_time_to_live",
+        "to_send",
+    )
+
+    def __init__(self, frame_bytes_max: int, frames_max: int) -> None:
+        """Keep only the first ``frames_max`` frames of a message."""
+        self.to_send = _SIGNATURE
+        """Greeting and commands to send. The caller removes them."""
+        self.is_ready = False
+        """The handshake is complete. Only messages and commands follow."""
+        self.on_identity: Callable[[bytes], None] | None = None
+        """Called with the client's identity, if it has one, before its first message."""
+        self.on_time_to_live: Callable[[Peer, float], None] | None = None
+        """Called with this peer and the seconds within which a PING promises further data."""
+        self.is_quiet_since_ping = False
+        self.framing = FRAMING
+        """How to encode frames for this peer."""
+        self._limits = frame_bytes_max, frames_max
+        self._queued_bytes = len(_SIGNATURE)
+        self._greeting = b""
+        self._version = 0
+        self._decoder: Decoder | None = None
+        """None during the greeting."""
+
+    @property
+    def missing_bytes(self) -> int:
+        """Number of bytes still missing of a large frame."""
+        return self._decoder.missing_bytes if self._decoder is not None else 0
+
+    @property
+    def is_skipping(self) -> bool:
+        """Return True if the missing bytes will be discarded."""
+        return self._decoder is not None and self._decoder.is_skipping
+
+    @property
+    def has_more(self) -> bool:
+        """Return True if ``take`` may return more messages without further input."""
+        return self._decoder is not None and self._decoder.has_more
+
+    def feed(self, data: bytes) -> None:
+        self.is_quiet_since_ping = False
+        if self._decoder is not None:
+            self._decoder.feed(data)
+        else:
+            self._greeting += data
+            self._read_greeting(self._greeting)
+
+    def take(self, most: int) -> list[Message]:
+        """Return the next messages, at most ``most``."""
+        decoder = self._decoder
+        if decoder is None:
+            return []
+        if not self.is_ready:
+            self._finish_handshake(decoder)
+            if not self.is_ready:
+                return []
+        messages = decoder.take(most)
+        if decoder.commands:
+            self._answer_commands(decoder)
+        return messages
+
+    def end(self) -> None:
+        """Raise WireError if the peer has disconnected because of our greeting."""
+        if self._decoder is None and len(self._greeting) > _VERSION_AT:
+            raise WireError(
+                "it disconnected at the greeting, perhaps because it needs CURVE or PLAIN"
+            )
+        # libzmq may read our READY and disconnect before it has sent its own.
+        if self._version == 3 and not self.is_ready:
+            raise WireError(
+                "it disconnected in the handshake, perhaps because its socket type is not REQ or "
+                "DEALER"
+            )
+
+    # --- greeting ---------------------------------------------------------------------------------
+
+    def _read_greeting(self, greeting: bytes) -> None:
+        if greeting.startswith(_HTTP_METHODS):
+            raise WireError("it speaks HTTP, not ZeroMQ: the option http opens an address for that")
+        if greeting.startswith(_TLS_HANDSHAKE):
+            raise WireError("it speaks TLS, not ZeroMQ: for HTTPS, use the option http and a proxy")
+        if greeting[:1] != _SIGNATURE[:1]:
+            self._begin(1, OLD_FRAMING, greeting)
+        elif len(greeting) < _VERSION_AT:
+            return
+        elif not greeting[_VERSION_AT - 1] & 1:
+            self._begin(1, OLD_FRAMING, greeting)
+        elif len(greeting) == _VERSION_AT:
+            self._queue_greeting(GREETING[: _VERSION_AT + 1])
+        elif greeting[_VERSION_AT] >= 3:
+            self._read_greeting_3(greeting)
+        else:
+            self._read_greeting_2(greeting)
+
+    def _read_greeting_3(self, greeting: bytes) -> None:
+        self._queue_greeting(GREETING)
+        if len(greeting) < _GREETING_BYTES:
+            return
+        if not greeting.startswith(_MECHANISM, _MECHANISM_AT):
+            mechanism = greeting[_MECHANISM_AT : _MECHANISM_AT + 20].rstrip(b"\0")
+            raise WireError(f"its security mechanism is {_quoted(mechanism)}, not NULL")
+        self._queue_greeting(GREETING + _READY)
+        self._begin(3, FRAMING, greeting[_GREETING_BYTES:])
+
+    def _read_greeting_2(self, greeting: bytes) -> None:
+        self._queue_greeting(_GREETING_2)
+        if len(greeting) < _GREETING_2_BYTES:
+            return
+        if greeting[_GREETING_2_BYTES - 1] not in _SOCKET_TYPES_2:
+            raise WireError("its socket type cannot send requests")
+        self._begin(2, FRAMING, greeting[_GREETING_2_BYTES:])
+
+    def _queue_greeting(self, greeting: bytes) -> None:
+        """Send the part of ``greeting`` that was not sent before."""
+        self.to_send += greeting[self._queued_bytes :]
+        self._queued_bytes = len(greeting)
+
+    def _begin(self, version: int, framing: Framing, data: bytes) -> None:
+        self._version, self.framing, self._greeting = version, framing, b""
+        self._decoder = Decoder(framing, *self._limits)
+        self._decoder.feed(data)
+
+    # --- socket type and identity -----------------------------------------------------------------
+
+    def _finish_handshake(self, decoder: Decoder) -> None:
+        """Read the peer's READY command. Peers of older versions send their identity as a message
+        instead."""
+        messages = decoder.take(1)
+        identity = b""
+        if self._version < 3:
+            self.is_ready = bool(messages)
+            identity = messages[0][0][0] if messages else b""
+        elif messages:
+            raise WireError("expected a READY command")
+        elif decoder.commands:
+            identity = _read_ready(decoder.commands.pop())
+            self.is_ready = True
+        if self.is_ready:
+            on_identity, self.on_identity = self.on_identity, None
+            if on_identity is not None and identity and identity[0]:  # not generated by libzmq
+                on_identity(identity[:_IDENTITY_BYTES_MAX])
+
+    def _answer_commands(self, decoder: Decoder) -> None:
+        """Answer a PING with a PONG. Ignore all other commands."""
+        for command in decoder.commands:
+            if command.startswith(_PING):
+                context = command[_PING_CONTEXT_AT : _PING_CONTEXT_AT + _PING_CONTEXT_BYTES_MAX]
+                self.to_send += encode_command(b"PONG", context)
+                ttl_s = int.from_bytes(command[len(_PING) : _PING_CONTEXT_AT], "big") / 10
+                self.is_quiet_since_ping = ttl_s > 0 and decoder.ends_with(command)
+                if ttl_s and self.on_time_to_live is not None:
+                    self.on_time_to_live(self, ttl_s)
+        decoder.commands.clear()
+
+
+def _read_ready(command: bytes) -> bytes:
+    """Return the peer's identity. Raise WireError if its socket type cannot send requests."""
+    name, data = _split_name(command)
+    if name != b"READY":
+        raise WireError("expected a READY command")
+    socket_type, identity, is_truncated = None, b"", False
+    while data:
+        name, data = _split_name(data)
+        end = 4 + int.from_bytes(data[:4], "big")
+        if len(data) < end:
+            is_truncated = True
+            break  # use what precedes this
+        value, data = data[4:end], data[end:]
+        if name.lower() == b"socket-type":
+            socket_type = value
+        if name.lower() == b"identity":
+            identity = value
+    if socket_type is None and is_truncated:
+        raise WireError("its READY command is truncated")
+    if socket_type is not None and socket_type not in _SOCKET_TYPES:  # optional in RFC 37
+        raise WireError(f"its socket type {_quoted(socket_type)} cannot send requests")
+    return identity
+
+
+def _quoted(name: bytes) -> str:
+    return printable_line(name[:20].decode(errors="replace")) or "without a name"
+
+
+def _split_name(data: bytes) -> tuple[bytes, bytes]:
+    end = 1 + data[0] if data else 1
+    return data[1:end], data[end:]

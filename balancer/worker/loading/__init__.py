@@ -1,0 +1,1 @@
+"""Find and import a handler, and inspect its code."""

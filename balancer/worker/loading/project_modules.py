@@ -1,0 +1,141 @@
+"""Imports in a worker process: the project's own ``workers``, completed by what handlers need.
+
+A handler may say ``import workers; raise workers.Decline`` beside a ``workers`` of its project, in
+whatever form: a package, a folder without ``__init__.py`` or a module. The project's own names win.
+"""
+
+import os
+import sys
+from collections.abc import Sequence
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from importlib.util import find_spec, module_from_spec, spec_from_file_location
+from types import ModuleType
+from typing import Any
+
+from balancer.worker.handler import BadRequest, Current, Decline, Retry, current
+
+# Each worker would pay half a megabyte for pathlib.
+_PACKAGE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
+_CHECKOUT = os.path.dirname(_PACKAGE)
+_OURS = [os.path.join(_PACKAGE, "import_names"), _CHECKOUT]
+"""Where this package's own ``workers`` lies: in an installed wheel, or in a checkout."""
+_SUPPLIED = {
+    "BadRequest": BadRequest,
+    "Current": Current,
+    "Decline": Decline,
+    "Retry": Retry,
+    "current": current,
+}
+
+
+class HiddenModule(ImportError):
+    """A module of the project cannot be imported, because this package has its name."""
+
+
+def install() -> None:
+    """Have every later import in this process find the modules as described above."""
+    sys.meta_path.insert(0, _WorkersFinder())
+    sys.meta_path.append(_BalancerFinder())
+    sys.modules["balancer"].__class__ = _BalancerPackage
+
+
+class _CompletedModule(ModuleType):
+    """The project's ``workers``. Python asks ``__getattr__`` only for what the module lacks."""
+
+    def __getattr__(self, name: str) -> Any:
+        if name in _SUPPLIED and not PathFinder.find_spec(f"workers.{name}", self.__path__):
+            vars(self)[name] = _SUPPLIED[name]
+            return _SUPPLIED[name]
+        return super().__getattribute__(name)  # raises Python's own error
+
+
+class _WorkersFinder:
+    """Finds ``workers`` and ``workers.demo``: the project's own, else those of this package."""
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if name == "workers":
+            theirs = self._ask_others(name, path, target)
+            return _completed(theirs) if theirs else PathFinder.find_spec(name, _OURS)
+        if name == "workers.demo":
+            theirs = self._ask_others(name, path, target)
+            return theirs or PathFinder.find_spec(name, [f"{place}/workers" for place in _OURS])
+        return None
+
+    def _ask_others(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None
+    ) -> ModuleSpec | None:
+        others = (finder for finder in sys.meta_path if finder not in (self, PathFinder))
+        found = (finder.find_spec(name, path, target) for finder in others)
+        if path is None:  # a checkout on the path, as after an editable install, is not theirs
+            path = [folder for folder in sys.path if os.path.realpath(folder) != _CHECKOUT]
+        return PathFinder.find_spec(name, path, target) or next(filter(None, found), None)
+
+
+def _completed(theirs: ModuleSpec) -> ModuleSpec:
+    """The same module, to be made as a ``_CompletedModule``; compiled ones stay as they are."""
+    if theirs.loader is None:
+        loader_of_folder = _FolderLoader(theirs)
+        return ModuleSpec(theirs.name, loader_of_folder, is_package=True)  # type: ignore[arg-type]
+    if type(theirs.loader) is not SourceFileLoader or theirs.origin is None:
+        return theirs
+    loader = _FileLoader(theirs.name, theirs.origin)
+    folders = theirs.submodule_search_locations
+    found = spec_from_file_location(
+        theirs.name, theirs.origin, loader=loader, submodule_search_locations=folders
+    )
+    return found or theirs
+
+
+class _FileLoader(SourceFileLoader):
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        module = _CompletedModule(spec.name)
+        # Without a path, Python would not look for ``workers.demo`` beside a file ``workers.py``.
+        module.__path__ = spec.submodule_search_locations or []
+        return module
+
+
+class _FolderLoader:
+    """Makes the module of a folder without ``__init__.py``, which has nothing to run."""
+
+    def __init__(self, theirs: ModuleSpec) -> None:
+        self._theirs = theirs
+
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        module = module_from_spec(self._theirs)
+        module.__class__ = _CompletedModule
+        return module
+
+    def exec_module(self, module: ModuleType) -> None:
+        module.__spec__ = self._theirs
+
+
+class _BalancerFinder:
+    """Explains a missing ``balancer.x`` if the project has a ``balancer`` of its own."""
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> None:
+        if not name.startswith("balancer."):
+            return
+        for folder in sys.path:
+            if os.path.exists(os.path.join(folder, "_failover_cluster.py")):
+                continue  # An editable install leaves a folder ``balancer`` there.
+            spec = PathFinder.find_spec("balancer", [folder])
+            places = [spec.origin, *(spec.submodule_search_locations or ())] if spec else []
+            place = next(filter(None, places), _PACKAGE)
+            if os.path.commonpath([os.path.realpath(place), _PACKAGE]) != _PACKAGE:
+                raise HiddenModule(
+                    f"{name!r} is not found: the package 'balancer' of failover-cluster hides "
+                    f"{place.removesuffix('/__init__.py')}; rename yours"
+                )
+
+
+class _BalancerPackage(ModuleType):
+    """The package ``balancer``. Python asks ``__getattr__`` only for what the package lacks."""
+
+    def __getattr__(self, name: str) -> Any:
+        if not name.startswith("_"):
+            find_spec(f"balancer.{name}")  # _BalancerFinder explains what a project's own one has
+        return super().__getattribute__(name)  # raises Python's own error

@@ -1,0 +1,103 @@
+"""Find out from its code whether a handler can return a value, and whether it is async. No source
+file is needed."""
+
+import dis
+from collections.abc import Callable, Iterator
+from functools import partial, partialmethod, singledispatchmethod
+from types import CodeType, FunctionType, MappingProxyType, MethodType
+from typing import Any
+
+from balancer.worker.loading.handler_import import attribute_of_class
+
+_LAYERS_MAX = 100
+"""The most wrappers that are followed around one function. An object may wrap itself."""
+
+
+def never_returns_a_value(call: Callable[..., Any]) -> bool:
+    """Return True if the handler can only return None. Return False if that is unknown, for example
+    for a function written in C."""
+    returns = list(_returns(call, _LAYERS_MAX))
+    return bool(returns) and not any(returns)
+
+
+def is_async(call: Callable[..., Any] | None) -> bool:
+    """Return True if ``call`` is an ``async def`` function, or wraps one and may return its
+    coroutine."""
+    return _has_flag(call, _CO_COROUTINE, _LAYERS_MAX)
+
+
+def yields(call: Callable[..., Any]) -> bool:
+    """Return True if ``call`` is a function that yields its results, or wraps one and may return
+    its generator."""
+    return _has_flag(call, _CO_GENERATOR | _CO_ASYNC_GENERATOR, _LAYERS_MAX)
+
+
+def yields_async(call: Callable[..., Any]) -> bool:
+    """Return True if ``call`` is an ``async def`` function that yields, or wraps one."""
+    return _has_flag(call, _CO_ASYNC_GENERATOR, _LAYERS_MAX)
+
+
+def _has_flag(call: Any, flags: int, layers: int) -> bool:
+    if isinstance(call, FunctionType) and call.__code__.co_flags & flags:
+        return True
+    return layers > 0 and any(_has_flag(one, flags, layers - 1) for one in _inside(call))
+
+
+def _returns(call: Any, layers: int) -> Iterator[bool]:
+    """Yield for each return statement whether it may return a value."""
+    inner = _inside(call) if layers else []
+    own = list(_returns_of(call)) if isinstance(call, FunctionType) else []
+    if own and not any(own):
+        yield False  # also a decorator that drops the result of the function inside
+    elif inner:
+        for one in inner:
+            yield from _returns(one, layers - 1)
+    elif isinstance(call, FunctionType):
+        yield from own
+    else:
+        yield True
+
+
+def _inside(call: Any) -> list[Any]:
+    """Return the callables that do the work of ``call``; none if it does the work itself."""
+    attributes = getattr(call, "__dict__", {})
+    if isinstance(attributes.get("registry"), MappingProxyType):  # of functools.singledispatch
+        return [*attributes["registry"].values()]
+    # Not hasattr(): a proxy for a remote object claims to have every attribute.
+    if "__wrapped__" in attributes or attribute_of_class(type(call), "__wrapped__") is not None:
+        return [call.__wrapped__]
+    match call:
+        case FunctionType():
+            return []
+        case partial() | partialmethod():
+            return [call.func]
+        case MethodType():
+            return [call.__func__]
+        case singledispatchmethod():
+            return [call.dispatcher]
+    method = attribute_of_class(type(call), "__call__")
+    return [] if method is None else [method]
+
+
+def _returns_of(function: FunctionType) -> Iterator[bool]:
+    if function.__code__.co_flags & _CO_LATER:
+        return iter([True])
+    return _returns_of_code(function.__code__)
+
+
+def _returns_of_code(code: CodeType) -> Iterator[bool]:
+    before = None
+    for instruction in dis.get_instructions(code):
+        if instruction.opname == "RETURN_CONST":  # Python 3.12 and 3.13
+            yield instruction.argval is not None
+        elif instruction.opname == "RETURN_VALUE":
+            is_none = before is not None and before.opname == "LOAD_CONST" and before.argval is None
+            yield instruction.is_jump_target or not is_none
+        before = instruction
+
+
+_CO_COROUTINE = 0x80
+_CO_GENERATOR, _CO_ASYNC_GENERATOR = 0x20, 0x200
+_CO_LATER = _CO_GENERATOR | 0x100 | _CO_ASYNC_GENERATOR
+"""The flags of generators. A call returns that object, whatever the code returns. The result of a
+coroutine is what its code returns, because the worker waits for it."""

@@ -1,0 +1,181 @@
+"""Receive messages on two sockets: a REP socket for any ZeroMQ client, and a Unix stream for the
+balancer of the same cluster."""
+
+import _socket
+import os
+import select
+import time
+from collections.abc import Sequence
+from errno import EMFILE, ENFILE
+from select import POLLHUP, POLLIN
+from typing import Any, Protocol
+
+from balancer.net.unix_stream import Stream
+from balancer.wire.encoding import Blob
+from balancer.worker.sockets.rep_socket import RepSocket
+from balancer.worker.stop_signal import StopSignal
+
+POLL_TIMEOUT_MS = 1000
+"""How often the stop signal is checked without a wake-up, in case user code has closed or reused
+the descriptor that signals write to."""
+NO_DESCRIPTORS_PAUSE_S = 0.1
+_BACKLOG = 16
+_NO_DESCRIPTOR = -1
+
+
+class Poll(Protocol):
+    """What the inbox needs of ``select.poll()``."""
+
+    def register(self, source: Any, events: int, /) -> None: ...
+    def unregister(self, descriptor: int, /) -> None: ...
+    def poll(self, timeout_ms: int, /) -> list[tuple[int, int]]: ...
+
+
+class Inbox:
+    """Receives one message at a time. Send its reply with ``send`` before you receive the next."""
+
+    def __init__(
+        self,
+        rep: RepSocket,
+        stream_path: str | None,
+        max_body_bytes: int,
+        stop: StopSignal,
+        poll: Poll | None = None,
+    ) -> None:
+        """Listen on ``stream_path``, if it is given. ``poll`` waits for messages in place of a
+        ``select.poll()``. Raises OSError if listening fails."""
+        self._rep = rep
+        self._stop = stop
+        self._max_body_bytes = max_body_bytes
+        self._must_check_rep = True
+        """True if the REP socket may hold a message that its descriptor does not signal."""
+        self._listener = _listen(stream_path) if stream_path is not None else None
+        self._stream: Stream | None = None
+        self._sender: RepSocket | Stream = rep
+        """Where the last message came from."""
+        self._rep_fd, self._stream_fd = rep.fileno(), _NO_DESCRIPTOR
+        self._only_stream_ready: list[tuple[int, int]] | None = None
+        """What polling returns if only the stream is readable, which is almost always the case."""
+        self._poll: Poll = select.poll() if poll is None else poll
+        for source in (stop, rep, rep.refusals, self._listener):
+            if source is not None:
+                self._poll.register(source, POLLIN)
+
+    def receive(self) -> bytes | Sequence[Blob] | None:
+        """Wait for a message or the stop signal. Return the message, or None after the signal.
+
+        Bytes are the start of a message from the stream, almost always all of it. ``assemble``
+        makes frames of them.
+        """
+        if self._stream is not None and self._stream.has_ended:
+            # Only part of a reply may have been sent. Closing tells the balancer at once that no
+            # more will follow.
+            self._close_stream()
+        while not self._stop.is_given:
+            events = self._poll.poll(0 if self._must_check_rep else POLL_TIMEOUT_MS)
+            stream = self._stream
+            is_only_stream = events == self._only_stream_ready and not self._must_check_rep
+            if is_only_stream and stream is not None and not stream.has_begun:
+                piece = stream.receive_piece()
+                if piece is not None:
+                    self._sender = stream
+                    return piece
+            ready = dict(events)
+            frames = self._receive_from_ready(ready)
+            if frames is not None:
+                return frames
+            if self._stop.fileno() in ready:
+                self._stop.clear()
+            if ready and self._rep.refusals is not None:
+                self._rep.refusals.write()
+            if self._listener is not None and self._listener.fileno() in ready:
+                self._accept(self._listener)
+        return None
+
+    def send(self, reply: bytes | list[bytes]) -> None:
+        """Send the reply to the sender of the last message. It is dropped if that peer is gone.
+        Only a message from the stream may be answered with bytes, already encoded for it."""
+        sender = self._sender
+        if isinstance(reply, bytes):
+            assert isinstance(sender, Stream)
+            sender.send_message(reply)
+        else:
+            sender.send(reply)
+
+    def assemble(self, piece: bytes) -> Sequence[Blob] | None:
+        """Return the frames of a complete message, or None if ``receive`` must read the rest."""
+        return self._stream.assemble(piece) if self._stream is not None else None
+
+    def _receive_from_ready(self, ready: dict[int, int]) -> Sequence[Blob] | None:
+        """Return the next message, or None. The socket that was not served last comes first, so
+        that neither waits for long."""
+        frames = None
+        if self._rep_fd in ready and not self._must_check_rep:
+            frames = self._receive_from_rep()
+        if frames is None and self._stream_fd in ready:
+            frames = self._receive_from_stream(ready[self._stream_fd])
+        if frames is None and self._must_check_rep:
+            frames = self._receive_from_rep()
+        return frames
+
+    def _receive_from_rep(self) -> Sequence[Blob] | None:
+        frames = self._rep.receive()
+        self._must_check_rep = frames is not None
+        self._sender = self._rep
+        return frames
+
+    # --- the stream -------------------------------------------------------------------------------
+
+    def _receive_from_stream(self, events: int) -> Sequence[Blob] | None:
+        stream = self._stream
+        assert stream is not None
+        # After a hangup nothing is read, because the reply could not be delivered.
+        frames = None if events & POLLHUP else stream.receive()
+        if events & POLLHUP or stream.has_ended:
+            self._close_stream()
+        self._sender = stream
+        return frames
+
+    def _accept(self, listener: _socket.socket) -> None:
+        """Accept a connection and close the previous one, because a new balancer has replaced the
+        old one. The path is in a private directory, so no other user can connect."""
+        self._close_stream()
+        try:
+            descriptor, _ = listener._accept()  # type: ignore[attr-defined]  # typeshed lacks it
+        except OSError as error:
+            if error.errno not in (EMFILE, ENFILE):
+                raise
+            # User code has used up all file descriptors and may close some later.
+            time.sleep(NO_DESCRIPTORS_PAUSE_S)
+            return
+        self._stream = Stream(_socket.socket(fileno=descriptor), self._max_body_bytes)
+        self._stream_fd = self._stream.fileno()
+        self._only_stream_ready = [(self._stream_fd, POLLIN)]
+        self._poll.register(self._stream_fd, POLLIN)
+
+    def _close_stream(self) -> None:
+        if self._stream is not None:
+            self._poll.unregister(self._stream_fd)
+            self._stream.close()
+            self._stream, self._stream_fd, self._only_stream_ready = None, _NO_DESCRIPTOR, None
+
+    def close(self) -> None:
+        """Close the stream, so that the balancer sends no more. The owner closes the REP socket."""
+        self._close_stream()
+        if self._listener is not None:
+            self._listener.close()
+
+
+def _listen(path: str) -> _socket.socket:
+    listener = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+    listener.setblocking(False)
+    umask = os.umask(0o177)
+    try:
+        listener.bind(path)
+        listener.listen(_BACKLOG)
+    except OSError:
+        listener.close()
+        raise
+    finally:
+        os.umask(umask)
+    return listener

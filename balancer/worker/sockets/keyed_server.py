@@ -1,0 +1,142 @@
+"""The main loop of a worker with a key: one socket with CURVE for each secret of the file.
+
+Handshakes are completed only between requests. So a balancer that reconnects sends no request to a
+worker that is still busy with an earlier one.
+"""
+
+import math
+import os
+import select
+from collections.abc import Sequence
+from functools import partial
+from time import monotonic
+
+import zmq
+
+from balancer.net.keys.curve import Authenticator, protect_server
+from balancer.net.keys.key_file import KeyFile
+from balancer.net.keys.self_test import prove_protection
+from balancer.wire.encoding import Blob
+from balancer.wire.worker_messages import PING
+from balancer.wire.worker_supervision import (
+    CLEANUP_TIMEOUT_S,
+    KEY_REMOVED_REPLY,
+    continues_stream,
+    time_limit_s,
+)
+from balancer.worker import fork_guard
+from balancer.worker.handler import Handler, current_request
+from balancer.worker.recycling import RecycleLimits, requests_in
+from balancer.worker.responses import answer, last_reply
+from balancer.worker.sockets.inbox import Poll
+from balancer.worker.sockets.router_socket import RouterSocket
+from balancer.worker.stop_signal import StopSignal
+from balancer.worker.supervisor_files import SharedDeadline, socket_path
+
+KEY_CHECK_MS = 250
+REMOVED_KEY_GRACE_S = 2.0
+"""How long tasks with a removed secret are refused by a reply. After a disconnect, the balancer
+could not know that its task has not begun."""
+REMOVED_KEY_STREAM_GRACE_S = 30.0
+
+
+class KeyedServer:
+    """Answers one message at a time, and tells the supervisor how long each may take."""
+
+    def __init__(
+        self,
+        context: zmq.SyncContext,
+        handler: Handler,
+        directory: str,
+        max_body_bytes: int,
+        poll: Poll | None,
+    ) -> None:
+        self._context = context
+        self._handler = handler
+        self._directory = directory
+        self._max_body_bytes = max_body_bytes
+        self._poll: Poll = select.poll() if poll is None else poll
+        self._deadline = SharedDeadline(directory)
+        self._secrets: Sequence[bytes] = ()
+        self._sockets: dict[bytes, RouterSocket] = {}
+        self._removed_at: dict[bytes, float] = {}
+        self._authenticator = Authenticator(context, lambda: self._secrets)
+        for one in (handler, *handler.methods.values()):
+            one.has_key = True
+
+    def listen(self, key_path: str) -> None:
+        """Test the protection, and bind. Raise KeyFileError, Unprotected or ZMQError."""
+        self._keys = KeyFile(key_path)
+        self._secrets = self._keys.secrets()
+        prove_protection(self._context, self._authenticator, self._secrets[0])
+        self._follow_key_file()
+
+    def serve(self, stop: StopSignal, limits: RecycleLimits | None) -> None:
+        """Answer messages until the stop signal, or until the handler has called
+        ``replace_worker``. A request that has begun is still answered."""
+        stop_fd, authenticator_fd = stop.fileno(), self._authenticator.fileno()
+        callbacks = {stop_fd: stop.clear, authenticator_fd: self._authenticator.answer}
+        for descriptor in callbacks:
+            self._poll.register(descriptor, select.POLLIN)
+        while not stop.is_given:
+            if monotonic() >= self._check_keys_at:
+                self._follow_key_file()
+            has_more = False
+            for secret, rep in self._sockets.items():
+                if (frames := rep.receive()) is not None:
+                    requests = requests_in(frames, has_stream=self._handler.stream is not None)
+                    reply = self._answer(frames, secret)
+                    if current_request.spoilt_because is not None and (
+                        last := last_reply(reply, is_for_balancer=len(frames) > 1)
+                    ):
+                        rep.send(last)
+                        # The supervisor ends this process if it does not end by itself.
+                        self._deadline.set(monotonic() + CLEANUP_TIMEOUT_S)
+                        return
+                    rep.send(reply)
+                    has_more |= rep.has_message()
+                    if limits is not None and frames != PING:
+                        limits.record_requests(requests)
+            for descriptor, _ in self._poll.poll(0 if has_more else KEY_CHECK_MS):
+                if descriptor in callbacks:
+                    callbacks[descriptor]()
+
+    def _answer(self, frames: Sequence[Blob], secret: bytes) -> list[bytes]:
+        if secret in self._removed_at and not continues_stream(frames):
+            return KEY_REMOVED_REPLY
+        self._deadline.set(monotonic() + time_limit_s(frames))
+        reply = answer(frames, self._handler, self._max_body_bytes)
+        if not fork_guard.is_original[0]:
+            os._exit(0)  # the handler returned in a child that it forked
+        self._deadline.set(math.inf)
+        return reply
+
+    def _follow_key_file(self) -> None:
+        """Bind a socket for each new secret, and close those of removed ones."""
+        now, self._secrets = monotonic(), self._keys.secrets()
+        self._check_keys_at: float = now + KEY_CHECK_MS / 1000
+        for secret in self._secrets - self._sockets.keys():
+            address = f"ipc://{socket_path(self._directory, secret)}"
+            rep = RouterSocket(
+                self._context, address, self._max_body_bytes, partial(_protect, secret)
+            )
+            self._sockets[secret] = rep
+            self._poll.register(rep, select.POLLIN)
+        removed = self._sockets.keys() - self._secrets
+        self._removed_at = {secret: self._removed_at.get(secret, now) for secret in removed}
+        grace_s = REMOVED_KEY_STREAM_GRACE_S if self._handler.stream else REMOVED_KEY_GRACE_S
+        for secret in removed:
+            if now >= self._removed_at[secret] + grace_s:
+                self._poll.unregister(self._sockets[secret].fileno())
+                self._sockets.pop(secret).close()
+
+    def close(self) -> None:
+        for rep in self._sockets.values():
+            rep.close()
+        self._authenticator.close()
+        self._deadline.close()
+
+
+def _protect(secret: bytes, socket: zmq.Socket[bytes]) -> None:
+    protect_server(socket, secret)
+    socket.handshake_ivl = 0  # the supervisor limits the time, and names the cause

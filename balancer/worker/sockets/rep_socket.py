@@ -1,0 +1,109 @@
+"""The worker's REP socket, which accepts requests from any ZeroMQ REQ client."""
+
+import os
+from collections.abc import Callable
+
+import zmq
+
+from balancer.wire.encoding import LARGE_BYTES, Blob
+from balancer.wire.size_limits import worker_frame_bytes_max
+
+LINGER_MS = 1000
+HANDSHAKE_IVL_MS = 1000
+
+# Plain numbers, because arithmetic with pyzmq's flags costs more than the calls themselves.
+_NOBLOCK, _SNDMORE, _POLLIN = int(zmq.NOBLOCK), int(zmq.SNDMORE), int(zmq.POLLIN)
+
+
+class RepSocket:
+    """A REP socket with a descriptor for polling.
+
+    The descriptor signals changes, not a state (zmq_getsockopt(3), ZMQ_FD). After each wake-up and
+    after each ``send``, call ``receive`` until it returns None.
+    """
+
+    _TYPE: int = zmq.REP
+
+    def __init__(
+        self,
+        context: zmq.SyncContext,
+        address: str,
+        max_body_bytes: int,
+        configure: Callable[[zmq.Socket[bytes]], None] = lambda socket: None,
+    ) -> None:
+        """Call ``configure`` with the socket, and bind it. Raises ZMQError if that fails."""
+        self._socket = context.socket(self._TYPE)
+        # The last reply must still be sent if the process ends right after it.
+        self._socket.setsockopt(zmq.LINGER, LINGER_MS)
+        self._socket.setsockopt(zmq.MAXMSGSIZE, worker_frame_bytes_max(max_body_bytes))
+        self._socket.setsockopt(zmq.HANDSHAKE_IVL, HANDSHAKE_IVL_MS)
+        # By default, libzmq finds only IPv4 addresses.
+        self._socket.setsockopt(zmq.IPV6, int("[" in address))
+        configure(self._socket)
+        self.refusals = None
+        if address.startswith("tcp:"):  # only tcp has keys, and most workers use ipc
+            from balancer.worker.sockets.refusal_log import RefusalLog
+
+            self.refusals = RefusalLog(self._socket)
+        # Set the umask first: if the mode of an ipc path is changed after the bind, another user
+        # may already be connected.
+        umask = os.umask(0o177)
+        try:
+            self._socket.bind(address)
+        except zmq.ZMQError:
+            self.close()
+            raise
+        finally:
+            os.umask(umask)
+        # Bypass pyzmq's wrapper, which only matters for draft socket types.
+        self._send: Callable[..., object] = super(zmq.Socket, self._socket).send
+
+    @property
+    def endpoint(self) -> str:
+        """Return the address that the socket is bound to."""
+        return self._socket.getsockopt_string(zmq.LAST_ENDPOINT)
+
+    def fileno(self) -> int:
+        return int(self._socket.fileno())
+
+    def has_message(self) -> bool:
+        """Return True if a message waits. This costs less than a ``receive`` that returns None."""
+        return bool(int(self._socket.getsockopt(zmq.EVENTS)) & _POLLIN)
+
+    def receive(self) -> list[Blob] | None:
+        """Return the next message, or None if there is none."""
+        try:
+            frames: list[Blob] = [self._socket.recv(_NOBLOCK)]
+        except zmq.Again:
+            return None
+        self._receive_rest(frames)
+        return frames
+
+    def _receive_rest(self, frames: list[Blob]) -> None:
+        """Read the other frames of the message.
+
+        Reading the option RCVMORE costs more than reading a frame. Frames carry the same flag, and
+        almost always there is a second frame, so it is read without asking.
+        """
+        more = True
+        while more:
+            try:
+                frame = self._socket.recv(_NOBLOCK, copy=False)
+            except zmq.ZMQError as error:
+                if error.errno != zmq.EFSM:
+                    raise
+                break  # one frame only: the socket must send before it can receive again
+            frames.append(frame.bytes if len(frame) < LARGE_BYTES else frame)
+            more = frame.more
+
+    def send(self, reply: list[bytes]) -> None:
+        """Send the reply to the sender of the last message."""
+        *before, last = reply
+        for frame in before:
+            self._send(frame, _SNDMORE)
+        self._send(last)
+
+    def close(self) -> None:
+        if self.refusals is not None:
+            self.refusals.close()
+        self._socket.close()
