@@ -6,6 +6,7 @@ from itertools import count
 from os import fspath, getpid
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Never
+from weakref import WeakSet
 
 from balancer.client import Client
 from balancer.client.calls import Request
@@ -16,7 +17,6 @@ from balancer.config.addresses import read_directory
 from balancer.config.cluster import from_options
 from balancer.control.queries import NotRunning, ask
 from balancer.control.runtime_directory import path_of
-from balancer.embedded.function_names import check_name
 from balancer.embedded.handler_names import name_of, refuse_during_import
 from balancer.embedded.launcher_process import LauncherProcess
 from balancer.text.timeout_argument import checked_seconds
@@ -31,6 +31,26 @@ Handler = str | Callable[..., Any] | Mapping[str, Any]
 
 _FILE_OPTIONS = {"key", "tls_cert", "tls_key", "token"}
 _numbers = count(1)
+
+_checked: "WeakSet[Cluster]" = WeakSet()
+
+
+def check_name(cluster: "Cluster", name: str) -> None:
+    """Raise AttributeError if the cluster has no routes. It would ignore the name, and its first
+    handler would get the request."""
+    if cluster in _checked:
+        return
+    if not _has_routes(cluster):
+        raise AttributeError(
+            f"no function of this cluster can be called by its name: write @task above {name!r}"
+        )
+    _checked.add(cluster)
+
+
+def _has_routes(cluster: "Cluster") -> bool:
+    if cluster._local is not None:
+        return cluster._local.has_routes
+    return any(pool["routes"] for pool in cluster.status()["pools"])
 
 
 class Cluster(Client):

@@ -10,7 +10,8 @@ from typing import Any, cast
 
 from balancer.executor import pickling
 from balancer.executor.channel import Message
-from balancer.executor.pickling import Deferred, Reducers, Sender, has_cloudpickle, to_message
+from balancer.executor.pickling import Deferred, Reducers, has_cloudpickle, to_message
+from balancer.executor.sender import Sender
 from balancer.executor.worker_globals import outline
 
 

@@ -27,41 +27,10 @@ DEFINITIONS = (FunctionType, type, CachedFunction)
 Reducers = dict[type, Callable[[Any], Any]]
 
 
-class Sender:
-    """How one side pickles: by name where the other side knows the name, else by value."""
+class NamePickler(ForkingPickler):
+    """Refuses functions and classes that the other side cannot import."""
 
-    epoch: int | None = None
-    """None for outcomes. What calls have stored in a worker is dropped when this grows."""
-
-    def __init__(self, reducers: Reducers | None = None) -> None:
-        self.reducers = {} if reducers is None else reducers
-
-    def is_known(self, definition: Any) -> bool:
-        """Return True if the other side has this function or class of the main module."""
-        return True
-
-    def dumps(self, value: Any) -> Message:
-        try:
-            return to_message(self.by_name, value)
-        except Exception:
-            if not has_cloudpickle():
-                raise
-        return to_message(self.by_value, value)
-
-    def by_name(self, file: Any, take_buffer: Any) -> pickle.Pickler:
-        pickler = _NamePickler(file, PROTOCOL, True, take_buffer)
-        pickler.sender = self
-        pickler.dispatch_table.update(self.reducers)
-        return pickler
-
-    def by_value(self, file: Any, take_buffer: Any, epoch: int | None = None) -> pickle.Pickler:
-        from balancer.executor.by_value import ValuePickler
-
-        return ValuePickler(file, take_buffer, self, self.epoch if epoch is None else epoch)
-
-
-class _NamePickler(ForkingPickler):
-    sender: Sender
+    sender: Any
 
     def reducer_override(self, value: Any) -> Any:
         """Pickle calls this for all but built-in values."""

@@ -24,7 +24,8 @@ from typing import Any
 
 from balancer.executor import worker_globals
 from balancer.executor.channel import Channel, Message
-from balancer.executor.pickling import Reducers, Sender, loads
+from balancer.executor.pickling import Reducers, loads
+from balancer.executor.sender import Sender
 from balancer.process import parent_death
 from balancer.worker.exception_text import describe
 

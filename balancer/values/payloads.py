@@ -2,12 +2,9 @@
 
 from typing import Any
 
-from balancer.values.registry import new_packer
+from balancer.values.registry import NOT_PLAIN, new_packer
 from balancer.wire import typed_payload
 from balancer.wire.encoding import Blob, WireError, decode_payload
-
-NOT_PLAIN = (TypeError, ValueError, OverflowError)
-"""What msgpack raises for a value that it cannot represent."""
 
 
 def pack_value(value: Any) -> bytes:

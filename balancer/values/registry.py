@@ -11,6 +11,9 @@ Value = TypeVar("Value")
 
 PACKED_BY_MSGPACK = (int, float, str, bytes, bytearray, list, tuple, dict)
 
+NOT_PLAIN = (TypeError, ValueError, OverflowError)
+"""What msgpack raises for a value that it cannot represent."""
+
 
 class Registered(NamedTuple):
     cls: type

@@ -10,7 +10,7 @@ from enum import Enum
 from typing import Any
 
 from balancer.values import registry, standard_types
-from balancer.values.payloads import NOT_PLAIN
+from balancer.values.registry import NOT_PLAIN
 from balancer.values.unsendable import Unsendable, refusal_of
 from balancer.wire.typed_payload import head_for
 from balancer.wire.worker_messages import Packer

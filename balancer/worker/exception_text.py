@@ -75,6 +75,7 @@ _OUR_MODULES = {
     "balancer.wire.worker_messages",
     "balancer.worker.__main__",
     "balancer.worker.event_loop",
+    "balancer.worker.replies",
     "balancer.worker.responses",
     "balancer.worker.loading.handler_import",
     "balancer.worker.handler",

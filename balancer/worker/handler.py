@@ -13,8 +13,9 @@ User code can ask for its current request with ``current()``.
 import signal
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from types import AsyncGeneratorType, GeneratorType
+from typing import Any, NamedTuple
 
 from balancer.handler_exceptions import BadRequest as BadRequest
 from balancer.handler_exceptions import Decline as Decline
@@ -29,9 +30,6 @@ from balancer.worker.loading.return_statements import (
     yields_async,
 )
 from balancer.worker.task import Limits, limits_of
-
-if TYPE_CHECKING:
-    from balancer.worker.streams import OpenStream
 
 
 class Current(NamedTuple):
@@ -135,8 +133,8 @@ class Handler:
         """The user's function, if it yields its results. ``call`` then returns a list of them."""
         self.take_piece: Callable[[Any], Any] = next
         """Returns the next piece of a generator, within the limits of its task."""
-        self.stream: OpenStream | None = None
-        """The stream that this worker has open."""
+        self.stream: Any = None
+        """The ``OpenStream`` that this worker has open."""
         self.has_key = False
         """True in a worker with a key. Each balancer with a key knows all kinds of replies."""
 
@@ -234,7 +232,6 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
 
 def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: Limits) -> None:
     """Have the handler return a list of what ``run`` yields, or single pieces to a stream."""
-    from balancer.worker.streams import collecting  # It imports this module.
 
     handler.call = _limited(collecting(run), limits)
     handler.begin_stream = run if limits.retries is None else _within_retries(run, limits.retries)
@@ -302,3 +299,23 @@ def _within_retries(call: Callable[[Any], Any], retries: int) -> Callable[[Any],
 
 def _is_array(value: Any) -> bool:
     return hasattr(type(value), "__array_interface__") and getattr(value, "ndim", 0) > 0
+
+
+def collecting(call: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    """Return a function that returns a list of what ``call`` yields."""
+
+    def call_and_collect(request: Any) -> Any:
+        result = call(request)
+        is_generator = isinstance(result, GeneratorType | AsyncGeneratorType)
+        return [*iterator_of(result)] if is_generator else result
+
+    return call_and_collect
+
+
+def iterator_of(generator: Any) -> Iterator[Any]:
+    """Return an iterator over what a generator or an async generator yields."""
+    if isinstance(generator, GeneratorType):
+        return generator
+    from balancer.worker.event_loop import pieces_of  # It takes a worker 50 ms to import asyncio.
+
+    return pieces_of(generator)

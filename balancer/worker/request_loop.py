@@ -10,8 +10,7 @@ import os
 import time
 from functools import partial
 
-from balancer.values.payloads import NOT_PLAIN
-from balancer.values.registry import new_packer
+from balancer.values.registry import NOT_PLAIN, new_packer
 from balancer.wire.binary_task import (
     FIXED,
     FIXED_BYTES,
@@ -26,17 +25,15 @@ from balancer.wire.stream_frames import frame_of, pack_one
 from balancer.worker import fork_guard
 from balancer.worker.handler import Current, Handler, current_request
 from balancer.worker.recycling import RecycleLimits, requests_in
-from balancer.worker.responses import (
+from balancer.worker.replies import (
     TEXTS,
-    answer,
     current_for,
     encode_reply,
-    last_reply,
-    pong,
     reply_to_error,
     reply_to_too_large,
     reply_to_unpackable,
 )
+from balancer.worker.responses import answer, last_reply, pong
 from balancer.worker.sockets.inbox import Inbox
 
 

@@ -1,29 +1,28 @@
 """Create the reply to a message: decode it, call the handler, encode the result."""
 
-import contextlib
-import math
 import os
-import sys
 import time
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from balancer.text.printable_text import printable_block, printable_line
 from balancer.values.payloads import unpack_value
-from balancer.values.unsendable import Unsendable
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import Blob
 from balancer.worker import fork_guard
 from balancer.worker.exception_text import (
-    comes_from_user_code,
-    describe,
     format_traceback,
-    message_of,
 )
-from balancer.worker.handler import BadRequest, Current, Decline, Handler, Retry, current_request
-from balancer.worker.result_packing import pack_result, packing_problem
+from balancer.worker.handler import Current, Decline, Handler, Retry, current_request
+from balancer.worker.replies import (
+    _is_bad_request,
+    _let_child_exit,
+    current_for,
+    encode_reply,
+    log_problem,
+    reply_to_error,
+)
 from balancer.worker.stopwatch import Stopwatch
 
 _NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 0.001)
@@ -64,7 +63,7 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
         handler.end_stream()  # its balancer is gone, and this is the next one
         return pong(handler)
     if task.stream is not None:
-        from balancer.worker import streams  # It imports this module.
+        from balancer.worker import streams  # Most workers never need it.
 
         streamed = streams.answer(task, handler, max_body_bytes)
         if streamed is not None:
@@ -222,13 +221,6 @@ def _respond_one_by_one(
 # --- the answer to current() ----------------------------------------------------------------------
 
 
-def current_for(task: Task, began_at: float) -> Current:
-    """Describe a task for ``current()``."""
-    remaining_s = math.inf if task.remaining_s is None else task.remaining_s
-    earlier_runs = task.attempt - 1 - task.declined
-    return Current(task.id, task.attempt, began_at + remaining_s, earlier_runs)
-
-
 def _current_for_batch(batch: list[Task], began_at: float) -> Current:
     """Describe a batch for ``current()``."""
     each = [current_for(task, began_at) for task in batch]
@@ -241,88 +233,3 @@ def _current_for_batch(batch: list[Task], began_at: float) -> Current:
 
 
 # --- the reply ------------------------------------------------------------------------------------
-
-TEXTS = (str, bytes)
-"""An empty value of these types counts as no result, unless the task keeps it."""
-
-
-def encode_reply(task: Task, result: Any, handler: Handler, max_body_bytes: int) -> list[bytes]:
-    """Return the reply for the handler's result."""
-    if (result is None or (isinstance(result, TEXTS) and not result)) and not task.keeps_empty:
-        if task.expires_at is None and (not handler.has_key or task.remaining_s is None):
-            return worker_messages.EMPTY_REPLY  # older balancers know no other empty reply
-        return (
-            worker_messages.DONE_REPLY
-            if handler.never_returns
-            else worker_messages.RETURNED_NONE_REPLY
-        )
-    try:
-        reply = pack_result(task, result)
-    # Catch everything: msgpack documents three exceptions, but packing also runs user code, for
-    # example items() of a subclass of dict.
-    except BaseException as error:
-        return reply_to_unpackable(task, result, error)
-    if len(reply[0]) > max_body_bytes:
-        return reply_to_too_large(task, len(reply[0]), max_body_bytes)
-    return reply
-
-
-def reply_to_unpackable(task: Task, result: Any, error: BaseException) -> list[bytes]:
-    """Log that packing ``result`` raised ``error``, and return the error reply."""
-    _let_child_exit(error)
-    problem = packing_problem(result, error)
-    cause = error.__cause__ if isinstance(error, Unsendable) else error
-    place = f"\n{format_traceback(cause)}" if cause and comes_from_user_code(cause) else ""
-    log_problem(task, printable_line(problem) + place)
-    return worker_messages.encode_error(500, problem)
-
-
-def reply_to_too_large(task: Task, size_bytes: int, max_body_bytes: int) -> list[bytes]:
-    """Log that the result exceeds ``max_body``, and return the error reply."""
-    problem = f"result of {size_bytes} bytes is above max_body ({max_body_bytes})"
-    log_problem(task, problem)
-    return worker_messages.encode_error(500, problem)
-
-
-def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = None) -> list[bytes]:
-    """Log an exception of the handler and return the error reply.
-
-    Any exception counts as an answer, including SystemExit and an uncaught CancelledError. For a
-    traceback in ``logged`` only one line is logged.
-    """
-    if isinstance(error, Decline):
-        return worker_messages.EMPTY_REPLY
-    _let_child_exit(error)
-    if isinstance(error, Retry):
-        return worker_messages.encode_retry(describe(error), error.after)
-    if _is_bad_request(error):
-        return worker_messages.encode_error(400, message_of(error) or describe(error))
-    text, trace = describe(error), format_traceback(error)
-    log_problem(task, printable_line(text) if logged and trace in logged else trace)
-    if logged is not None:
-        logged.add(trace)
-    return worker_messages.encode_error(500, text)
-
-
-def _is_bad_request(error: BaseException) -> bool:
-    """Return True if the handler says that its request is wrong. An error with a reply is that of
-    another cluster, which the handler has called itself."""
-    return isinstance(error, BadRequest) and not hasattr(error, "reply")
-
-
-def _let_child_exit(error: BaseException) -> None:
-    """Raise SystemExit again if this is a child that the handler forked. The child then exits."""
-    if isinstance(error, SystemExit) and not fork_guard.is_original[0]:
-        raise error
-
-
-def log_problem(task: Task, problem: str, others: int = 0) -> None:
-    """Log what went wrong with a task, and with this number of others in its batch."""
-    others_text = f" and {others} more in its batch" if others else ""
-    problem = printable_block(problem)
-    # User code may have closed or replaced stderr. The reply must be sent even then.
-    with contextlib.suppress(Exception):
-        print(
-            f"request {task.id!r}{others_text} failed (try {task.attempt}): {problem}",
-            file=sys.stderr,
-        )

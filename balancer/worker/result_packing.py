@@ -3,8 +3,8 @@
 from types import CoroutineType, GeneratorType
 from typing import Any
 
-from balancer.values.payloads import NOT_PLAIN, pack_typed
-from balancer.values.registry import new_packer
+from balancer.values.payloads import pack_typed
+from balancer.values.registry import NOT_PLAIN, new_packer
 from balancer.values.unsendable import Unsendable
 from balancer.wire import typed_payload
 from balancer.wire.binary_task import Task

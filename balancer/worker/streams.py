@@ -10,8 +10,14 @@ from balancer.values.payloads import unpack_value
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.worker.exception_text import describe, format_traceback
-from balancer.worker.handler import Decline, Handler, Retry, current_request
-from balancer.worker.responses import (
+from balancer.worker.handler import (
+    Decline,
+    Handler,
+    Retry,
+    current_request,
+    iterator_of,
+)
+from balancer.worker.replies import (
     current_for,
     encode_reply,
     log_problem,
@@ -105,7 +111,7 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
         current_request.make_current = None
     if not isinstance(result, GeneratorType | AsyncGeneratorType):
         return encode_reply(task, result, chosen, max_body_bytes)  # a decorator has collected it
-    stream = OpenStream(task, _pieces_of(result), chosen.take_piece)
+    stream = OpenStream(task, iterator_of(result), chosen.take_piece)
     return _next_reply(stream, task, handler, max_body_bytes)
 
 
@@ -115,22 +121,3 @@ def _next_reply(
     reply, has_more = stream.next_reply(task, max_body_bytes)
     handler.stream = stream if has_more else None
     return reply
-
-
-def collecting(call: Callable[[Any], Any]) -> Callable[[Any], Any]:
-    """Return a function that returns a list of what ``call`` yields."""
-
-    def call_and_collect(request: Any) -> Any:
-        result = call(request)
-        is_generator = isinstance(result, GeneratorType | AsyncGeneratorType)
-        return [*_pieces_of(result)] if is_generator else result
-
-    return call_and_collect
-
-
-def _pieces_of(generator: Any) -> Iterator[Any]:
-    if isinstance(generator, GeneratorType):
-        return generator
-    from balancer.worker.event_loop import pieces_of  # It takes a worker 50 ms to import asyncio.
-
-    return pieces_of(generator)

@@ -85,8 +85,9 @@ def test_a_process_starts_without(module):
     assert loaded_by(module) & set(LOADS_NEITHER[module].split()) == set()
 
 
-def test_no_modules_load_each_other():
-    graph = {module: imported_at_load(module) for module in SOURCES}
+def test_no_modules_import_each_other():
+    """Late imports and those for types count, too. The package itself names the public API."""
+    graph = {module: imported_by(ast.walk(tree_of(module))) - {"balancer"} for module in SOURCES}
     assert set(TopologicalSorter(graph).static_order()) >= set(SOURCES)
 
 

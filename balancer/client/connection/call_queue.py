@@ -12,9 +12,10 @@ from balancer.client.calls import (
     Owner,
     Request,
     hello_frames,
+    lost_reply,
+    too_large_reply,
 )
 from balancer.client.connection.dealer import Dealer
-from balancer.client.error_replies import lost_reply, too_large_reply
 from balancer.wire.reply import Reply, Welcome
 
 HELLO_INTERVAL_S = 1.0

@@ -23,19 +23,25 @@ from collections.abc import Sequence
 from os import getpid
 from typing import Generic
 
-from balancer.client.calls import DRAINING, HELLO_ID, LOST, REFUSAL_BYTES, Call, Owner, Request
-from balancer.client.connection.call_deadlines import CallDeadlines
-from balancer.client.connection.call_queue import CallQueue
-from balancer.client.connection.dealer import Dealer
-from balancer.client.connection.dialer import Dialer, KeyPath
-from balancer.client.error_replies import (
+from balancer.client.calls import (
     CLOSED,
+    DRAINING,
+    HELLO_ID,
+    LOST,
+    REFUSAL_BYTES,
+    Call,
+    Owner,
+    Request,
     cancelled_reply,
     lost_reply,
     refused_reply,
     timed_out_reply,
     unreachable_reply,
 )
+from balancer.client.connection.call_deadlines import CallDeadlines
+from balancer.client.connection.call_queue import CallQueue
+from balancer.client.connection.dealer import Dealer
+from balancer.client.connection.dialer import Dialer, KeyPath
 from balancer.wire.reply import Reply, read_welcome
 
 

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 
 import zmq
 
+from balancer.client.calls import describe_refusals
 from balancer.client.connection.dealer import Dealer
 from balancer.client.connection.reconnect_policy import HINT, ReconnectPolicy
 from balancer.client.connection.sockets import Sockets
-from balancer.client.error_replies import describe_refusals
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
 
 KeyPath = str | os.PathLike[str] | None

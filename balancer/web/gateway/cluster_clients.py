@@ -11,9 +11,8 @@ from contextlib import aclosing, contextmanager
 from dataclasses import replace
 from time import monotonic
 
-from balancer.client.calls import GRACE_S, Call, Request
+from balancer.client.calls import CLOSED, GRACE_S, Call, Request, lost_reply, timed_out_reply
 from balancer.client.connection.asyncio_connection import LoopConnection
-from balancer.client.error_replies import CLOSED, lost_reply, timed_out_reply
 from balancer.client.streams import END, StreamSteps, async_pieces_of
 from balancer.errors import ClusterError
 from balancer.web.gateway.direct_connections import DirectConnections
