@@ -3,6 +3,7 @@
 ``import balancer.joblib_backend`` registers it for ``joblib.parallel_config(backend="balancer")``.
 """
 
+import sys
 import weakref
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -10,7 +11,11 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from joblib import register_parallel_backend
-from joblib._memmapping_reducer import TemporaryResourcesManager, get_memmapping_reducers
+from joblib._memmapping_reducer import (
+    TemporaryResourcesManager,
+    _get_backing_memmap,
+    get_memmapping_reducers,
+)
 from joblib._parallel_backends import FallbackToBackend, LokyBackend, SequentialBackend
 from joblib.externals.loky.backend import resource_tracker
 from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, default_parallel_config
@@ -64,6 +69,8 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
         # A strong reference would keep the workers alive after the block.
         path = partial(BalancerBackend._folder_path, cast(Any, weakref.proxy(self)))
         get_memmapping_reducers(*self._reducers, path, unlink_on_gc_collect=False, **options)
+        for reducers in self._reducers:
+            reducers.update({kind: partial(_reduce_view, one) for kind, one in reducers.items()})
 
     def start_call(self) -> None:
         """Have all arrays and globals sent again, because the program may have changed them."""
@@ -121,6 +128,20 @@ class _JoblibExecutor(Executor):
         resource_tracker.ensure_running()  # it removes the files if this process is killed
         self._idle_s = idle_worker_timeout or self._idle_s
         super().__init__(initializer=_initialize, initargs=(initializer, *initargs), **options)
+
+
+def _reduce_view(reduce: Callable[[Any], Any], array: Any) -> Any:
+    """Reduce an array with joblib's reducer, which would garble these views of a memory map."""
+    numpy, mapped = sys.modules["numpy"], _get_backing_memmap(array)
+    if not isinstance(mapped, numpy.memmap):
+        return reduce(array)
+    if mapped.mode == "c":  # the file lacks what was written to it
+        return reduce(numpy.array(array))
+    if backward := tuple(axis for axis, step in enumerate(array.strides) if step < 0 < array.size):
+        return numpy.flip, (numpy.flip(array, backward), backward)
+    order = "F" if mapped.ndim > 1 and mapped.flags.f_contiguous else "C"
+    is_transposed = array.flags.forc and not array.flags[order]
+    return (numpy.transpose, (array.T,)) if is_transposed else reduce(array)
 
 
 def _initialize(initializer: Callable[..., object] | None, *initargs: Any) -> None:

@@ -6,6 +6,7 @@ worker's module, and ``worker_globals.py`` decides which of the caller's values 
 
 import sys
 from contextlib import suppress
+from enum import Enum
 from functools import lru_cache, reduce
 from multiprocessing.reduction import ForkingPickler
 from operator import call
@@ -61,8 +62,19 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
         sent, state[1]["__globals__"] = state[1]["__globals__"], {}
         versions = self._sender.versions_of(module, sent)
         deleted = [name for name in versions if name not in value.__globals__]
-        state = set_state, state, module, sent, versions, self._epoch, deleted
+        of_classes = {name: _data_of(one) for name, one in sent.items() if self._is_imported(one)}
+        state = set_state, state, module, sent, versions, self._epoch, deleted, of_classes
         return make, args, state, None, None, worker_globals.fill_function
+
+    def _is_imported(self, value: Any) -> bool:
+        """Return True for a class of the script that goes by name, without its attributes."""
+        is_of_main = isinstance(value, type) and value.__module__ in MAIN_NAMES
+        return is_of_main and self._sender.is_known(value) and not issubclass(value, Enum)
+
+
+def _data_of(kind: type) -> dict[str, Any]:
+    public = {name: value for name, value in vars(kind).items() if not name.startswith("_")}
+    return {name: value for name, value in public.items() if not hasattr(type(value), "__get__")}
 
 
 def _has_name(definition: Any) -> bool:

@@ -9,7 +9,6 @@ see it in every worker.
 import gc
 import os
 import sys
-from collections.abc import Mapping
 from contextlib import suppress
 from math import inf
 from types import FunctionType, ModuleType
@@ -25,11 +24,15 @@ _LIBRARIES = os.path.dirname(os.__file__), os.path.dirname(os.path.dirname(__fil
 
 
 class _Variables:
-    """The globals of a module, or the attributes of a class."""
+    """The globals of a module, the attributes of a class or an object, or the items of a dict."""
 
-    def __init__(self, values: Mapping[str, Any]) -> None:
-        self.values: Any = values
-        self.imported = {name: outline(value) for name, value in dict(values).items()}
+    def __init__(self, owner: Any, *, has_inner: bool = False) -> None:
+        self.owner, self.values = owner, _variables_in(owner)
+        self.imported = {name: outline(value) for name, value in dict(self.values).items()}
+        found = dict(self.values).items() if has_inner else ()
+        small = {name: one for name, one in found if len(_variables_in(one)) <= _LOOKED_AT_MAX}
+        self.inner = {name: _Variables(one) for name, one in small.items()}
+        """The variables inside each one of the script. The two sides may change different ones."""
         self.received: dict[str, tuple[int, int]] = {}
         """The id and the checksum of each value, taken before the call that it came with."""
         self._versions: dict[str, tuple[int, float]] = {}
@@ -46,6 +49,23 @@ class _Variables:
         if epoch:
             self._versions[name] = max(version, seen[0]), max(epoch, seen[1])
         return not is_changed or (epoch > 0 and (version > seen[0] or epoch > seen[1]))
+
+    def offer(self, name: str, value: Any, *, is_lent: bool = False) -> None:
+        """Set the variable. If it is imported or ``is_lent``, that holds for this call only."""
+        own = self.values.get(name, _MISSING)
+        is_imported = name in self.imported and name not in self.received
+        is_imported = is_imported and not self.is_changed(name)
+        _taken[self, name] = (own,) if is_imported or is_lent else ()
+        if not is_imported or checksum(own) != checksum(value):
+            self.put(name, value)
+
+    def put(self, name: str, value: Any) -> None:
+        if isinstance(self.owner, type):
+            delattr(self.owner, name) if value is _MISSING else setattr(self.owner, name, value)
+        elif value is _MISSING:
+            self.values.pop(name, None)
+        else:
+            self.values[name] = value
 
     def is_changed(self, name: str) -> bool:
         """Return True if the initializer or a call has set the variable or changed its content."""
@@ -65,8 +85,8 @@ class _Variables:
 _modules: dict[str, _Variables] = {}
 classes: dict[type, _Variables] = {}
 _seen_modules: set[str] = set()
-_taken: dict[tuple[_Variables, str], Any] = {}
-"""The variables that the current call has brought, each with the imported value that it hides."""
+_taken: dict[tuple[_Variables, str], tuple[Any, ...]] = {}
+"""The variables that the current call has brought, each with the value to restore, if any."""
 
 
 def before_call() -> None:
@@ -79,13 +99,13 @@ def before_call() -> None:
         variables.changed.discard(name)
 
 
-def after_call() -> None:
-    """Restore the imported values that the call has hidden and not changed."""
+def after_call(*, restores: bool = True) -> None:
+    """Restore the values that the call has hidden and not changed."""
     while _taken:
-        (variables, name), imported = _taken.popitem()
-        if imported is not _MISSING and not variables.is_changed(name):
-            variables.values[name] = imported
-            del variables.received[name]
+        (variables, name), hidden = _taken.popitem()
+        if restores and hidden and not variables.is_changed(name):
+            variables.put(name, hidden[0])
+            variables.received.pop(name, None)
 
 
 def _record_new_modules() -> None:
@@ -96,9 +116,18 @@ def _record_new_modules() -> None:
         path = values.get("__file__") or ""
         is_own = path and "-packages/" not in path and not path.startswith(_LIBRARIES)
         if name == "__main__" or (is_own and name != "__mp_main__"):
-            _modules[name] = _Variables(values)
+            _modules[name] = _Variables(values, has_inner=name == "__main__")
     _seen_modules.clear()
     _seen_modules.update(modules)
+
+
+def _variables_in(owner: Any) -> Any:
+    if type(owner) is dict:
+        return owner
+    if issubclass(type(owner), type) or type(owner).__flags__ & _HAS_LAZY_DICT:
+        with suppress(Exception):
+            return object.__getattribute__(owner, "__dict__")
+    return {}
 
 
 def outline(value: Any) -> int:
@@ -109,9 +138,7 @@ def outline(value: Any) -> int:
         found += [one if type(one) in (int, float) else id(one) for one in level]
         data = [one for one in level if not issubclass(type(one), _CODE)]
         for one in data:
-            if type(one).__flags__ & _HAS_LAZY_DICT:  # creating it later would look like a change
-                with suppress(Exception):
-                    object.__getattribute__(one, "__dict__")
+            _variables_in(one)  # an object that got its dict later would look changed
         level = gc.get_referents(*data)
         found.append(len(level))
         del level[_LOOKED_AT_MAX:]
@@ -146,25 +173,28 @@ def _variables_of(module: str, basic_globals: dict[str, Any]) -> _Variables:
 
 
 def fill_function(function: FunctionType, state: tuple[Any, ...]) -> None:
-    set_state, own_state, module, sent, versions, epoch, deleted = state
+    set_state, own_state, module, sent, versions, epoch, deleted, of_classes = state
     set_state(function, own_state)
     variables = _variables_of(module, {})
     for name in variables.received.keys() & deleted:
         if not variables.is_changed(name):
-            variables.values.pop(name, None)
+            variables.put(name, _MISSING)
     for name, value in sent.items():
-        if variables.takes(name, versions[name], epoch):
-            own = variables.values.get(name, _MISSING)
-            is_imported = name in variables.imported and name not in variables.received
-            is_imported = is_imported and not variables.is_changed(name)
-            if not is_imported or checksum(own) != checksum(value):
-                _taken[variables, name] = own if is_imported else _MISSING
-                variables.values[name] = value
+        inner = variables.inner.get(name)
+        is_taken = variables.takes(name, versions[name], epoch)
+        if is_taken:
+            variables.offer(name, value)
+        is_kept = inner and inner.owner is variables.values.get(name)
+        if inner and is_kept and (name in of_classes or not (is_taken or isinstance(value, type))):
+            for key, item in dict(of_classes.get(name, _variables_in(value))).items():
+                is_removed = key in inner.imported and key not in inner.values
+                if not is_removed and inner.takes(key, 0, 0):
+                    inner.offer(key, item, is_lent=True)
 
 
 def fill_class(kind: type, state: tuple[Any, ...]) -> None:
     set_state, (sent, slots), versions, epoch = state
-    variables = classes.get(kind) or classes.setdefault(kind, _Variables(vars(kind)))
+    variables = classes.get(kind) or classes.setdefault(kind, _Variables(kind))
     taken = {name: sent[name] for name in sent if variables.takes(name, versions[name], epoch)}
-    _taken.update({(variables, name): _MISSING for name in taken})
+    _taken.update({(variables, name): () for name in taken})
     set_state(kind, (taken, slots))

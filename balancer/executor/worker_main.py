@@ -118,7 +118,7 @@ class _Worker:
         except (Exception, SystemExit) as error:
             getLogger("concurrent.futures").critical("Exception in initializer:", exc_info=True)
             return describe(error)
-        worker_globals.after_call()
+        worker_globals.after_call(restores=False)  # every worker runs it, so all stay alike
         return ""
 
     def next_message(self) -> Message:

@@ -232,7 +232,6 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
 
 def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: Limits) -> None:
     """Have the handler return a list of what ``run`` yields, or single pieces to a stream."""
-
     handler.call = _limited(collecting(run), limits)
     handler.begin_stream = run if limits.retries is None else _within_retries(run, limits.retries)
     if limits.try_timeout_s is not None:

@@ -251,3 +251,52 @@ def test_each_use_of_joblib_keeps_only_what_the_initializer_has_stored(tmp_path)
                 print(*set(Parallel()(delayed(predict)() for _ in range(9))))
     """
     assert output_of(tmp_path, {"job.py": script}, "job.py") == "102\n103\n104\n"
+
+
+@pytest.mark.parametrize("method", ["spawn", "fork"])
+def test_the_two_sides_may_change_different_parts_of_a_global(tmp_path, method):
+    script = """
+        import balancer, dataclasses, multiprocessing, random, sys
+        @dataclasses.dataclass
+        class Model:
+            size: int = 1
+            depth: int = 1
+        config, model, chance = {"rate": 1, "gone": 1}, Model(), random.Random(1)
+        empty = {}
+        def prepare():
+            empty["a"] = 1
+            config["db"], model.depth = "open", 3
+            del config["gone"]
+        def seen():
+            return dict(config), model.size, Model.size
+        if __name__ == "__main__":
+            config["rate"], config["new"], model.size, Model.size = 2, 4, 5, 6
+            empty["b"] = 2
+            context = multiprocessing.get_context(sys.argv[1])
+            with balancer.Executor(1, context, prepare) as executor:
+                run = lambda function: executor.submit(function).result()
+                by_name = run(seen)
+                assert run(lambda: empty) == {"a": 1, "b": 2}
+                print(*run(lambda: (sorted(config.items()), model, Model.size)))
+                print(run(seen) == by_name, len({run(lambda: chance.random()) for _ in range(3)}))
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py", method) == (
+        "[('db', 'open'), ('new', 4), ('rate', 2)] Model(size=5, depth=3) 6\nTrue 3\n"
+    )
+
+
+def test_an_initializer_that_is_a_lambda_can_pass_on_a_global(tmp_path):
+    script = """
+        import balancer
+        rate = 1
+        def set_rate(value):
+            global rate
+            rate = value
+        def get_rate():
+            return rate
+        if __name__ == "__main__":
+            rate = 2
+            with balancer.Executor(1, initializer=lambda: set_rate(rate)) as executor:
+                print(executor.submit(get_rate).result())
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "2\n"

@@ -155,3 +155,23 @@ def test_the_options_of_loky() -> None:
         [pid] = Parallel()([delayed(os.getpid)()])
         wait_until(lambda: not is_alive(pid))
         assert Parallel()([delayed(calls.double)(2)]) == [4]
+
+
+@pytest.mark.parametrize("order", ["C", "F"])
+@pytest.mark.parametrize("mode", ["r+", "c"])
+def test_each_view_of_a_memory_map_arrives_as_it_is(tmp_path: Path, order, mode) -> None:
+    (tmp_path / "table").write_bytes(bytes(8 * 12))
+    table = numpy.memmap(tmp_path / "table", "int64", mode, shape=(3, 4), order=order)
+    table[:] = numpy.arange(12).reshape(3, 4)
+    views = [
+        table,
+        table.T,
+        table[::-1],
+        table[1:, ::-2],
+        table.T[1:3],
+        table[:, 1],
+        table[:0:-1].T,
+    ]
+    expected = [view.tolist() for view in views]
+    assert Parallel()(delayed(numpy.ndarray.tolist)(view) for view in views) == expected
+    assert [one.tolist() for one in Parallel()(map(delayed(numpy.asarray), views))] == expected
