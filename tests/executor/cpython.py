@@ -10,6 +10,7 @@ Some builds of Python come without these tests. Debian has them in libpython3.11
 import argparse
 import concurrent.futures
 import importlib
+import multiprocessing
 import os
 import re
 import signal
@@ -147,6 +148,9 @@ def run_here(name: str) -> int:
     concurrent.futures.ProcessPoolExecutor = kind  # type: ignore[misc]
     replace_in_programs()
     suite = unittest.TestSuite(test for test in load() if name_of(test) == name)
+    for test in suite if name.endswith(tuple(DIFFERENCES)) else ():
+        # It fails before it shuts its pool down, and the cleanup of its module waits for workers.
+        test.addCleanup(lambda: [worker.kill() for worker in multiprocessing.active_children()])
     result = unittest.TextTestRunner().run(suite)
     if not result.wasSuccessful() or suite.countTestCases() != 1:
         return 1

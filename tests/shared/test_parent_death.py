@@ -95,9 +95,9 @@ def test_the_kernel_kills_a_child_that_is_frozen(pids: list[int]) -> None:
 
 
 def test_whose_parent_is_already_gone_exits_at_once() -> None:
-    code = "import os; from balancer import parent_death; parent_death.die_with_parent(os.getpid())"
+    code = "import os, balancer.process.parent_death as death; death.die_with_parent(os.getpid())"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, timeout=PATIENCE_S)
-    assert done.returncode == 1
+    assert (done.returncode, done.stderr) == (1, b"")
 
 
 def test_the_thread_kills_the_group_that_it_leads(pids: list[int]) -> None:
