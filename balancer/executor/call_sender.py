@@ -12,7 +12,7 @@ from balancer.executor import pickling
 from balancer.executor.channel import Message
 from balancer.executor.pickling import Deferred, Reducers, has_cloudpickle, to_message
 from balancer.executor.sender import Sender
-from balancer.executor.worker_globals import outline
+from balancer.executor.worker_globals import fingerprint
 
 
 class CallSender(Sender):
@@ -24,7 +24,7 @@ class CallSender(Sender):
         """As with loky, the workers of the joblib backend do not import the script."""
         super().__init__(joblib[0] if joblib else None)
         main = vars(sys.modules["__main__"]).copy()
-        self._at_start = {name: outline(value) for name, value in main.items()}
+        self._at_start = {name: fingerprint(value) for name, value in main.items()}
         self._inherited: dict[str, Any] = {}
         self._versions: dict[str | int, dict[str, tuple[int, tuple[int, int]]]] = {}
         self._script: dict[str, str] = {}
@@ -94,7 +94,8 @@ class CallSender(Sender):
         for name, value in values.items():
             content = id(value), pickling.checksum(value, self.reducers)
             if name not in known:
-                is_new = owner in pickling.MAIN_NAMES and self._at_start.get(name) != outline(value)
+                is_of_main = owner in pickling.MAIN_NAMES
+                is_new = is_of_main and self._at_start.get(name) != fingerprint(value)
                 known[name] = int(is_new), content
             known[name] = known[name][0] + (known[name][1] != content), content
         return {name: version for name, (version, _) in known.copy().items()}

@@ -28,7 +28,7 @@ class _Variables:
 
     def __init__(self, owner: Any, *, has_inner: bool = False) -> None:
         self.owner, self.values = owner, _variables_in(owner)
-        self.imported = {name: outline(value) for name, value in dict(self.values).items()}
+        self.imported = {name: fingerprint(value) for name, value in dict(self.values).items()}
         found = dict(self.values).items() if has_inner else ()
         small = {name: one for name, one in found if len(_variables_in(one)) <= _LOOKED_AT_MAX}
         self.inner = {name: _Variables(one) for name, one in small.items()}
@@ -76,7 +76,7 @@ class _Variables:
             value_id, content = self.received[name]
             is_same = value_id == id(value) and content == checksum(value)
         else:
-            is_same = self.imported.get(name) == outline(value)
+            is_same = self.imported.get(name) == fingerprint(value)
         if not is_same:
             self.changed.add(name)
         return not is_same
@@ -130,7 +130,7 @@ def _variables_in(owner: Any) -> Any:
     return {}
 
 
-def outline(value: Any) -> int:
+def fingerprint(value: Any) -> int:
     """Return a number that changes with the value and with the objects near it. Unlike ``checksum``
     this is quick and runs no code of the program, which may never send a function by value."""
     found, level = [], [value]

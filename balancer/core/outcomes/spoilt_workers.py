@@ -97,11 +97,11 @@ class SpoiltWorkers:
         return was_ejected
 
 
-def record_start(starter: Member, pools: Pools) -> None:
+def record_attempt(chosen: Member, pools: Pools) -> None:
     """Count the request that this worker has got, for the probes of its pool."""
-    for member, streak in starter.pool.streaks.items():
+    for member, streak in chosen.pool.streaks.items():
         if member.state is not State.EJECTED:
-            streak.record_start(is_own=member is starter)
+            streak.record_attempt(is_own=member is chosen)
         if member.state is State.IDLE and streak.goes_first:
             pools.put_in_line(member, is_first=True)
 

@@ -62,7 +62,7 @@ class ErrorStreak:
     def goes_first(self) -> bool:
         return self.is_probe_due and not self._passes_left
 
-    def record_start(self, *, is_own: bool) -> None:
+    def record_attempt(self, *, is_own: bool) -> None:
         """Record that this or another worker of the pool has got a request."""
         if is_own:
             self._has_probe = self.goes_first

@@ -16,7 +16,7 @@ from balancer.core.events import (
     Why,
 )
 from balancer.core.limits import Limits
-from balancer.core.outcomes.spoilt_workers import record_start
+from balancer.core.outcomes.spoilt_workers import record_attempt
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member, Pool, Pools
 from balancer.core.pools.worker_states import Signal, State
@@ -171,7 +171,7 @@ class Attempts:
             member.try_alarm = self._deadlines.set(due_at, TryTimedOut(member.worker))
         self._pools.move(member, _FORWARDED)
         if member.pool.streaks:
-            record_start(member, self._pools)
+            record_attempt(member, self._pools)
 
 
 def _count_declined(request: Request, pool: Pool) -> int:
