@@ -9,8 +9,7 @@ from typing import Any, NamedTuple, NoReturn
 from balancer.cli import compiled_check
 from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, OPERANDS, USAGE
 from balancer.config.checked_values import ConfigError
-from balancer.config.option_record import Option
-from balancer.config.options import OPTIONS
+from balancer.config.options import OPTIONS, Option
 from balancer.config.pools import POOL_KEYS
 from balancer.config.value_types import SWITCH
 from balancer.text.command_name import PROGRAM, PYTHON, TO_TYPE, how_to_install

@@ -18,8 +18,7 @@ from balancer.cli.arguments import (
 from balancer.cli.check_command import check_handlers
 from balancer.cli.help_texts import COMMANDS
 from balancer.config.checked_values import ConfigError
-from balancer.config.cluster import Config, load
-from balancer.config.print_config import to_toml
+from balancer.config.cluster import Config, load, to_toml
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.text.command_name import how_to_get_dependencies
 

@@ -1,5 +1,6 @@
 """Check values of any source, and raise ConfigError with the fix."""
 
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from balancer.config.value_types import SWITCH, ValueType
@@ -32,3 +33,15 @@ def read_all(kind: ValueType, values: object, source: str) -> tuple[Any, ...]:
     if not isinstance(values, list | tuple) or not all(isinstance(value, str) for value in values):
         raise ConfigError(f'{source}: write a list of texts, like ["…", "…"]')
     return tuple(read_value(kind, value, source) for value in values)
+
+
+def check_keys(source: str, table: Mapping[str, Any], known: Sequence[str]) -> None:
+    for key in table:
+        if key not in known:
+            import difflib
+
+            nearest = difflib.get_close_matches(key, known, n=1)
+            hint = (
+                f"the nearest is {nearest[0]!r}" if nearest else f"write one of {', '.join(known)}"
+            )
+            raise ConfigError(f"{source}: unknown option {quoted(key)}; {hint}")

@@ -2,22 +2,21 @@
 result."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any
 
-from balancer.config.addresses import check_is_local
-from balancer.config.checked_values import ConfigError, read_all, read_value
+from balancer.config.addresses import check_is_local, is_loopback
+from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
-from balancer.config.misspelt_names import check_keys
 from balancer.config.options import OPTIONS
 from balancer.config.pools import POOL_KEYS, Pool, build_pools, check_weights, read_pool
 from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX
-from balancer.config.web_access import check_web_access
 from balancer.config.worker_variables import Variables
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy
 from balancer.net.keys.key_file import read_secrets
+from balancer.net.keys.token_file import read_tokens
 from balancer.text.units import format_duration_s
 
 
@@ -115,6 +114,47 @@ def _pairs(variables: Sequence[Sequence[str]]) -> Variables:
     return tuple((name, value) for name, value in variables)
 
 
+def to_toml(config: Config) -> str:
+    """Return the text of a file that ``--config`` reads as the same configuration."""
+    import json
+
+    # The JSON form of a string is valid TOML, too, except for the character DEL.
+    def quote(value: str | tuple[str, ...]) -> str:
+        return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+
+    def env_line(variables: Variables) -> str:
+        pairs = ", ".join(f"{quote(name)} = {quote(value)}" for name, value in variables)
+        return f"env = {{{pairs}}}"
+
+    lines = []
+    for option in OPTIONS:
+        if option.field:
+            owner = config if hasattr(config, option.field) else config.limits
+            text = option.kind.write(getattr(owner, option.field))
+            lines.append(f"{option.name} = {text if option.kind.is_bare else quote(text)}")
+    for pool in config.pools:
+        lines += ["", "[[pool]]", f"name = {quote(pool.name)}"]
+        if pool.handler is not None:
+            lines += [f"handler = {quote(pool.handler)}", f"workers = {pool.workers}"]
+        else:
+            lines += [f"endpoints = {quote(pool.endpoints)}", f"probe = {str(pool.probe).lower()}"]
+        if pool.routes:
+            lines.append(f"routes = {quote(pool.routes)}")
+        if pool.weight is not None:
+            lines.append(f"weight = {pool.weight}")
+        if pool.policy is not Policy.RECENT:
+            lines.append(f"policy = {quote(pool.policy)}")
+        if pool.overflow is not None:
+            lines.append(f"overflow = {quote(pool.overflow)}")
+        if pool.on_empty is not None:
+            lines.append(f"on_empty = {quote(pool.on_empty)}")
+        if pool.env:
+            lines.append(env_line(pool.env))
+        for variables in pool.worker:
+            lines += ["", "[[pool.worker]]", env_line(variables)]
+    return "\n".join(lines) + "\n"
+
+
 def load(flags: Mapping[str, str], handlers: Sequence[str], environ: Mapping[str, str]) -> Config:
     """Return the checked configuration. ``flags`` holds the texts from the command line by option
     name.
@@ -157,7 +197,9 @@ def _build(
     )
     _check_times(config.limits)
     check_workers(config)
-    check_web_access((config.http, config.dashboard), config.tls_cert, config.tls_key, config.token)
+    _check_web_access(
+        (config.http, config.dashboard), config.tls_cert, config.tls_key, config.token
+    )
     if config.http is not None and config.http == config.dashboard:
         raise ConfigError(f"http and dashboard cannot share {config.http}: give two ports")
     return config
@@ -251,6 +293,32 @@ def _check_key(config: Config) -> None:
             return
         for address in (config.bind, *(one for pool in config.pools for one in pool.endpoints)):
             check_is_local(address)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+
+
+def _check_web_access(
+    addresses: Iterable[str | None], tls_cert: str | None, tls_key: str | None, token: str | None
+) -> None:
+    """Raise ConfigError if a file is missing for one of the addresses, or cannot be used."""
+    files = {"--tls-cert": tls_cert, "--tls-key": tls_key, "--token": token}
+    missing = " ".join(f"{flag} FILE" for flag, path in files.items() if path is None)
+    for address in filter(None, addresses):
+        host, _, port = address.rpartition(":")
+        if missing and not is_loopback(host):
+            raise ConfigError(
+                f"refused: other machines could reach {address}, which needs TLS and a token; "
+                f"add {missing}, or write 127.0.0.1:{port}"
+            )
+    if (tls_cert is None) != (tls_key is None):
+        raise ConfigError("TLS needs two files: give both --tls-cert and --tls-key")
+    try:
+        if token is not None:
+            read_tokens(token)
+        if tls_cert is not None and tls_key is not None:
+            from balancer.net.keys.certificate import Certificate  # OpenSSL takes long to load
+
+            Certificate(tls_cert, tls_key)
     except ValueError as error:
         raise ConfigError(str(error)) from None
 

@@ -4,9 +4,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from balancer.config.checked_values import ConfigError, read_all, read_value
-from balancer.config.misspelt_names import check_keys, check_variables
-from balancer.config.options import OPTIONS
+from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
+from balancer.config.options import OPTIONS, VARIABLE_PREFIX
 from balancer.config.pools import POOL_KEYS, read_pool
 from balancer.config.value_types import HANDLER
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
@@ -14,6 +13,10 @@ from balancer.text.saved_text import check_line, lookalike_hint, read_lines
 from balancer.text.units import format_size_bytes
 
 FILE_BYTES_MAX = 4 << 20
+
+_VARIABLES = {option.variable for option in OPTIONS} | {"CLUSTER_HANDLERS"}
+_ALMOST = 0.8
+"""Similarity, as difflib's ratio, from which an unknown name is taken for a misspelt option."""
 
 
 class File(NamedTuple):
@@ -25,7 +28,7 @@ class File(NamedTuple):
 
 
 def read_texts(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, Any]:
-    check_variables(environ)
+    _check_variables(environ)
     settings = {}
     for option in OPTIONS:
         if option.name in flags:
@@ -56,6 +59,19 @@ def read_file(flags: Mapping[str, str], environ: Mapping[str, str]) -> File:
         [read_pool(pool, f"{path}: [[pool]] {n}") for n, pool in enumerate(pools, 1)]
         or [{"handler": word} for word in words],
     )
+
+
+def _check_variables(environ: Mapping[str, str]) -> None:
+    """Raise ConfigError for a variable that resembles one of ours, because it is misspelt. Others
+    are not meant for us and are ignored."""
+    known = {variable.removeprefix(VARIABLE_PREFIX): variable for variable in _VARIABLES}
+    for variable in environ:
+        if variable.startswith(VARIABLE_PREFIX) and variable not in _VARIABLES:
+            import difflib
+
+            name = variable.removeprefix(VARIABLE_PREFIX)
+            for nearest in difflib.get_close_matches(name, known, n=1, cutoff=_ALMOST):
+                raise ConfigError(f"{variable} is no option; write {known[nearest]}, or unset it")
 
 
 def _variable(environ: Mapping[str, str], name: str) -> str:

@@ -2,14 +2,12 @@
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import cycle, islice
 from typing import Any
 
 from balancer.config.addresses import is_dns_name
-from balancer.config.checked_values import ConfigError, read_all, read_value
-from balancer.config.joined_pools import join_by_name
-from balancer.config.limit_options import ON_EMPTY
-from balancer.config.misspelt_names import check_keys
-from balancer.config.options import OPTIONS
+from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
+from balancer.config.options import ON_EMPTY, OPTIONS
 from balancer.config.value_types import (
     ENDPOINT,
     HANDLER,
@@ -40,6 +38,9 @@ _VALUE_TYPES = {
 }
 POOL_KEYS = (*_VALUE_TYPES, "env", "worker")
 """The keys of a ``[[pool]]`` table."""
+
+_OWN_KEYS = ("workers", "env", "worker")
+"""The keys in which the tables of one pool may differ."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -127,7 +128,7 @@ def build_pools(
     number of a single pool."""
     is_alone = sum("handler" in draft for draft in drafts) == 1
     default = default_worker_count(is_alone=is_alone)
-    drafts = join_by_name(drafts) or [{"handler": handler} for handler in DEMO]
+    drafts = _join_by_name(drafts) or [{"handler": handler} for handler in DEMO]
     pools = []
     for draft, name in zip(drafts, _names(drafts), strict=True):
         named = workers or draft.get("workers") or settings.get("workers")
@@ -135,6 +136,39 @@ def build_pools(
         own = {"workers": count} if "handler" in draft else {}
         pools.append(Pool(**{"handler": None, **draft, "name": name, **own}))
     return tuple(pools)
+
+
+def _join_by_name(drafts: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Return one table for each name, in the place of its first. Raise ConfigError if tables of
+    the same name contradict each other."""
+    groups: dict[str | int, list[Mapping[str, Any]]] = {}
+    for place, draft in enumerate(drafts):
+        groups.setdefault(draft.get("name", place), []).append(draft)
+    return [_join(group) if len(group) > 1 else group[0] for group in groups.values()]
+
+
+def _join(tables: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
+    name, handlers = tables[0]["name"], {table.get("handler") for table in tables}
+    if len(handlers) > 1 or None in handlers:
+        raise ConfigError(f"two pools are called {name!r}; give each a name of its own")
+    joined: dict[str, Any] = {}
+    for table in tables:
+        for key, value in table.items():
+            if key not in _OWN_KEYS and joined.setdefault(key, value) != value:
+                raise ConfigError(
+                    f"the pools called {name!r} share a queue, but differ in {key}; "
+                    "write it once, or give each a name of its own"
+                )
+    joined["worker"] = tuple(one for table in tables for one in _variables_of_workers(table))
+    if any("workers" in table for table in tables):
+        joined["workers"] = len(joined["worker"])
+    return joined
+
+
+def _variables_of_workers(table: Mapping[str, Any]) -> list[Variables]:
+    own = table.get("worker") or ((),)
+    workers = islice(cycle(own), table.get("workers", len(own)))
+    return [tuple(dict(table.get("env", ()) + one).items()) for one in workers]
 
 
 def check_weights(pools: Sequence[Pool]) -> None:

@@ -13,7 +13,6 @@ from balancer.config.addresses import (
     read_hosts,
     read_web_address,
 )
-from balancer.config.name_formats import read_handler, read_name, read_route
 from balancer.text.units import (
     format_duration_s,
     format_size_bytes,
@@ -28,6 +27,9 @@ DURATION_MIN_S = 0.001
 DURATION_MAX_S = 7 * 24 * 3600.0
 COUNT_MAX = 1_000_000
 WEIGHT_MAX = 1000
+
+ROUTE_LENGTH_MAX = 200
+
 SIZE_MAX_BYTES = 1 << 40
 
 
@@ -101,6 +103,38 @@ def _count(maximum: int = COUNT_MAX, minimum: int = 1) -> ValueType:
     return ValueType("N", read, str, is_bare=True)
 
 
+def _read_name(text: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9_-]{1,32}", text):
+        raise ValueError(f"{text!r} is not a name; write 1 to 32 of the characters A-Z a-z 0-9 _ -")
+    return text
+
+
+def _read_handler(text: str) -> str:
+    module, colon, attribute = text.partition(":")
+    parts = [*module.split("."), *attribute.split(".")]
+    if colon and all(part.isidentifier() for part in parts):
+        return text
+    if "," in text:
+        fix = "give each as an argument or list item of its own, without commas"
+        raise ValueError(f"{text!r} is not a handler; {fix}")
+    example = "workers.demo:server1"
+    if colon and ("/" in module or module.endswith(".py")):
+        dotted = module.removesuffix(".py").removeprefix("./").strip("/").replace("/", ".")
+        example = f"{dotted}:{attribute}"
+    raise ValueError(f"{text!r} is not a handler; write module:attribute, for example {example!r}")
+
+
+def _read_route(text: str) -> str:
+    if not 1 <= len(text) <= ROUTE_LENGTH_MAX or not text.isprintable() or text.count("*") > 1:
+        raise ValueError(
+            f"{text[:50]!r} is not a route; write a printable text with at most one *, "
+            "for example 'img/*'"
+        )
+    if text.startswith("/"):
+        raise ValueError(f"{text[:50]!r} begins with /; write {text.lstrip('/')[:50] or '*'!r}")
+    return text
+
+
 def _read_size(text: str) -> int:
     size_bytes = parse_size_bytes(text)
     if not 1 <= size_bytes <= SIZE_MAX_BYTES:
@@ -141,7 +175,7 @@ def _switch() -> ValueType:
     return ValueType("", texts.read, texts.write, is_bare=True)
 
 
-NAME = ValueType("NAME", read_name, str)
+NAME = ValueType("NAME", _read_name, str)
 ADDRESS = ValueType("ADDRESS", read_address, str)
 ENDPOINT = ValueType("ADDRESS", read_endpoint, str)
 ENGINE = ValueType("ENGINE", read_engine, str)
@@ -150,8 +184,8 @@ DIRECTORY = ValueType("DIR", read_directory, str)
 HOSTS = ValueType("HOST,...", read_hosts, str)
 DURATION = duration()
 DURATION_OR_ZERO = duration(minimum_s=0)
-HANDLER = ValueType("HANDLER", read_handler, str)
-ROUTE = ValueType("ROUTE", read_route, str)
+HANDLER = ValueType("HANDLER", _read_handler, str)
+ROUTE = ValueType("ROUTE", _read_route, str)
 SHARE = ValueType("SHARE", _read_share, _write_share)
 SIZE = ValueType("SIZE", _read_size, format_size_bytes)
 COUNT = _count()

@@ -4,8 +4,7 @@ import os
 import re
 from collections.abc import Mapping
 
-from balancer.config.checked_values import ConfigError
-from balancer.config.misspelt_names import check_keys
+from balancer.config.checked_values import ConfigError, check_keys
 from balancer.text.printable_text import quoted
 
 Variables = tuple[tuple[str, str], ...]

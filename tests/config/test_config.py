@@ -6,11 +6,16 @@ from pathlib import Path
 import pytest
 
 from balancer.config.checked_values import ConfigError
-from balancer.config.cluster import Config, from_json, load, load_name_and_directory, to_json
-from balancer.config.option_record import Option
-from balancer.config.options import OPTIONS
+from balancer.config.cluster import (
+    Config,
+    from_json,
+    load,
+    load_name_and_directory,
+    to_json,
+    to_toml,
+)
+from balancer.config.options import OPTIONS, Option
 from balancer.config.pools import Pool
-from balancer.config.print_config import to_toml
 from balancer.config.worker_count import usable_cpus
 from balancer.core.limits import Limits
 from balancer.net.keys.curve import new_secret

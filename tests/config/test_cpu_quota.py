@@ -2,9 +2,8 @@
 
 import pytest
 
-from balancer.config import cpu_quota
-from balancer.config.cpu_quota import quota_cpus
-from balancer.config.worker_count import usable_cpus
+from balancer.config import worker_count
+from balancer.config.worker_count import quota_cpus, usable_cpus
 
 
 def quota_in(root, files, groups="", mounts=""):
@@ -38,5 +37,5 @@ def test_version_1_is_read_wherever_it_is_mounted(tmp_path, top, folder, quota_u
 
 
 def test_the_quota_limits_the_workers(monkeypatch):
-    monkeypatch.setattr(cpu_quota, "quota_cpus", lambda: 1)
+    monkeypatch.setattr(worker_count, "quota_cpus", lambda: 1)
     assert usable_cpus() == 1
