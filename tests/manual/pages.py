@@ -8,7 +8,6 @@ from pathlib import Path
 from balancer.cli.help_texts import COMMANDS
 from tests.support.processes import PROJECT
 
-PYTHON = ".venv/bin/python"
 TEST_LINE_MARK = "pip install -q -e '.[test"
 COMPILE_LINE_MARK = "HATCH_BUILD_HOOKS_ENABLE=1"
 LOOP_MARK = "while not dispatcher.drained"
@@ -27,7 +26,7 @@ class Block:
 
     @property
     def starts_a_cluster(self) -> bool:
-        started = re.search(rf"{re.escape(PYTHON)} run_cluster\.py(?: (\S+))?", self.text)
+        started = re.search(r"(?:^failover-cluster|run_cluster\.py)(?: (\S+))?", self.text, re.M)
         return started is not None and started[1] not in COMMANDS
 
     @property
@@ -37,7 +36,7 @@ class Block:
 
     @property
     def waits_for_a_key(self) -> bool:
-        return self.text.rstrip().endswith("run_cluster.py top")
+        return self.text.rstrip().endswith("failover-cluster top")
 
     @property
     def is_a_screen(self) -> bool:

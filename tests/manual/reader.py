@@ -29,7 +29,7 @@ INSTALL_TIMEOUT_S = NEVER_S
 class Terminal:
     """One running command line, its output and its end."""
 
-    def __init__(self, command: str, directory: Path) -> None:
+    def __init__(self, command: str, directory: Path, environment: dict[str, str]) -> None:
         self._output = directory / f".terminal-{time.monotonic_ns()}"
         # At a terminal, curl shows no progress of its download.
         (directory / ".curlrc").write_text("no-progress-meter\n")
@@ -37,7 +37,7 @@ class Terminal:
             self._process = subprocess.Popen(
                 ["bash", "-c", command],
                 cwd=directory,
-                env=outside_any_virtual_environment() | {"CURL_HOME": str(directory)},
+                env=environment | {"CURL_HOME": str(directory)},
                 stdin=subprocess.DEVNULL,
                 stdout=stream,
                 stderr=subprocess.STDOUT,
@@ -63,9 +63,11 @@ class Terminal:
 class Reader:
     """Close a reader after use: it may have a cluster running."""
 
-    def __init__(self, directory: Path) -> None:
-        """``directory`` holds a clone of the project."""
+    def __init__(self, directory: Path, venv: Path) -> None:
+        """The reader works in ``directory`` and has activated ``venv``, which has the package."""
         self._directory = directory
+        self._environment = outside_any_virtual_environment()
+        self._environment["PATH"] = f"{venv / 'bin'}{os.pathsep}{self._environment['PATH']}"
         self._cluster: Terminal | None = None
         self._printed: str | None = None
         """Output of the last command, until a ``text`` block is compared with it."""
@@ -84,13 +86,16 @@ class Reader:
         if block.starts_a_cluster:
             self.close()
             # The clone has its virtual environment already.
-            self._cluster = Terminal(block.text.rpartition(" && ")[2], self._directory)
+            self._cluster = self._start(block.text.rpartition(" && ")[2])
             wait_for_all_workers(self._cluster)
             self._printed = None
         elif block.waits_for_a_key:
-            self._screen = look_at(block.text, self._directory)
+            self._screen = look_at(block.text, self._directory, self._environment)
         else:
-            self._printed = Terminal(block.text, self._directory).wait() or None
+            self._printed = self._start(block.text).wait() or None
+
+    def _start(self, command: str) -> Terminal:
+        return Terminal(command, self._directory, self._environment)
 
     def _compare(self, block: Block) -> None:
         if block.is_a_screen:
@@ -153,9 +158,11 @@ def wait_for_all_workers(terminal: Terminal) -> None:
     wait_until(are_all_ready, what="every worker is ready")
 
 
-def look_at(command: str, directory: Path) -> str:
+def look_at(command: str, directory: Path, environment: dict[str, str]) -> str:
     """Return what a program shows on a screen of 80 by 24, then press ``q``."""
-    terminal = Screen(80, 24, "bash", "-c", command, env={}, cwd=directory)
+    terminal = Screen(
+        80, 24, "bash", "-c", command, env={"PATH": environment["PATH"]}, cwd=directory
+    )
     try:
         wait_until(lambda: "select" in terminal.screen())
         screen = terminal.screen()

@@ -1,7 +1,9 @@
-"""Every command and code block of every page, run as it stands there in a fresh clone."""
+"""Every command and code block of every page, run as it stands there after a fresh install."""
 
 import shutil
 import subprocess
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
@@ -32,18 +34,9 @@ def clone(tmp_path_factory):
     return directory
 
 
-@pytest.fixture
-def reader(clone):
-    """What a page has saved is removed afterwards, so no page depends on another."""
-    before = set(clone.iterdir())
-    reader = Reader(clone)
-    yield reader
-    reader.close()
-    for path in set(clone.iterdir()) - before:
-        shutil.rmtree(path) if path.is_dir() else path.unlink()
-
-
 # All pages use the same port, so they share this file, which runs in one process.
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_a_page_does_what_it_shows(reader: Reader, page: Page) -> None:
-    reader.follow(page)
+def test_a_page_does_what_it_shows(clone: Path, tmp_path: Path, page: Page) -> None:
+    """Only the README is read in the clone. The other pages begin in an empty directory."""
+    with closing(Reader(clone if page is README else tmp_path, clone / ".venv")) as reader:
+        reader.follow(page)
