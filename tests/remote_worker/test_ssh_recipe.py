@@ -47,7 +47,7 @@ def test_the_worker_answers_and_ends_with_ssh(tmp_path):
     [block] = [one for one in page("balancer/docs/machines.md").blocks if "ssh -tt" in one.text]
     subprocess.run(["sh", "-c", block.text], cwd=tmp_path, check=True)
     write_ssh(tmp_path)
-    python = tmp_path / "python"
+    python = tmp_path / "venv/python"
     write_program(python, f"env PYTHONPATH={PROJECT} {sys.executable}")
     write_keys(tmp_path / "cluster.key", SECRET)
     port = free_port()
