@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, OK
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
+from balancer.text.number_format import plural
 from balancer.text.printable_text import printable_block, printable_line, short_message
 
 if TYPE_CHECKING:
@@ -42,5 +43,4 @@ def _line(result: "CheckResult") -> str:
 
 
 def _static_line(pool: Pool) -> str:
-    number = len(pool.endpoints)
-    return f"ok, {number} endpoint{'s' * (number != 1)}, not contacted"
+    return f"ok, {plural(len(pool.endpoints), 'endpoint')}, not contacted"

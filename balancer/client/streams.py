@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from balancer.client.calls import Request
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.errors import error_for
+from balancer.text.number_format import plural
 from balancer.wire.client_request import encode_payload
 from balancer.wire.reply import Reply
 
@@ -58,7 +59,7 @@ class StreamSteps:
         """Add how many pieces came before the error. An error of the handler stays as it is."""
         if not self._pieces or reply.reason == "handler_error":
             return reply
-        count = "1 piece" if self._pieces == 1 else f"{self._pieces} pieces"
+        count = plural(self._pieces, "piece")
         tried = "".join(f" {one.worker}: {one.why}." for one in reply.tried)
         text = f"The stream ended after {count}. {reply.error}{tried}"
         return replace(reply, error=text, may_have_run=True)

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence, Set
 from typing import Any
 
+from balancer.text.number_format import plural, size, uptime
 from balancer.text.printable_text import printable_block, printable_line
 
 WHY_CHARACTERS_MAX = 80
@@ -46,10 +47,9 @@ def _cluster_lines(cluster: Mapping[str, Any]) -> list[str]:
     name, bind = printable_line(str(cluster["name"])), printable_line(str(cluster["bind"]))
     state = "draining" if cluster["draining"] else "running"
     restarts = cluster["balancer_restarts"]
-    plural = "s" * (restarts > 1)
-    restarted = f" ({restarts} restart{plural}: figures since then)" if restarts else ""
+    restarted = f" ({plural(restarts, 'restart')}: figures since then)" if restarts else ""
     return [
-        f"cluster {name}  {state}  {bind}  up {_uptime(cluster['uptime_s'])}",
+        f"cluster {name}  {state}  {bind}  up {uptime(cluster['uptime_s'])}",
         f"launcher {_cell(cluster['launcher_pid'])}  balancer {_cell(cluster['balancer_pid'])}"
         f"{restarted}  started {_cell(cluster['started_at'])}",
     ]
@@ -142,7 +142,7 @@ def _totals_lines(queue: Mapping[str, Any], totals: Mapping[str, Any]) -> list[s
     dropped = f", {gone} dropped by their clients" if gone else ""
     lines = [
         f"queue     {queue['length']} of {queue['limit']} requests, "
-        f"{_size(queue['bytes'])} of {_size(queue['limit_bytes'])}",
+        f"{size(queue['bytes'])} of {size(queue['limit_bytes'])}",
         f"requests  {totals['requests']}, answered {totals['answered']}{dropped}",
         f"tries     {totals['tries']}, failovers {totals['failovers']}, "
         f"late replies {totals['late_replies']}",
@@ -156,22 +156,3 @@ def _totals_lines(queue: Mapping[str, Any], totals: Mapping[str, Any]) -> list[s
             counts = (f"{_cell(name)}: {totals[key][name]}" for name in sorted(totals[key]))
             lines.append(f"{title:<8}  {', '.join(counts)}")
     return lines
-
-
-def _size(size_bytes: int) -> str:
-    size, units = float(size_bytes), ["B", "KiB", "MiB", "GiB"]
-    while size >= 1024 and len(units) > 1:
-        size, units = size / 1024, units[1:]
-    return f"{size:.1f}".removesuffix(".0") + f" {units[0]}"
-
-
-def _uptime(uptime_s: float) -> str:
-    """Return the uptime in its two largest units."""
-    minutes, seconds = divmod(int(uptime_s), 60)
-    hours, minutes = divmod(minutes, 60)
-    days, hours = divmod(hours, 24)
-    if days:
-        return f"{days}d {hours}h"
-    if hours:
-        return f"{hours}h {minutes}m"
-    return f"{minutes}m {seconds}s" if minutes else f"{seconds}s"

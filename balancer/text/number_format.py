@@ -1,40 +1,85 @@
-"""Format numbers and durations, and draw bars, in plain text."""
+"""Write rounded numbers, durations, sizes and plurals for people. ``units`` writes exact ones."""
 
-from collections.abc import Sequence
+from collections.abc import Callable
 
-_EIGHTHS = " ▏▎▍▌▋▊▉█"
-_HEIGHTS = " ▁▂▃▄▅▆▇█"
+NOTHING = "·"
+"""Stands for a missing value in a table."""
+
+
+def plural(amount: int, one: str, many: str = "", write: Callable[[int], str] = str) -> str:
+    """Return ``1 worker`` or ``3 workers``. ``many`` is for a plural that does not just add s."""
+    return f"{write(amount)} {one if amount == 1 else many or one + 's'}"
 
 
 def number(value: float) -> str:
-    """Format a number with about three digits: ``12,345``, ``12.3``, ``0.05``."""
+    """Format a number with at least three digits: ``12,345``, ``12.3``, ``0.05``."""
     if value >= 100 or value == int(value):
         return f"{value:,.0f}"
     return f"{value:.3g}"
+
+
+def count(value: float) -> str:
+    """Format a whole number in at most six characters: ``12,345``, ``999k``, ``1.2M``."""
+    for unit, factor in (("G", 1e9), ("M", 1e6), ("k", 1e3)):
+        if abs(value) >= max(factor, 1e5):
+            return f"{value / factor:.{1 if value < 10 * factor else 0}f}{unit}"
+    return f"{value:,.0f}"
+
+
+def rate(number_per_s: float) -> str:
+    """Format a number per second: ``0.2/s``, ``1,234/s``."""
+    return f"{number_per_s:.1f}/s" if 0 < number_per_s < 9.95 else f"{count(number_per_s)}/s"
+
+
+def size(size_bytes: int) -> str:
+    """Format a size with at most one decimal: ``512 B``, ``1.5 MiB``."""
+    value, units = float(size_bytes), ["B", "KiB", "MiB", "GiB"]
+    while value >= 1024 and len(units) > 1:
+        value, units = value / 1024, units[1:]
+    return f"{value:.1f}".removesuffix(".0") + f" {units[0]}"
+
+
+# --- durations ----------------------------------------------------------------------------------
 
 
 def duration(milliseconds: float) -> str:
     """Format a duration with three digits and its unit: ``850 µs``, ``12.3 ms``, ``1.20 s``."""
     if milliseconds < 0.9995:
         return f"{milliseconds * 1000:.0f} µs"
-    if milliseconds < 999.5:
-        return f"{_three_digits(milliseconds)} ms"
-    return f"{_three_digits(milliseconds / 1000)} s"
-
-
-def _three_digits(value: float) -> str:
+    value, unit = (milliseconds, "ms") if milliseconds < 999.5 else (milliseconds / 1000, "s")
     decimals = 2 if value < 9.995 else 1 if value < 99.95 else 0
-    return f"{value:.{decimals}f}"
+    return f"{value:.{decimals}f} {unit}"
 
 
-def bar(value: float, largest: float, width: int) -> str:
-    """Return a horizontal bar, exact to an eighth of a character. Only 0 gives an empty bar."""
-    if not value:
-        return ""
-    eighths = max(1, round(value / largest * width * 8))
-    return "█" * (eighths // 8) + _EIGHTHS[eighths % 8].strip()
+def log_duration(duration_s: float) -> str:
+    """Format a duration for a log message: ``12.3 ms``, ``1.20 s``."""
+    return f"{duration_s:.2f} s" if duration_s >= 1 else f"{round(duration_s * 1000, 1):g} ms"
 
 
-def heights(values: Sequence[float], largest: float) -> str:
-    """Return one vertical bar for each value. Only 0 gives an empty one."""
-    return "".join(_HEIGHTS[max(1, round(v / largest * 8)) if v else 0] for v in values)
+def latency(duration_ms: float | None) -> str:
+    """Format a duration for a narrow column: ``0.10ms``, ``12ms``, ``1.0s``; None as NOTHING."""
+    if duration_ms is None:
+        return NOTHING
+    if duration_ms >= 999.5:
+        return age(duration_ms / 1000)
+    decimals = 2 if duration_ms < 0.95 else 1 if duration_ms < 9.95 else 0
+    return f"{duration_ms:.{decimals}f}ms"
+
+
+def age(duration_s: float) -> str:
+    """Format a duration from milliseconds to days: ``40ms``, ``1.5s``, ``1h 2m``."""
+    if duration_s < 0.9995:
+        return f"{duration_s * 1000:.0f}ms"
+    return f"{duration_s:.1f}s" if duration_s < 9.95 else uptime(round(duration_s))
+
+
+def uptime(duration_s: float) -> str:
+    """Format whole seconds in the two largest units: ``59s``, ``1h 2m``, ``2d 7h``."""
+    minutes, seconds = divmod(int(duration_s), 60)
+    hours, minutes = divmod(minutes, 60)
+    days, hours = divmod(hours, 24)
+    if days:
+        return f"{days}d {hours}h"
+    if hours:
+        return f"{hours}h {minutes}m"
+    return f"{minutes}m {seconds}s" if minutes else f"{seconds}s"

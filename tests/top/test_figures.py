@@ -3,8 +3,9 @@
 import pytest
 
 from balancer.cli.top.header import bars, values_of
-from balancer.cli.top.styled_text import age, count, escaped, latency, rate, time_of_day
+from balancer.cli.top.styled_text import escaped, time_of_day
 from balancer.control.chart_points import Point
+from balancer.text.number_format import age, count, latency, rate
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,8 @@ import os
 from typing import TextIO
 
 from balancer.cli.bench.recorder import RunStats
-from balancer.text.number_format import bar, number
+from balancer.cli.bench.report import bar
+from balancer.text.number_format import number
 
 BAR_COLUMNS = 20
 DRAW_EVERY_S = 0.2

@@ -7,7 +7,7 @@ from typing import Any
 from balancer.cli.bench.recorder import INTERRUPTED
 from balancer.cli.bench.result import Result
 from balancer.cli.bench.schedule import LATE_S
-from balancer.text.number_format import bar, duration, heights, number
+from balancer.text.number_format import duration, number, plural
 from balancer.text.printable_text import printable_line
 from balancer.text.units import format_duration_s
 
@@ -17,6 +17,10 @@ HISTOGRAM_ROWS_MAX = 12
 HISTOGRAM_BAR_COLUMNS = 48
 TIMELINE_COLUMNS_MAX = 51
 """Slightly more than the slots of a run, because the last answers arrive after its end."""
+
+_EIGHTHS = " ▏▎▍▌▋▊▉█"
+_HEIGHTS = " ▁▂▃▄▅▆▇█"
+
 _BODY_SHARE = 0.999
 _SHARES = {"p50": "p50", "p90": "p90", "p99": "p99", "p99_9": "p99.9", "max": "max"}
 _HINTS = {
@@ -49,7 +53,7 @@ def _heading(result: Result) -> str:
     )
     target = f"cluster {result['cluster']} at " if result["cluster"] else ""
     how_long = format_duration_s(load["duration_s"])
-    how_large = _of(load["payload_bytes"], "byte", "bytes")
+    how_large = plural(load["payload_bytes"], "byte", write=number)
     text = f"{target}{printable_line(result['address'])}: {how} for {how_long}, {how_large} each"
     return _wrapped(text, 0)
 
@@ -124,6 +128,19 @@ def _latencies(result: Result) -> list[str]:
 
 
 # --- charts -------------------------------------------------------------------------------------
+
+
+def bar(value: float, largest: float, width: int) -> str:
+    """Return a horizontal bar, exact to an eighth of a character. Only 0 gives an empty bar."""
+    if not value:
+        return ""
+    eighths = max(1, round(value / largest * width * 8))
+    return "█" * (eighths // 8) + _EIGHTHS[eighths % 8].strip()
+
+
+def heights(values: Sequence[float], largest: float) -> str:
+    """Return one vertical bar for each value. Only 0 gives an empty one."""
+    return "".join(_HEIGHTS[max(1, round(v / largest * 8)) if v else 0] for v in values)
 
 
 def _histogram(result: Result) -> list[str]:
@@ -207,11 +224,12 @@ def _conclusion(result: Result) -> list[str]:
     texts = []
     if result["interrupted"]:
         still_open = result["unanswered_by_reason"].get(INTERRUPTED, 0)
-        texts.append(f"interrupted: {_of(still_open, 'request was', 'requests were')} still open")
+        requests = plural(still_open, "request was", "requests were", number)
+        texts.append(f"interrupted: {requests} still open")
     kills = result["kills"]
     if kills:
         texts.append(
-            f"{_of(kills['workers'], 'worker was', 'workers were')} killed, "
+            f"{plural(kills['workers'], 'worker was', 'workers were', number)} killed, "
             f"{number(kills['caught_requests'])} of {number(result['sent'])} requests were caught "
             f"by it, {number(result['failed'])} failed"
         )
@@ -220,10 +238,6 @@ def _conclusion(result: Result) -> list[str]:
     elif result["failed"]:
         texts.append(f"{number(result['failed'])} of {number(result['sent'])} requests failed")
     return [_wrapped(text, 0) for text in texts]
-
-
-def _of(count: int, one: str, many: str) -> str:
-    return f"{number(count)} {one if count == 1 else many}"
 
 
 def _row(title: str, picture: str, note: str) -> str:

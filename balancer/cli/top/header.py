@@ -13,19 +13,15 @@ from balancer.cli.top.styled_text import (
     STRONG,
     TROUBLE,
     WARNING,
-    age,
-    count,
     escaped,
     flow,
     justified,
-    latency,
     pair,
-    plural,
-    rate,
 )
 from balancer.control.chart_points import Point
 from balancer.control.queries import IN_ROTATION
 from balancer.control.status_text import pool_lines
+from balancer.text.number_format import age, count, latency, plural, rate
 
 _GRAPH_LABEL = 11
 _GRAPH_HIGHEST = 13
@@ -67,7 +63,9 @@ def processes(model: Model, width: int) -> list[Text]:
         pair("balancer", balancer, "" if cluster["balancer_pid"] is not None else TROUBLE),
     ]
     if cluster["balancer_restarts"]:
-        parts[-1].append(f", {plural(cluster['balancer_restarts'], 'restart')}", WARNING)
+        parts[-1].append(
+            f", {plural(cluster['balancer_restarts'], 'restart', write=count)}", WARNING
+        )
     return flow(parts, width)
 
 

@@ -1,10 +1,11 @@
-"""Compose styled lines of text, and format numbers, durations and texts of other processes."""
+"""Compose styled lines of text for the screen."""
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 
 from rich.text import Text
 
+from balancer.text.number_format import count, plural
 from balancer.text.printable_text import printable_line
 
 MARGIN = 2
@@ -70,61 +71,15 @@ def fitted(lines: Sequence[Text], width: int, number: int) -> list[Text]:
     return result
 
 
-NOTHING = "·"
-
-
-def count(number: float) -> str:
-    """Format a number. Up to five digits are shown in full, larger numbers with k, M or G."""
-    for unit, size in (("G", 1e9), ("M", 1e6), ("k", 1e3)):
-        if abs(number) >= max(size, 1e5):
-            return (
-                f"{number / size:.1f}{unit}" if number < 10 * size else f"{number / size:.0f}{unit}"
-            )
-    return f"{number:,.0f}"
-
-
-def rate(number_per_s: float) -> str:
-    return f"{number_per_s:.1f}/s" if 0 < number_per_s < 9.95 else f"{count(number_per_s)}/s"
-
-
-def latency(duration_ms: float | None) -> str:
-    """Format the duration of a request, or return NOTHING if there is none."""
-    if duration_ms is None:
-        return NOTHING
-    if duration_ms >= 999.5:
-        return age(duration_ms / 1000)
-    if duration_ms >= 9.95:
-        return f"{duration_ms:.0f}ms"
-    return f"{duration_ms:.1f}ms" if duration_ms >= 0.95 else f"{duration_ms:.2f}ms"
-
-
-def age(duration_s: float) -> str:
-    """Format a duration with its two largest units."""
-    if duration_s < 0.9995:
-        return f"{duration_s * 1000:.0f}ms"
-    if duration_s < 9.95:
-        return f"{duration_s:.1f}s"
-    minutes, seconds = divmod(round(duration_s), 60)
-    hours, minutes = divmod(minutes, 60)
-    days, hours = divmod(hours, 24)
-    if days:
-        return f"{days}d {hours}h"
-    if hours:
-        return f"{hours}h {minutes}m"
-    return f"{minutes}m {seconds}s" if minutes else f"{seconds}s"
-
-
-def plural(number: int, noun: str) -> str:
-    return f"{count(number)} {noun}{'s' * (number != 1)}"
-
-
 def escaped(text: object) -> str:
     """Return a text of another process as one line, with control characters escaped.
 
     Of several lines, only the first one is returned, with the number of the others.
     """
     first, *rest = str(text).splitlines() or [""]
-    return printable_line(first) + (f" (and {plural(len(rest), 'line')})" if rest else "")
+    return printable_line(first) + (
+        f" (and {plural(len(rest), 'line', write=count)})" if rest else ""
+    )
 
 
 def time_of_day(date: str) -> str:

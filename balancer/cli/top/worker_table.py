@@ -8,19 +8,16 @@ from rich.text import Text
 from balancer.cli.top.model import Model
 from balancer.cli.top.styled_text import (
     MARGIN,
-    NOTHING,
     QUIET,
     RIGHT_MARGIN,
     STRONG,
     TROUBLE,
     WARNING,
-    age,
-    count,
     escaped,
     flow,
-    latency,
     pair,
 )
+from balancer.text.number_format import NOTHING, age, count, latency
 
 Worker = Mapping[str, Any]
 

@@ -19,6 +19,7 @@ from balancer.core.events import (
     TryFailed,
     Why,
 )
+from balancer.text.number_format import log_duration
 from balancer.text.printable_text import printable_line
 
 ERROR_CHARACTERS_MAX = 500
@@ -51,7 +52,7 @@ def failed_try(
     """Describe an attempt that ended without a reply. ``following`` are the actions that result
     from it."""
     slot, why = action.worker.slot, action.why
-    text = f"request {name} {_FAILURE_TEXT[why].format(slot)} {_duration(action.took_s)}"
+    text = f"request {name} {_FAILURE_TEXT[why].format(slot)} {log_duration(action.took_s)}"
     if action.is_overdue:
         text += " (try_timeout); the worker is still busy and may answer"
     for next_action in _forwards_in(following):
@@ -75,7 +76,7 @@ def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> Lo
     """Describe a worker's reply. It is an event if it is an error or if earlier attempts failed."""
     slot, reply, reason = action.worker.slot, action.reply, reason_of(action.reply.status)
     status = f"{reply.status} {reason}".rstrip()
-    text = f"request {name} answered {status} by {slot} in {_duration(took_s)}"
+    text = f"request {name} answered {status} by {slot} in {log_duration(took_s)}"
     fields: dict[str, Any] = {"request": name, "worker": slot, "status": reply.status}
     fields |= {"reason": reason, "attempts": action.attempts, "ms": ms(took_s)}
     fields["tried"] = _tried(action.tried)
@@ -101,7 +102,7 @@ def shortened(error: str) -> str:
 
 def refused(name: str, action: Refuse, took_s: float, *, is_logged: bool) -> LogMessage:
     status, reason = STATUS[action.reason], action.reason.value
-    text = f"request {name} answered {status} {reason} in {_duration(took_s)}"
+    text = f"request {name} answered {status} {reason} in {log_duration(took_s)}"
     if action.tried:
         text += f", tried {_format_attempts(action.tried)}"
     fields = {"event": "refused", "request": name, "status": status, "reason": reason}
@@ -112,7 +113,7 @@ def refused(name: str, action: Refuse, took_s: float, *, is_logged: bool) -> Log
 def dropped(name: str, took_s: float, *, is_cancelled: bool) -> LogMessage:
     """Describe a request that was dropped because its client disconnected or cancelled it."""
     reason = "cancelled it" if is_cancelled else "disconnected"
-    text = f"request {name} dropped after {_duration(took_s)}: its client {reason}"
+    text = f"request {name} dropped after {log_duration(took_s)}: its client {reason}"
     return LogMessage("info", text, {"request": name, "ms": ms(took_s)})
 
 
@@ -202,7 +203,3 @@ def _format_attempts(tried: Sequence[FailedTry]) -> str:
 
 def _tried(tried: Sequence[FailedTry]) -> list[dict[str, Any]]:
     return [{"worker": t.worker, "why": t.why.value, "ms": ms(t.took_s)} for t in tried]
-
-
-def _duration(duration_s: float) -> str:
-    return f"{duration_s:.2f} s" if duration_s >= 1 else f"{ms(duration_s):g} ms"
