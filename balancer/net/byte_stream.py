@@ -1,21 +1,28 @@
 """A connected socket that never blocks, with a buffer for what it could not send yet."""
 
+import select
 import socket
 from collections.abc import Callable
 from contextlib import suppress
 from selectors import EVENT_READ, EVENT_WRITE, BaseSelector
+from time import monotonic
 
 READ_BYTES = 128 * 1024
 
 
 class ByteStream:
-    """Calls ``on_data`` with received bytes, and with none at the end. Calls ``on_sent`` when the
-    buffer has become empty. The owner bounds the buffer: it pauses the source of the data."""
+    """A buffered socket on a selector's loop.
+
+    It calls ``on_data`` with received bytes, and with none at the end. It calls ``on_sent`` when
+    the buffer has become empty. The owner bounds the buffer, usually by pausing the data's source.
+    """
 
     def __init__(self, connected: socket.socket, selector: BaseSelector) -> None:
         self.on_data: Callable[[bytes], None] = _ignore
         self.on_sent: Callable[[], None] = _ignore
         self.unsent = bytearray()
+        self.has_dropped_data = False
+        """A send has failed, because the peer has disconnected."""
         self._socket = connected
         self._selector = selector
         self._is_paused = self._has_ended = False
@@ -41,6 +48,18 @@ class ByteStream:
             self.unsent += memoryview(data)[sent_bytes:]
             self._update_events()
 
+    def flush(self, timeout_s: float) -> None:
+        """Block until the buffer is empty, for at most ``timeout_s``."""
+        ends_at = monotonic() + timeout_s
+        while self.unsent and (left_s := ends_at - monotonic()) > 0:
+            if self._wait(select.POLLOUT, left_s):
+                self._send_buffer()
+
+    def read_rest(self) -> None:
+        """Pass all data that has arrived to ``on_data`` now."""
+        while not self._has_ended and self._wait(select.POLLIN, 0.0):
+            self._read()
+
     def pause(self, is_paused: bool) -> None:
         """Stop or resume reading."""
         if is_paused != self._is_paused:
@@ -65,14 +84,23 @@ class ByteStream:
         except BlockingIOError:
             return 0
         except OSError:  # the next read reports the end
+            self.has_dropped_data = True
             return len(data)
+
+    def _send_buffer(self) -> None:
+        del self.unsent[: self._send_some(self.unsent)]
+        if not self.unsent:
+            self._update_events()
+            self.on_sent()
+
+    def _wait(self, event: int, timeout_s: float) -> bool:
+        poll = select.poll()
+        poll.register(self._socket, event)
+        return bool(poll.poll(timeout_s * 1000))
 
     def _on_ready(self) -> None:
         if self.unsent:
-            del self.unsent[: self._send_some(self.unsent)]
-            if not self.unsent:
-                self._update_events()
-                self.on_sent()
+            self._send_buffer()
         if self._events & EVENT_READ:
             self._read()
 
