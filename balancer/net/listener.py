@@ -1,37 +1,19 @@
 """Bind the public address, accept connections, and limit their number."""
 
-import math
+import errno
 import os
 import selectors
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from errno import (
-    EADDRNOTAVAIL,
-    ECONNABORTED,
-    ECONNRESET,
-    EHOSTDOWN,
-    EHOSTUNREACH,
-    EMFILE,
-    ENETDOWN,
-    ENETUNREACH,
-    ENFILE,
-    ENOBUFS,
-    ENOMEM,
-    ENOPROTOOPT,
-    EOPNOTSUPP,
-    EPERM,
-    EPROTO,
-    ETIMEDOUT,
-)
 from pathlib import Path
 from time import monotonic
 
+from balancer.net.admission import LogThrottle
 from balancer.process.descriptor_limit import DESCRIPTORS_PER_WORKER, OTHER_DESCRIPTORS
 
 ACCEPTED_PER_TURN = 16
 NO_DESCRIPTORS_PAUSE_S = 0.1
-FULL_LOG_INTERVAL_S = 60.0
 WORKERS_MIN = 256
 """Reserve descriptors for at least this many workers, because a reload may add some."""
 _BACKLOG = 1024
@@ -39,10 +21,11 @@ _KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
 """With these settings the kernel detects a vanished host within half a minute (tcp(7)).
 TCP_USER_TIMEOUT is not set, because it would also disconnect a client that is slow to read its
 replies."""
-_NOTHING_LEFT = {EMFILE, ENFILE, ENOBUFS, ENOMEM}
+_NOTHING_LEFT = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 _ENDED_ALREADY = {
-    *(ECONNABORTED, ECONNRESET, EHOSTDOWN, EHOSTUNREACH, ENETDOWN, ENETUNREACH),
-    *(ENOPROTOOPT, EOPNOTSUPP, EPERM, EPROTO, ETIMEDOUT),
+    *(errno.ECONNABORTED, errno.ECONNRESET, errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN),
+    *(errno.ENETUNREACH, errno.ENOPROTOOPT, errno.EOPNOTSUPP, errno.EPERM, errno.EPROTO),
+    errno.ETIMEDOUT,
 }
 """Errors of the new connection, not of the listener: "treat them like EAGAIN" (accept(2))."""
 
@@ -78,7 +61,7 @@ class Acceptor:
         self._room = room
         self._on_full = on_full
         self._on_accepted = on_accepted
-        self._full_logged_at = -math.inf
+        self._throttle = LogThrottle()
         self._listener = listener
         self.address = self._listener.address
         """The bound address, with the actual port if the port was a wildcard."""
@@ -102,8 +85,7 @@ class Acceptor:
             # Descriptors become free when clients disconnect, so try again later.
             self._selector.unregister(self._listener)
             self._after(NO_DESCRIPTORS_PAUSE_S, self._listen)
-            if monotonic() - self._full_logged_at >= FULL_LOG_INTERVAL_S:
-                self._full_logged_at = monotonic()
+            if self._throttle.allows("full", monotonic()):
                 self._on_full()
 
     def close(self) -> None:
@@ -122,7 +104,7 @@ class Listener:
             self._socket = self._bind_ipc(place, ipc_mode) if scheme == "ipc" else _bind_tcp(place)
         except OSError as error:
             fix = "stop what uses it, or give --bind another address"
-            if error.errno == EADDRNOTAVAIL:
+            if error.errno == errno.EADDRNOTAVAIL:
                 fix = "give --bind an address of this machine"
             raise CannotBind(f"cannot bind {address}: {error.strerror or error}; {fix}") from error
         self._socket.setblocking(False)

@@ -1,7 +1,6 @@
 """What a web server requires of its clients, and the log of those that it refuses."""
 
 import hmac
-import math
 import socket
 from collections import deque
 from collections.abc import Iterable
@@ -10,10 +9,10 @@ from hashlib import sha256
 from time import monotonic
 
 from balancer.control.channel import Message, encode_message
+from balancer.net.admission import LogThrottle
 from balancer.net.keys.certificate import Certificate
 from balancer.net.keys.token_file import read_tokens
 
-LOG_INTERVAL_S = 60.0
 REREAD_INTERVAL_S = 0.25
 KNOWN_TOKENS_MAX = 16
 
@@ -28,7 +27,7 @@ class WarningLog:
 
     def __init__(self, launcher: socket.socket) -> None:
         self._launcher = launcher
-        self._logged_at: dict[str, float] = {}
+        self._throttle = LogThrottle()
 
     def refused(self, host: str, cause: str) -> None:
         """Log a refused client. The cause must contain no text from the client."""
@@ -36,8 +35,7 @@ class WarningLog:
 
     def warn(self, event: str, cause: str) -> None:
         """Log the event, unless this cause was logged recently."""
-        if monotonic() >= self._logged_at.get(cause, -math.inf) + LOG_INTERVAL_S:
-            self._logged_at[cause] = monotonic()
+        if self._throttle.allows(cause, monotonic()):
             message = encode_message({"op": "log", "text": f"{event}: {cause}"})
             with suppress(OSError):
                 self._launcher.send(message, socket.MSG_DONTWAIT)

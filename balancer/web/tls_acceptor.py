@@ -6,10 +6,10 @@ uvicorn sees a connection only after its handshake, so its limits do not cover t
 import asyncio
 import socket
 import ssl
-from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 
+from balancer.net.admission import HandshakeLimit
 from balancer.net.keys.certificate import Certificate
 from balancer.web.access import WarningLog
 
@@ -47,8 +47,7 @@ class TlsAcceptor:
         self._log = log
         self._close_timeout_s = close_timeout_s
         self._loop = asyncio.get_running_loop()
-        self._handshakes: dict[asyncio.Task[None], tuple[str, float]] = {}
-        """The host and the start of each."""
+        self._handshakes = HandshakeLimit[asyncio.Task[None]](HANDSHAKES_MAX)
 
     async def run(self, listener: socket.socket) -> None:
         """Accept connections until the task is cancelled."""
@@ -60,18 +59,17 @@ class TlsAcceptor:
                 self._log.warn("cannot accept a client", str(error))
                 await asyncio.sleep(PAUSE_S)
                 continue
-            while len(self._handshakes) >= HANDSHAKES_MAX:
+            while self._handshakes.is_full:
                 await self._make_room()
             task = asyncio.create_task(self._connect(connection, host))
-            self._handshakes[task] = host, self._loop.time()
-            task.add_done_callback(self._handshakes.pop)
+            self._handshakes.add(task, host, self._loop.time())
+            task.add_done_callback(self._handshakes.remove)
 
     async def _make_room(self) -> None:
         """End the oldest handshake of the host with the most, or wait if that one is young."""
-        [(busiest, _)] = Counter(host for host, _ in self._handshakes.values()).most_common(1)
-        oldest = next(task for task, (host, _) in self._handshakes.items() if host == busiest)
-        if self._loop.time() >= self._handshakes[oldest][1] + AGE_BEFORE_EVICTION_S:
-            self._log.refused(busiest, TOO_MANY)
+        oldest = self._handshakes.next_to_evict()
+        if oldest in self._handshakes.older_than(AGE_BEFORE_EVICTION_S, self._loop.time()):
+            self._log.refused(self._handshakes.remove(oldest), TOO_MANY)
             oldest.cancel()
         await asyncio.wait([oldest], timeout=PAUSE_S)
 

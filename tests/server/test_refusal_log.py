@@ -2,8 +2,9 @@
 
 import pytest
 
+from balancer.net.admission import CAUSES_MAX, LOG_INTERVAL_S
 from balancer.server.clients import refusal_log
-from balancer.server.clients.refusal_log import CAUSES_MAX, RefusalLog
+from balancer.server.clients.refusal_log import RefusalLog
 from balancer.wire.encoding import WireError
 
 
@@ -18,7 +19,7 @@ def test_each_cause_is_logged_once_a_minute(
     assert capfd.readouterr().err == (
         "a client was refused: it is a SUB\na client was refused: it is a PUSH\n"
     )
-    now[0] += refusal_log.LOG_INTERVAL_S
+    now[0] += LOG_INTERVAL_S
     log.log(WireError("it is a SUB"), 100)
     assert capfd.readouterr().err == "a client was refused: it is a SUB\n"
 

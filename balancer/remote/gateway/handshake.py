@@ -1,7 +1,7 @@
 """Take one client through its CURVE handshake, with each secret of the key file in turn."""
 
-from collections.abc import Callable, Sequence
-from time import monotonic
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 
 import zmq
 
@@ -9,24 +9,16 @@ from balancer.net.byte_stream import ByteStream
 from balancer.remote.gateway.curve_router import CurveRouter, GatewayContext
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import (
-    BYTES_MAX,
-    FIRST_BYTES,
-    GREETING,
-    INVALID,
-    OPENING_BYTES,
-    REFUSAL,
-    TOO_LONG,
-    WRONG_KEY,
-    check_opening,
-    command_names,
+    CurveHandshake,
 )
 
 NO_DESCRIPTORS = "no file descriptors are left: raise `ulimit -n`"
 
 
 class Handshake:
-    """Ends with one call of ``on_accepted`` or ``on_refused``, whose caller then owns the client.
+    """Takes one client through its CURVE handshake, with each secret of the key file in turn.
 
+    It ends with one call of ``on_accepted`` or ``on_refused``, whose caller then owns the client.
     The first also gets the router, and the bytes that complete the handshake for the client. The
     second gets the cause, which is empty if the client has left.
     """
@@ -40,16 +32,14 @@ class Handshake:
         on_refused: Callable[["Handshake", str], None],
     ) -> None:
         self.client = client
-        self.started_at = monotonic()
         self._context = context
         self._untried = list(secrets)
         self._on_accepted = on_accepted
         self._on_refused = on_refused
         self._router: CurveRouter | None = None
-        self._from_client = self._from_router = b""
-        self._sent_bytes = 0
+        self._curve = CurveHandshake()
         client.on_data = self._on_client_data
-        self._send_up_to(GREETING[:FIRST_BYTES])
+        client.send(self._curve.take_output())
 
     def refuse(self, cause: str) -> None:
         """End the handshake."""
@@ -57,56 +47,44 @@ class Handshake:
             self._router.close()
         self._on_refused(self, cause)
 
-    def _send_up_to(self, data: bytes) -> None:
-        """Send the part of ``data`` that the client has not got yet."""
-        if len(data) > self._sent_bytes:
-            self.client.send(data[self._sent_bytes :])
-            self._sent_bytes = len(data)
-
     def _on_client_data(self, data: bytes) -> None:
-        self._from_client += data
-        try:
-            check_opening(self._from_client)
-        except WireError as error:
-            self._send_up_to(GREETING)  # it tells the client that CURVE is needed
-            self.refuse(str(error))
+        if not data:
+            self.refuse("")
             return
-        if not data or len(self._from_client) > BYTES_MAX:
-            self.refuse(TOO_LONG if data else "")
-        elif self._router is not None:
-            self._router.encrypted.send(data)
-        elif len(self._from_client) >= len(GREETING):
-            self._send_up_to(GREETING)
-            if len(self._from_client) >= OPENING_BYTES:
+        with self._answering():
+            self._curve.on_peer_data(data)
+            if self._router is not None:
+                self._router.encrypted.send(data)
+            elif self._curve.has_opening:
                 self._try_next_secret()
-
-    def _try_next_secret(self) -> None:
-        if not self._untried:
-            self.client.send(REFUSAL)
-            self.refuse(WRONG_KEY)
-            return
-        try:
-            self._router = CurveRouter(self._context, self._untried.pop(0))
-        except (OSError, zmq.ZMQError):
-            self.refuse(NO_DESCRIPTORS)
-            return
-        self._from_router = b""
-        self._router.encrypted.on_data = self._on_router_data
-        self._router.encrypted.send(self._from_client)
 
     def _on_router_data(self, data: bytes) -> None:
         assert self._router is not None
-        self._from_router += data
-        names = command_names(self._from_router)
-        if b"READY" in names:
-            self._on_accepted(self, self._router, self._from_router[self._sent_bytes :])
-        elif b"ERROR" in names:
-            self._send_up_to(self._from_router)
-            self.refuse(WRONG_KEY)
-        elif data:
-            self._send_up_to(self._from_router)
-        elif names:
-            self.refuse(INVALID)
-        else:  # libzmq disconnects if it cannot decrypt the HELLO
-            self._router.close()
-            self._try_next_secret()
+        with self._answering():
+            if not data:
+                self._curve.on_socket_closed()
+                self._router.close()
+                self._try_next_secret()
+            elif self._curve.on_socket_data(data):
+                self._on_accepted(self, self._router, self._curve.take_output())
+
+    def _try_next_secret(self) -> None:
+        if not self._untried:
+            raise self._curve.refuse_key()
+        try:
+            self._router = CurveRouter(self._context, self._untried.pop(0))
+        except (OSError, zmq.ZMQError):
+            raise WireError(NO_DESCRIPTORS) from None
+        self._router.encrypted.on_data = self._on_router_data
+        self._router.encrypted.send(self._curve.received)
+
+    @contextmanager
+    def _answering(self) -> Iterator[None]:
+        """Send the client the output of the block. Refuse it if the block raises WireError."""
+        try:
+            yield
+        except WireError as error:
+            self.client.send(self._curve.take_output())
+            self.refuse(str(error))
+        else:
+            self.client.send(self._curve.take_output())

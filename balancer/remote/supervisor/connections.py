@@ -3,20 +3,19 @@
 Each connection has a thread, because blocking calls copy bytes with the fewest system calls.
 """
 
-import math
 import socket
 import threading
-from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from time import monotonic
 
+from balancer.net.admission import HandshakeLimit, LogThrottle
 from balancer.net.listener import Acceptor, Listener
 from balancer.process.event_loop import Loop
 from balancer.remote.supervisor.handshake import Handshake
 from balancer.remote.supervisor.relay import LINGER_S, relay, shut_down
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp.curve_handshake import LOG_INTERVAL_S, TOO_MANY
+from balancer.wire.zmtp.curve_handshake import TOO_MANY
 
 HANDSHAKES_MAX = 64
 CONNECTIONS_MAX = 120
@@ -25,7 +24,8 @@ NO_THREADS = "no thread can be started: raise `ulimit -u`"
 
 
 class Connections:
-    """All connections. ``paths`` returns the worker's Unix socket for each current secret."""
+    """Accepts peers at the worker's port, and relays those that have the key. ``paths`` returns
+    the worker's Unix socket for each current secret."""
 
     def __init__(
         self,
@@ -38,9 +38,8 @@ class Connections:
         self._log = log
         self._changed = threading.Condition()
         self._count = 0
-        self._handshakes: dict[socket.socket, str] = {}
-        """The host of each peer that has not proved its key yet, the oldest first."""
-        self._logged_at: dict[str, float] = {}
+        self._handshakes = HandshakeLimit[socket.socket](HANDSHAKES_MAX)
+        self._throttle = LogThrottle()
         self._acceptor = Acceptor(
             listener,
             loop.selector,
@@ -63,9 +62,11 @@ class Connections:
             peer.close()
             return
         with self._changed:
-            if len(self._handshakes) >= HANDSHAKES_MAX:
-                self._make_room()
-            self._handshakes[peer] = host
+            if self._handshakes.is_full:
+                evicted = self._handshakes.next_to_evict()
+                shut_down(evicted)
+                self._report(self._handshakes.remove(evicted), TOO_MANY)
+            self._handshakes.add(peer, host, monotonic())
             self._count += 1
         thread = threading.Thread(target=self._serve, args=(peer, host, self._paths()), daemon=True)
         try:
@@ -74,19 +75,12 @@ class Connections:
             self._report(host, NO_THREADS)
             self._close(peer)
 
-    def _make_room(self) -> None:
-        """End the oldest handshake of the host with the most, so that it keeps no other out."""
-        [(busiest, _)] = Counter(self._handshakes.values()).most_common(1)
-        oldest = next(peer for peer, host in self._handshakes.items() if host == busiest)
-        shut_down(oldest)
-        self._report(self._handshakes.pop(oldest), TOO_MANY)
-
     def _serve(self, peer: socket.socket, host: str, paths: Sequence[str]) -> None:
         try:
             # A peer that just leaves is not logged: health checks and the balancer's diagnosis do.
             with suppress(OSError), Handshake(peer).complete(paths) as worker:
                 with self._changed:
-                    self._handshakes.pop(peer, None)
+                    self._handshakes.remove(peer)
                 relay(peer, worker)
         except WireError as error:
             self._report(host, str(error))
@@ -95,7 +89,7 @@ class Connections:
 
     def _close(self, peer: socket.socket) -> None:
         with self._changed:
-            self._handshakes.pop(peer, None)
+            self._handshakes.remove(peer)
             peer.close()
             self._count -= 1
             self._changed.notify()
@@ -103,7 +97,6 @@ class Connections:
     def _report(self, host: str, cause: str) -> None:
         """Log each cause at most once a minute. No cause contains text from a peer."""
         with self._changed:
-            if monotonic() < self._logged_at.get(cause, -math.inf) + LOG_INTERVAL_S:
+            if not self._throttle.allows(cause, monotonic()):
                 return
-            self._logged_at[cause] = monotonic()
         self._log(f"a peer at {host} was refused: {cause}")

@@ -4,12 +4,9 @@ large."""
 import sys
 from time import monotonic
 
+from balancer.net.admission import LogThrottle
 from balancer.wire.encoding import WireError
 from balancer.wire.skipped_frames import CLAIM_BYTES_MAX, FrameTooLarge
-
-LOG_INTERVAL_S = 60.0
-CAUSES_MAX = 16
-"""Clients can cause different texts, so the memory for them needs a limit."""
 
 
 class RefusalLog:
@@ -17,11 +14,11 @@ class RefusalLog:
     for each cause, because the write may block."""
 
     def __init__(self) -> None:
-        self._logged_at: dict[str, float] = {}
+        self._throttle = LogThrottle()
 
     def log(self, error: WireError, max_body_bytes: int) -> None:
         """Log the error that ended the connection of a client."""
-        cause, now = FrameTooLarge.__name__, monotonic()
+        cause = FrameTooLarge.__name__
         text = (
             f"a client was disconnected because it announced {error}. A request above "
             f"max_body ({max_body_bytes} bytes) is answered with 413, but only if no frame "
@@ -30,8 +27,5 @@ class RefusalLog:
         if not isinstance(error, FrameTooLarge):
             cause = str(error)
             text = f"a client was refused: {cause}"
-        recent = {one: at for one, at in self._logged_at.items() if now < at + LOG_INTERVAL_S}
-        if cause not in recent and len(recent) < CAUSES_MAX:
-            recent[cause] = now
+        if self._throttle.allows(cause, monotonic()):
             print(text, file=sys.stderr, flush=True)
-        self._logged_at = recent

@@ -1,6 +1,5 @@
 """Connect to workers that the launcher does not start, and reconnect whenever a link ends."""
 
-import math
 import random
 import selectors
 from collections.abc import Callable
@@ -11,6 +10,7 @@ from time import monotonic
 
 from balancer.core.events import Event, WorkerId, WorkerLost
 from balancer.core.limits import Limits
+from balancer.net.admission import LogThrottle
 from balancer.server.links.host_names import HostNames
 from balancer.server.links.keyed_link import KeySettings
 from balancer.server.links.worker_diagnosis import Diagnosis
@@ -19,7 +19,6 @@ from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 REDIAL_FIRST_S = 0.05
 REDIAL_MAX_S = 5.0
 REDIAL_WITH_KEY_MAX_S = 1.25
-LOG_INTERVAL_S = 60.0
 UNRESOLVED = "its host name cannot be resolved: check the name and the name server"
 _FAILURES_COUNTED_MAX = 16
 
@@ -38,8 +37,8 @@ class Endpoint:
     """The latest examination of the address. One precedes each link."""
     problem: str = ""
     """Why the latest connection failed or ended; empty once the worker is ready."""
-    logged_at: dict[str, float] = field(default_factory=dict)
-    """When each problem since the worker was last ready was logged."""
+    throttle: LogThrottle = field(default_factory=LogThrottle)
+    """Limits the log of the problems since the worker was last ready."""
     numeric_address: str = ""
     """The address of the latest connection, without a host name."""
     failed_diagnoses: int = 0
@@ -113,16 +112,13 @@ class Endpoints:
         if loss.undelivered and endpoint.problem:
             return False  # a task that was not sent reports the same loss a second time
         endpoint.problem = loss.cause
-        if monotonic() < endpoint.logged_at.get(loss.cause, -math.inf) + LOG_INTERVAL_S:
-            return False
-        endpoint.logged_at[loss.cause] = monotonic()
-        return True
+        return endpoint.throttle.allows(loss.cause, monotonic())
 
     def on_ready(self, worker: WorkerId) -> None:
         if worker.slot in self._endpoints:
             self._endpoints[worker.slot].failures = 0
             self._endpoints[worker.slot].problem = ""
-            self._endpoints[worker.slot].logged_at.clear()
+            self._endpoints[worker.slot].throttle = LogThrottle()
 
     def try_next_secret(self, worker: WorkerId) -> bool:
         """Open another link after a failed handshake. Return False if no secret is left."""

@@ -1,4 +1,8 @@
-"""The parts of a CURVE handshake that are not encrypted (https://rfc.zeromq.org/spec/26/)."""
+"""Follow a CURVE handshake by its unencrypted parts (https://rfc.zeromq.org/spec/26/), without I/O.
+
+libzmq does the cryptography, but cannot limit a handshake or accept two keys on one port. So we own
+the TCP connection, and pass the handshake on to one libzmq socket for each secret in turn.
+"""
 
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.zmtp_heads import FRAMING, encode_command
@@ -6,6 +10,7 @@ from balancer.wire.zmtp.zmtp_heads import FRAMING, encode_command
 _SIGNATURE = b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f"
 _VERSION_AT, _MECHANISM_AT = 10, 12
 _MECHANISM = b"CURVE".ljust(20, b"\0")
+_MECHANISM_END = _MECHANISM_AT + len(_MECHANISM)
 GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
 FIRST_BYTES = _VERSION_AT + 1
 """How much of our greeting makes a client send all of its own. With more, a client without a key
@@ -19,8 +24,6 @@ REFUSAL = encode_command(b"ERROR", b"\x03400")
 TIMEOUT_S = 2.0
 BYTES_MAX = 4096
 """A handshake needs some 600 bytes, and more for an identity and other metadata."""
-LOG_INTERVAL_S = 60.0
-"""Each of the following causes is logged at most this often."""
 
 TOO_SLOW = f"it did not complete its handshake within {TIMEOUT_S:g} s"
 TOO_LONG = f"it sent more than {BYTES_MAX} bytes before the end of its handshake"
@@ -33,13 +36,74 @@ NOT_CURVE = "it does not speak ZeroMQ with CURVE"
 _OTHER_MECHANISMS = {b"NULL": NO_KEY, b"PLAIN": PLAIN}
 
 
+class CurveHandshake:
+    """The handshake between one peer and the libzmq sockets that it is offered to.
+
+    Once ``has_opening``, connect to a socket and send it ``received``, and whatever the peer sends
+    later. Send the peer ``take_output()`` at the start and after each call, also if that raises
+    WireError with the cause of a refusal.
+    """
+
+    def __init__(self) -> None:
+        self.received = b""
+        """All that the peer has sent."""
+        self._from_socket = b""
+        self._output = GREETING[:FIRST_BYTES]
+        self._taken_bytes = 0
+
+    @property
+    def has_opening(self) -> bool:
+        """True once the peer has sent its greeting and its HELLO."""
+        return len(self.received) >= OPENING_BYTES
+
+    def take_output(self) -> bytes:
+        """Return the bytes that the peer has not got yet."""
+        data = self._output[self._taken_bytes :]
+        self._taken_bytes += len(data)
+        return data
+
+    def on_peer_data(self, data: bytes) -> None:
+        """Check more bytes of the peer."""
+        self.received += data
+        try:
+            check_opening(self.received)
+        except WireError:
+            self._output = GREETING  # it tells the peer that CURVE is needed
+            raise
+        if len(self.received) > BYTES_MAX:
+            raise WireError(TOO_LONG)
+        if len(self.received) >= _MECHANISM_END and len(self._output) < len(GREETING):
+            self._output = GREETING
+
+    def on_socket_data(self, data: bytes) -> bool:
+        """Pass on more bytes of the socket. Return True if it has accepted the peer."""
+        self._from_socket += data
+        self._output = GREETING + self._from_socket[len(GREETING) :]
+        names = command_names(self._from_socket)
+        if b"ERROR" in names:
+            raise WireError(WRONG_KEY)
+        return b"READY" in names
+
+    def on_socket_closed(self) -> None:
+        """Prepare for the socket of the next secret. libzmq disconnects if it cannot decrypt the
+        HELLO. If it disconnects later, the secret was right and the peer is refused."""
+        if command_names(self._from_socket):
+            raise WireError(INVALID)
+        self._from_socket = b""
+
+    def refuse_key(self) -> WireError:
+        """Tell the peer that no socket has its secret. Return the error to raise."""
+        self._output = GREETING + REFUSAL
+        return WireError(WRONG_KEY)
+
+
 def check_opening(data: bytes) -> None:
     """Raise WireError, with the cause, if no client with CURVE begins with these bytes."""
     if data[:1] not in (b"", b"\xff"):
         raise WireError(NOT_CURVE)
     if len(data) > _VERSION_AT and (not data[_VERSION_AT - 1] & 1 or data[_VERSION_AT] < 3):
         raise WireError(NOT_CURVE)
-    mechanism = data[_MECHANISM_AT : _MECHANISM_AT + len(_MECHANISM)]
+    mechanism = data[_MECHANISM_AT:_MECHANISM_END]
     if len(mechanism) == len(_MECHANISM) and mechanism != _MECHANISM:
         raise WireError(_OTHER_MECHANISMS.get(mechanism.rstrip(b"\0"), NOT_CURVE))
     if not _HELLO_START.startswith(data[len(GREETING) : len(GREETING) + len(_HELLO_START)]):

@@ -6,8 +6,8 @@ from time import monotonic
 
 import zmq
 
+from balancer.net.admission import LogThrottle
 from balancer.net.zmq_socket import Monitor
-from balancer.wire.zmtp.curve_handshake import LOG_INTERVAL_S
 
 _TEXT = (
     "a peer was refused: it uses a key or PLAIN: "
@@ -16,18 +16,19 @@ _TEXT = (
 
 
 class RefusalLog(Monitor):
-    """Call ``write`` whenever the descriptor is readable."""
+    """Logs the peers that a socket refuses for their security mechanism. Call ``write`` whenever
+    the descriptor is readable."""
 
     def __init__(self, watched: zmq.Socket[bytes]) -> None:
         super().__init__(watched.context, watched, zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL)
         self._pair.rcvhwm = 0  # a full queue would block libzmq during a long request
-        self._next_at = 0.0
+        self._throttle = LogThrottle()
         self.write()  # the descriptor signals only after an empty read
 
     def write(self) -> None:
         """Log the refusals since the last call, in at most one line a minute."""
         for _, detail in self.read():
-            if detail == zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH and monotonic() > self._next_at:
-                self._next_at = monotonic() + LOG_INTERVAL_S
+            is_mismatch = detail == zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH
+            if is_mismatch and self._throttle.allows(_TEXT, monotonic()):
                 with suppress(OSError, ValueError):  # stderr may be closed
                     print(_TEXT, file=sys.stderr, flush=True)

@@ -1,0 +1,60 @@
+"""Limit what unknown peers can cost a server: open handshakes, and lines in its log.
+
+These classes do no I/O and are told the time, so event loops, threads and asyncio all use them.
+"""
+
+from collections import Counter
+from typing import Generic, TypeVar
+
+LOG_INTERVAL_S = 60.0
+CAUSES_MAX = 16
+"""Peers can provoke different texts, so the number of causes that are logged needs a limit, too."""
+
+Handshake = TypeVar("Handshake")
+
+
+class HandshakeLimit(Generic[Handshake]):
+    """The open handshakes of a server, and the choice of the one to end when there are too many."""
+
+    def __init__(self, count_max: int) -> None:
+        self._count_max = count_max
+        self._open: dict[Handshake, tuple[str, float]] = {}
+        """The peer's host and the start of each, the oldest first."""
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    @property
+    def is_full(self) -> bool:
+        return len(self._open) >= self._count_max
+
+    def add(self, handshake: Handshake, host: str, now: float) -> None:
+        self._open[handshake] = host, now
+
+    def remove(self, handshake: Handshake) -> str:
+        """Forget the handshake. Return its host, or an empty text if it was removed before."""
+        return self._open.pop(handshake, ("", 0.0))[0]
+
+    def older_than(self, age_s: float, now: float) -> list[Handshake]:
+        return [one for one, (_, started_at) in self._open.items() if now >= started_at + age_s]
+
+    def next_to_evict(self) -> Handshake:
+        """Return the oldest handshake of the host with the most, so that one host keeps no other
+        out."""
+        [(busiest, _)] = Counter(host for host, _ in self._open.values()).most_common(1)
+        return next(one for one, (host, _) in self._open.items() if host == busiest)
+
+
+class LogThrottle:
+    """Lets each cause be logged once a minute."""
+
+    def __init__(self) -> None:
+        self._logged_at: dict[str, float] = {}
+
+    def allows(self, cause: str, now: float) -> bool:
+        """Return True if the cause may be logged now, and count it as logged."""
+        recent = {one: at for one, at in self._logged_at.items() if now < at + LOG_INTERVAL_S}
+        if cause in recent or len(recent) >= CAUSES_MAX:
+            return False
+        self._logged_at = {**recent, cause: now}
+        return True
