@@ -1,17 +1,20 @@
 """Parse the command line. The parser is built from the table of options."""
 
 import argparse
+import json
 import re
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, NoReturn
 
 from balancer.cli import compiled_check
 from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, OPERANDS, USAGE
 from balancer.config.checked_values import ConfigError
+from balancer.config.cluster import load_name_and_directory
 from balancer.config.options import OPTIONS, Option
 from balancer.config.pools import POOL_KEYS
 from balancer.config.value_types import SWITCH
+from balancer.control.discovery import look_first_in
 from balancer.text.command_name import PROGRAM, PYTHON, TO_TYPE, how_to_install
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, short_message
 
@@ -82,6 +85,34 @@ def fail(text: str, code: int) -> int:
 def ways_to_install(packages: str) -> str:
     """Return a hint for packages that the command lacks, however it was installed."""
     return f"{how_to_install(packages)} (or: pipx inject, uvx --with)"
+
+
+def select_cluster(flags: Mapping[str, str], environ: Mapping[str, str]) -> str:
+    """Return the name of the cluster that a command talks to. Later connections look for it in its
+    ``runtime_dir`` first."""
+    name, runtime_dir = load_name_and_directory(flags, environ)
+    look_first_in(runtime_dir)
+    return name
+
+
+def add_last(parser: argparse.ArgumentParser, default: int, maximum: int) -> None:
+    parser.add_argument(
+        "--last", metavar="N", type=count, help=f"the last N, at most {maximum} ({default})"
+    )
+
+
+def add_json(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--json", action="store_true", help="print JSON")
+
+
+def count(text: str) -> int:
+    if not text.isdecimal() or int(text) > 1_000_000:
+        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number of them: write it like 4")
+    return int(text)
+
+
+def print_json(value: Any) -> None:
+    print(json.dumps(value, indent=2), flush=True)
 
 
 # --- the parsers -------------------------------------------------------------------------------

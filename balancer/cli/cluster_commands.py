@@ -7,10 +7,23 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from balancer.cli.arguments import FAILED, INTERRUPTED, OK, fail, parse_command
-from balancer.cli.events_command import add_events_options, show_events
-from balancer.cli.shared_options import add_json, count, print_json, select_cluster
-from balancer.cli.trace_command import add_trace_options, show_traces
+from balancer.cli.arguments import (
+    FAILED,
+    INTERRUPTED,
+    OK,
+    add_json,
+    count,
+    fail,
+    parse_command,
+    print_json,
+    select_cluster,
+)
+from balancer.cli.events_and_trace import (
+    add_events_options,
+    add_trace_options,
+    show_events,
+    show_traces,
+)
 from balancer.config.cluster import Config
 from balancer.control.discovery import hidden_directory_of, other_user_of
 from balancer.control.queries import (

@@ -15,7 +15,7 @@ from balancer.cli.arguments import (
     parse_cluster,
     ways_to_install,
 )
-from balancer.cli.check_command import check_handlers
+from balancer.cli.check_and_key import check_handlers, print_key
 from balancer.cli.help_texts import COMMANDS
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, load, to_toml
@@ -80,8 +80,6 @@ def _command(word: str, argv: list[str]) -> int:
         return check_handlers(config)
     if word == "key":
         _refuse_without_packages()
-        from balancer.cli.key_command import print_key
-
         return print_key(argv)
     if word == "systemd":
         from balancer.cli.systemd_command import print_unit
@@ -89,12 +87,12 @@ def _command(word: str, argv: list[str]) -> int:
         _print_as_utf8()
         return print_unit(argv, os.environ)
     if word == "top":
-        from balancer.cli.top_command import top
+        from balancer.cli.top.command import top
 
         return top(argv, os.environ)
     if word == "bench":
         _refuse_without_packages()
-        from balancer.cli.bench_command import bench
+        from balancer.cli.bench.command import bench
 
         return bench(argv, os.environ)
     from balancer.cli.cluster_commands import run_command

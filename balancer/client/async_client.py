@@ -23,7 +23,7 @@ from balancer.client.named_calls import CallableByName, SuggestsNamedCalls
 from balancer.client.streams import StreamSteps, async_pieces_of
 from balancer.client.wrong_statements import NeedsAsyncWith
 from balancer.errors import error_for
-from balancer.text.timeout_argument import checked_seconds
+from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
 
 

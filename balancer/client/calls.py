@@ -8,7 +8,7 @@ from typing import Any, ClassVar, Generic, TypedDict, TypeVar
 
 from balancer.client.connection.reconnect_policy import losses_max
 from balancer.text.printable_text import quoted
-from balancer.text.timeout_argument import SECONDS_MAX, checked_seconds
+from balancer.text.units import SECONDS_MAX, checked_seconds
 from balancer.values.payloads import pack_value, unpack_typed
 from balancer.values.unsendable import Unsendable
 from balancer.wire import client_request, encoding

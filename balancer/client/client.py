@@ -16,7 +16,7 @@ from balancer.client.named_calls import CallableByName, SuggestsNamedCalls
 from balancer.client.streams import StreamSteps, pieces_of
 from balancer.client.wrong_statements import NeedsWith
 from balancer.errors import error_for, outcome
-from balancer.text.timeout_argument import checked_seconds
+from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
 
 if TYPE_CHECKING:

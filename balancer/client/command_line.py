@@ -22,7 +22,7 @@ from balancer.text.printable_text import (
     quoted,
     short_message,
 )
-from balancer.text.saved_text import check_line, lookalike_hint, read_lines
+from balancer.text.text_files import check_line, lookalike_hint, read_lines
 from balancer.text.units import format_duration_s, parse_duration_s
 from balancer.wire.reply import Reply
 

@@ -10,9 +10,8 @@ from balancer.config.addresses import check_is_local, is_loopback
 from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
 from balancer.config.options import OPTIONS
-from balancer.config.pools import POOL_KEYS, Pool, build_pools, check_weights, read_pool
+from balancer.config.pools import POOL_KEYS, Pool, Variables, build_pools, check_weights, read_pool
 from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX
-from balancer.config.worker_variables import Variables
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy
 from balancer.net.keys.key_file import read_secrets

@@ -9,7 +9,7 @@ from balancer.config.options import OPTIONS, VARIABLE_PREFIX
 from balancer.config.pools import POOL_KEYS, read_pool
 from balancer.config.value_types import HANDLER
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
-from balancer.text.saved_text import check_line, lookalike_hint, read_lines
+from balancer.text.text_files import check_line, lookalike_hint, read_lines
 from balancer.text.units import format_size_bytes
 
 FILE_BYTES_MAX = 4 << 20

@@ -19,7 +19,7 @@ from balancer.control.queries import NotRunning, ask
 from balancer.control.runtime_directory import path_of
 from balancer.embedded.handler_names import name_of, refuse_during_import
 from balancer.embedded.launcher_process import LauncherProcess
-from balancer.text.timeout_argument import checked_seconds
+from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from typing import Any, Never, ParamSpec, TypeVar
 from balancer.config.worker_count import thread_limits, usable_cpus
 from balancer.executor.call_future import CallFuture
 from balancer.process.descriptor_limit import raise_descriptor_limit
-from balancer.text.timeout_argument import checked_seconds
+from balancer.text.units import checked_seconds
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -62,8 +62,7 @@ class Executor(futures.Executor):
         """
         # Each new worker imports the user's script, and with it this module, but not these.
         from balancer.core.executor_pool import ExecutorPool
-        from balancer.executor.manager import Manager
-        from balancer.executor.program_end import end_with_program
+        from balancer.executor.manager import Manager, end_with_program
         from balancer.executor.worker_process import Start
 
         if unknown:

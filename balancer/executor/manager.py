@@ -5,12 +5,15 @@ import os
 import select
 import signal
 import socket
+import sys
 import threading
-from concurrent.futures import InvalidStateError
+import weakref
+from concurrent.futures import InvalidStateError, wait
 from concurrent.futures.process import BrokenProcessPool, _RemoteTraceback
 from contextlib import suppress
 from itertools import count
 from math import inf
+from multiprocessing.util import Finalize
 from time import monotonic
 from typing import Any
 
@@ -29,6 +32,10 @@ EXIT_POLL_S = 0.001
 CLEANUP_S = 2.0
 """How long calls may take for their ``finally`` blocks after Ctrl-C."""
 _SENT_BY_OTHERS = (-signal.SIGKILL, -signal.SIGTERM, -signal.SIGINT)
+
+_BEFORE_QUEUES_CLOSE = 100
+_managers: "weakref.WeakSet[Manager]" = weakref.WeakSet()
+_finalizers: list[Finalize] = []
 
 
 class Manager(threading.Thread):
@@ -365,3 +372,36 @@ def _settle(future: CallFuture[Any], outcome: Any) -> None:
         value, traceback = error, ""
     with suppress(InvalidStateError):  # the program has settled it
         (future.set_result if traceback is None else future.set_exception)(value)
+
+
+# --- the end of the program ---------------------------------------------------------------------
+
+
+def end_with_program(manager: Manager) -> None:
+    """Have the manager finish its calls and end its workers when the program ends."""
+    _managers.add(manager)
+    # multiprocessing waits for its processes at the exit. It forgets its finalizers in a child.
+    if not _finalizers or not _finalizers[0].still_active():
+        _finalizers[:] = [Finalize(None, _end_all, exitpriority=_BEFORE_QUEUES_CLOSE)]
+
+
+def _end_all(may_be_needed: bool = False) -> None:
+    """Run the calls that are still open, but not after Ctrl-C. Then end the workers."""
+    managers = [manager for manager in list(_managers) if not manager.is_foreign]
+    with suppress(KeyboardInterrupt):
+        if getattr(sys, "last_type", None) is not KeyboardInterrupt:
+            for manager in managers:
+                wait(list(manager.open)) if may_be_needed else manager.close()
+            for manager in [] if may_be_needed else managers:
+                manager.wait()
+            return
+    for manager in managers:
+        manager.interrupt()
+        manager.wait()
+
+
+with suppress(RuntimeError):  # the program is ending already
+    # This runs before ``atexit``, and before the end of other threads, which may go on to submit.
+    threading._register_atexit(  # type: ignore[attr-defined]
+        lambda: _end_all(may_be_needed=sum(not one.daemon for one in threading.enumerate()) > 1)
+    )

@@ -4,6 +4,9 @@ import re
 
 from balancer.text.printable_text import quoted
 
+SECONDS_MAX = 1e9
+"""The longest timeout: 31 years. A message has no room for the milliseconds of much longer ones."""
+
 _NUMBER_AND_UNIT = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,25})?) ?([A-Za-z]*)")
 _UNITS_S = {"": 1, "s": 1, "m": 60, "h": 3600}
 _UNITS_BYTES = {
@@ -28,6 +31,16 @@ def parse_duration_s(text: str) -> float:
         if unit in _UNITS_S:
             return number * _UNITS_S[unit]
     raise ValueError(f"{quoted(text)} is not a duration; write it like 30, 30s, 500ms, 5m or 2h")
+
+
+def checked_seconds(name: str, value: object) -> float:
+    """Return the value of a timeout, at most SECONDS_MAX. Infinity means forever. Raise TypeError
+    or ValueError if it is not a positive number of seconds."""
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise TypeError(f"{name} must be a number of seconds, not {quoted(value)}")
+    if not value > 0:
+        raise ValueError(f"{name} must be a positive number of seconds, not {value}")
+    return min(value, SECONDS_MAX)
 
 
 def parse_size_bytes(text: str) -> int:

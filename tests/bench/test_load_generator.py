@@ -8,7 +8,7 @@ from time import monotonic
 import pytest
 
 from balancer.cli.bench import load_generator
-from balancer.cli.bench.recorder import RunStats
+from balancer.cli.bench.results import RunStats
 from balancer.cli.bench.schedule import Plan, schedule_of
 from balancer.wire.client_request import encode_payload
 from tests.client.fake_balancer import Later, answered, balancing, silence

@@ -5,10 +5,9 @@ from typing import Any
 
 import pytest
 
-from balancer.cli.bench.progress import progress_line
-from balancer.cli.bench.recorder import RunStats
+from balancer.cli.bench.command import progress_line
 from balancer.cli.bench.report import bar, heights, render
-from balancer.cli.bench.result import Run, result
+from balancer.cli.bench.results import Run, RunStats, result
 from balancer.cli.bench.schedule import OpenLoop, Plan, schedule_of
 from balancer.text.number_format import duration, number
 from balancer.wire.reply import Reply, Try

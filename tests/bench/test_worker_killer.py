@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from balancer.cli.bench import worker_killer
-from balancer.cli.bench.recorder import RunStats
+from balancer.cli.bench.results import RunStats
 from balancer.cli.bench.worker_killer import NO_CLUSTER, NO_PROCESS, WorkerKiller, kill, next_victim
 from tests.control.fake_cluster import FakeCluster
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

@@ -6,7 +6,7 @@ from typing import Any
 import msgpack
 import pytest
 
-from balancer.cli.bench_arguments import parse_bench
+from balancer.cli.bench.arguments import parse_bench
 from balancer.cli.main import main
 
 

@@ -5,8 +5,7 @@ from typing import Any
 
 import pytest
 
-from balancer.cli.events_command import format_event
-from balancer.cli.trace_command import format_trace
+from balancer.cli.events_and_trace import format_event, format_trace
 from balancer.core.events import Why
 
 EVIL = "\x1b[2J\nfake"

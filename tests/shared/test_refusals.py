@@ -15,7 +15,7 @@ from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import load
 from balancer.net.keys.certificate import Certificate
 from balancer.text.printable_text import MESSAGE_CHARACTERS_MAX, excerpt
-from balancer.text.saved_text import read_lines
+from balancer.text.text_files import read_lines
 from tests.client.test_command_arguments import run as run_client
 from tests.client.test_command_line import ROOT
 from tests.support.ports import free_address

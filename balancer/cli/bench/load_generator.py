@@ -8,7 +8,7 @@ import select
 from collections.abc import Callable
 from time import monotonic
 
-from balancer.cli.bench.recorder import RunStats
+from balancer.cli.bench.results import RunStats
 from balancer.cli.bench.schedule import Plan, Schedule
 from balancer.client.calls import Call, Request
 from balancer.client.connection.connection import Connection

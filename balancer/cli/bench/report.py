@@ -4,8 +4,7 @@ import textwrap
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from balancer.cli.bench.recorder import INTERRUPTED
-from balancer.cli.bench.result import Result
+from balancer.cli.bench.results import INTERRUPTED, Result
 from balancer.cli.bench.schedule import LATE_S
 from balancer.text.number_format import duration, number, plural
 from balancer.text.printable_text import printable_line

@@ -10,7 +10,7 @@ from itertools import count
 from time import monotonic
 from typing import Any
 
-from balancer.cli.bench.recorder import RunStats
+from balancer.cli.bench.results import RunStats
 from balancer.control.queries import IN_ROTATION, NotRunning, ask
 
 NO_CLUSTER = "the cluster's launcher did not answer"

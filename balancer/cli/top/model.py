@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from balancer.cli.top.keys import COMMANDS, COMMANDS_TO_CONFIRM, STEPS
 from balancer.control.chart_points import ChartPoints
 
 Message = dict[str, Any]
@@ -15,6 +14,14 @@ SILENCE_S = 2.5
 """The launcher replies within a second, even while its balancer does not respond."""
 NOTICE_S = 12.0
 _FAR = 1_000_000
+
+COMMANDS = {"u": "ready"}
+"""Commands for the selected worker that are sent at once."""
+COMMANDS_TO_CONFIRM = {"d": "drain", "r": "restart", "x": "kill", "K": "kill"}
+"""Commands for the selected worker that the user must confirm."""
+PAGE = 10
+STEPS = {"up": -1, "k": -1, "down": 1, "j": 1, "page up": -PAGE, "page down": PAGE}
+"""How far each key moves the selection."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ import pytest
 
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import load
-from balancer.text.saved_text import read_lines
+from balancer.text.text_files import read_lines
 from tests.client.fake_balancer import balancing
 from tests.client.test_command_line import COMMAND, ROOT
 from tests.support.waiting import PATIENCE_S

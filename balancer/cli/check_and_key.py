@@ -1,11 +1,15 @@
-"""The command ``check``: import every handler without starting a cluster."""
+"""Two commands that need no running cluster: ``check`` imports handlers, ``key`` makes a secret."""
 
+import os
+import stat
 import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, OK
+from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, OK, parse_command
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
+from balancer.net.keys.key_file import KEY_COMMAND, format_line
 from balancer.text.number_format import plural
 from balancer.text.printable_text import printable_block, printable_line, short_message
 
@@ -44,3 +48,17 @@ def _line(result: "CheckResult") -> str:
 
 def _static_line(pool: Pool) -> str:
     return f"ok, {plural(len(pool.endpoints), 'endpoint')}, not contacted"
+
+
+def print_key(argv: list[str]) -> int:
+    """Print one line of a key file. If the output is a file, first close it to other users."""
+    from balancer.net.keys.curve import new_secret  # It loads zmq.
+
+    parse_command(argv, "key")
+    with suppress(OSError):  # some file systems have no modes; reading the file reports that
+        if stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
+            os.fchmod(sys.stdout.fileno(), 0o600)
+    print(format_line(new_secret()), end="", flush=True)
+    if sys.stdout.isatty():
+        print(f"To create a key file: {KEY_COMMAND}", file=sys.stderr)
+    return OK

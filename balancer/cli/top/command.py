@@ -4,8 +4,7 @@ import argparse
 import sys
 from collections.abc import Mapping, Sequence
 
-from balancer.cli.arguments import parse_command, ways_to_install
-from balancer.cli.shared_options import select_cluster
+from balancer.cli.arguments import parse_command, select_cluster, ways_to_install
 from balancer.config.checked_values import ConfigError
 from balancer.config.value_types import duration
 from balancer.text.command_name import TO_TYPE
