@@ -17,9 +17,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, NamedTuple
 
-from balancer.handler_exceptions import BadRequest as BadRequest
-from balancer.handler_exceptions import Decline as Decline
-from balancer.handler_exceptions import Retry as Retry
+from balancer.errors.handler import BadRequest as BadRequest
+from balancer.errors.handler import Decline as Decline
+from balancer.errors.handler import Retry as Retry
 from balancer.text.printable_text import printable_line
 from balancer.worker.exception_text import ERROR_CHARS_MAX, describe
 from balancer.worker.loading.handler_import import import_handler, routes_of, takes_batches

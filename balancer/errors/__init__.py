@@ -11,12 +11,18 @@ ClusterError
 ├── Poisoned          500 poisoned             the request kills workers: do not send it again
 ├── Unavailable       503 exhausted, …         no worker is left to try: try again later
 └── DeadlineExceeded  504                      the timeout has passed
+
+``handler.py`` has the exceptions that a handler raises.
 """
 
-from typing import Any
+from __future__ import annotations
 
-from balancer import handler_exceptions
-from balancer.wire.reply import Reply, Try
+from typing import TYPE_CHECKING, Any
+
+from balancer.errors import handler
+
+if TYPE_CHECKING:  # Each worker loads this package, and must start without dataclasses.
+    from balancer.wire.reply import Reply, Try
 
 
 class ClusterError(Exception):
@@ -63,7 +69,7 @@ class ClusterFailed(RuntimeError):
     """A ``Cluster`` could not start, or has ended. The text has the reason from its log."""
 
 
-class BadRequest(ClusterError, handler_exceptions.BadRequest):
+class BadRequest(ClusterError, handler.BadRequest):
     """The balancer cannot read the request, or the handler says that it is wrong (400). Correct it
     before you send it again."""
 
