@@ -268,12 +268,18 @@ class WorkerConnected:
     """True if the older process lives on until this one is ready. Otherwise it is dead."""
     host: str = field(default="", compare=False)
     """The machine of a worker that is reached over the network."""
+    has_supervisor: bool = False
+    """True for a worker with a key. Its own supervisor kills it when ``remaining_s`` is over."""
 
 
 @record
 class WorkerReady:
+    """A connected worker can take requests. The other fields are from its reply to the ping."""
+
     worker: WorkerId
     batching: Batching = Batching.NONE
+    task_timeouts_s: Mapping[str, float] | None = None
+    """The ``try_timeout`` of its tasks by method. The name is empty for a plain function."""
 
 
 @record

@@ -81,7 +81,7 @@ class Server:
             connections_max=descriptors_for_clients(raise_descriptor_limit(), len(slots)),
             on_full=self._log_full,
         )
-        self._transport.links.endpoints.configure(config.key, config.limits)
+        self._transport.links.endpoints.configure(config.key)
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
         settings = {pool.name: pool.settings for pool in config.pools}
         self._dispatcher = Dispatcher(config.limits, list(settings), settings)
@@ -288,7 +288,7 @@ class Server:
         """Apply new limits and pools. The launcher adds and removes its own workers by separate
         commands."""
         self._monitoring.has_access_log = config.access_log
-        self._transport.links.endpoints.configure(config.key, config.limits)
+        self._transport.links.endpoints.configure(config.key)
         self._transport.frontend.limits = config.limits
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
         settings = {pool.name: pool.settings for pool in config.pools}

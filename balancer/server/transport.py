@@ -102,7 +102,7 @@ class Transport:
             Continue: self._ask_next,
             CloseStream: self.links.close_stream,
             Answer: self.frontend.answer,
-            Refuse: lambda action: self.frontend.refuse(action, self.links.task_timeouts),
+            Refuse: self.frontend.refuse,
             Forget: self.frontend.forget,
             Released: self.links.release,
         }

@@ -330,7 +330,7 @@ def mark_as_last(reply: list[bytes]) -> list[bytes]:
     return [msgpack.packb({**msgpack.unpackb(reply[0]), "last": True}), *reply[1:]]
 
 
-def add_task_timeouts(pong: bytes, timeouts_s: dict[str, float]) -> bytes:
-    """Return the reply to a ping with these limits in it, if they fit into a header."""
-    packed: bytes = msgpack.packb({**msgpack.unpackb(pong), "try_timeouts": timeouts_s})
-    return packed if len(packed) <= HEADER_BYTES_MAX else pong
+def encode_pong(batching: str, task_timeouts_s: dict[str, float]) -> list[bytes] | None:
+    """Return a reply to a ping with the limits of tasks. Return None if it is too long."""
+    packed: bytes = msgpack.packb({"batch": batching, "try_timeouts": task_timeouts_s})
+    return [packed] if len(packed) <= HEADER_BYTES_MAX else None

@@ -11,6 +11,8 @@ from balancer.core.events import (
     Batching,
     Outcome,
     RetryLater,
+    WorkerId,
+    WorkerReady,
     WorkerReply,
 )
 from balancer.wire.encoding import Blob, WireError, decode_map, read_field
@@ -30,14 +32,18 @@ _WITHOUT_VALUE = {
 """Replies without a value and without an error, by status."""
 
 
-def decode_pong(frames: Sequence[Blob]) -> Batching:
-    """Return how the worker handles batches, from its reply to a ping. The default is NONE."""
-    if len(frames) != 1:
-        return Batching.NONE
+def decode_pong(worker: WorkerId, frames: Sequence[Blob]) -> WorkerReady:
+    """Return the event for a worker's reply to a ping. Invalid fields in it are ignored."""
     try:
-        return _PONGS.get(read_field(decode_map(frames[0]), "batch", str, ""), Batching.NONE)
+        fields = decode_map(frames[0]) if len(frames) == 1 else {}
     except WireError:
-        return Batching.NONE
+        fields = {}
+    kind, timeouts_s = fields.get("batch"), fields.get("try_timeouts")
+    batching = _PONGS.get(kind, Batching.NONE) if isinstance(kind, str) else Batching.NONE
+    if not isinstance(timeouts_s, dict):
+        return WorkerReady(worker, batching)
+    valid_s = {name: s for name, s in timeouts_s.items() if isinstance(s, float) and s > 0}
+    return WorkerReady(worker, batching, valid_s or None)
 
 
 _PONGS = {kind.value: kind for kind in (Batching.EACH, Batching.WHOLE)}

@@ -35,6 +35,7 @@ from balancer.worker.loading.handler_import import UnguardedScript, UnknownHandl
 from balancer.worker.loading.project_modules import HiddenModule, install
 from balancer.worker.recycling import RecycleLimits
 from balancer.worker.request_loop import serve
+from balancer.worker.responses import pong_with_task_timeouts
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.sockets.rep_socket import RepSocket
 from balancer.worker.stop_signal import StopSignal, set_signal_handler
@@ -110,6 +111,8 @@ def main() -> int:
     # Whatever user code raises here is a failed start, SystemExit too.
     except BaseException as error:
         return _report_boot_error(launcher, error)
+    if options.balancer_can_kill and pong_with_task_timeouts(handler):
+        current_request.has_task_timer = False
     _freeze_what_is_loaded()
     return (_run if options.key is None else _run_with_key)(handler, options, launcher)
 
@@ -207,18 +210,19 @@ def _report_ready(
 
 def _prepare_for(handler: Handler) -> Poll | None:
     """Have the signals that end the worker print its stack. Return the poll of an async handler."""
-    poll = _prepare_for_async(handler) if handler.uses_event_loop else None
-    if handler.has_try_timeout:
+    has_timer = handler.has_try_timeout and current_request.has_task_timer
+    poll = _prepare_for_async(has_timer) if handler.uses_event_loop else None
+    if has_timer:
         # Print the stacks, then do what the signal did before: end the process.
         faulthandler.register(signal.SIGALRM, all_threads=True, chain=True)
     return poll
 
 
-def _prepare_for_async(handler: Handler) -> Poll:
+def _prepare_for_async(has_timer: bool) -> Poll:
     from balancer.worker import async_worker  # Slow to import, and most handlers are not async.
 
     async_worker.print_tasks_on(signal.SIGABRT)
-    if handler.has_try_timeout:
+    if has_timer:
         async_worker.print_tasks_on(signal.SIGALRM)
     return async_worker.LoopPoll()
 
@@ -277,6 +281,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="SIZE", help=help
     )
+    parser.add_argument("--balancer-can-kill", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
     parser.add_argument("--max-requests", type=int, metavar="N", help=argparse.SUPPRESS)
     parser.add_argument("--max-rss", type=_size_bytes, metavar="SIZE", help=argparse.SUPPRESS)

@@ -29,7 +29,7 @@ from balancer.worker.loading.return_statements import (
     yields,
     yields_async,
 )
-from balancer.worker.task import Limits, limits_of
+from balancer.worker.task import NO_LIMITS, TaskLimits, limits_of
 
 
 class Current(NamedTuple):
@@ -56,11 +56,14 @@ class Current(NamedTuple):
 class CurrentRequest:
     """The request that ``current()`` describes."""
 
-    __slots__ = ("make_current", "spoilt_because", "task_ends_at")
+    __slots__ = ("has_task_timer", "make_current", "spoilt_because", "task_ends_at")
 
     def __init__(self) -> None:
         self.make_current: Callable[[], Current] | None = None
         """Creates the description, but only if user code calls ``current()``, which is rare."""
+        self.has_task_timer = True
+        """False if the balancer kills this process when a task takes too long. A worker that the
+        balancer cannot kill needs a timer of its own."""
         self.task_ends_at: float | None = None
         """When the ``try_timeout`` of the running task ends this process."""
         self.spoilt_because: str | None = None
@@ -110,7 +113,7 @@ class Handler:
         never_returns: bool = False,
         methods: "Mapping[str, Handler] | None" = None,
         uses_event_loop: bool = False,
-        try_timeout_s: float | None = None,
+        limits: TaskLimits = NO_LIMITS,
     ) -> None:
         self.call = call
         """The user's function. Callers must set ``current_request`` as ``handle`` does."""
@@ -120,15 +123,14 @@ class Handler:
         ``handle``."""
         self.never_returns = never_returns
         """True if the handler never returns a value. None then means that its work is done."""
-        self.methods = methods or {}
+        self.methods = methods = methods or {}
         """By route, if each route has a method of its own."""
         self.routes = [*self.methods]
         """The routes that the handler serves, unless the configuration names others."""
         self.uses_event_loop = uses_event_loop
         """True if any function of the handler is async."""
-        self.try_timeout_s = try_timeout_s
-        self.has_try_timeout = any(one.try_timeout_s for one in (self, *self.methods.values()))
-        """True if a SIGALRM may end this process, because a task takes too long."""
+        self.limits = limits
+        self.has_try_timeout = any(one.limits.try_timeout_s for one in [self, *methods.values()])
         self.begin_stream: Callable[[Any], Any] | None = None
         """The user's function, if it yields its results. ``call`` then returns a list of them."""
         self.take_piece: Callable[[Any], Any] = next
@@ -215,22 +217,22 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
     """Load a function, or an instance with ``__call__`` or ``batch``."""
     is_batch_handler = takes_batches(target)
     call = target.batch if is_batch_handler else target
-    limits = limits_of(call) if keeps_limits else None
+    limits = (limits_of(call) if keeps_limits else None) or NO_LIMITS
     run = _awaited(call)
     handler = Handler(
-        run if limits is None else _limited(run, limits),
+        _limited(run, limits),
         close and _awaited(close),
         is_batch_handler=is_batch_handler,
         never_returns=never_returns_a_value(call),
         uses_event_loop=is_async(call) or yields_async(call),
-        try_timeout_s=None if limits is None else limits.try_timeout_s,
+        limits=limits,
     )
     if yields(call) and not is_batch_handler:
-        _prepare_streams(handler, run, limits or Limits(None, None))
+        _prepare_streams(handler, run, limits)
     return handler
 
 
-def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: Limits) -> None:
+def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: TaskLimits) -> None:
     """Have the handler return a list of what ``run`` yields, or single pieces to a stream."""
     handler.call = _limited(collecting(run), limits)
     handler.begin_stream = run if limits.retries is None else _within_retries(run, limits.retries)
@@ -262,7 +264,7 @@ def _awaited(call: Callable[..., Any]) -> Callable[..., Any]:
     return run_async(call)
 
 
-def _limited(call: Callable[[Any], Any], limits: Limits) -> Callable[[Any], Any]:
+def _limited(call: Callable[[Any], Any], limits: TaskLimits) -> Callable[[Any], Any]:
     """Return a function that calls ``call`` within the limits of its task."""
     if limits.try_timeout_s is not None:
         call = _within_try_timeout(call, limits.try_timeout_s)
@@ -271,6 +273,8 @@ def _limited(call: Callable[[Any], Any], limits: Limits) -> Callable[[Any], Any]
 
 def _within_try_timeout(call: Callable[[Any], Any], timeout_s: float) -> Callable[[Any], Any]:
     def call_within_try_timeout(request: Any) -> Any:
+        if not current_request.has_task_timer:
+            return call(request)
         current_request.task_ends_at = time.monotonic() + timeout_s
         # The signal ends this process, even while C code holds the GIL.
         signal.setitimer(signal.ITIMER_REAL, timeout_s)

@@ -36,12 +36,21 @@ class _SpoiltBatch(Exception):
 def pong(handler: Handler) -> list[bytes]:
     """Return the reply to a ping. It says whether the handler takes whole batches, and how long its
     tasks may take."""
-    frames = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
-    if not handler.has_try_timeout:
-        return frames
-    tasks = handler.methods or {"": handler}
+    usual = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
+    return pong_with_task_timeouts(handler) or usual
+
+
+def pong_with_task_timeouts(handler: Handler) -> list[bytes] | None:
+    """Return a reply to a ping that lets the balancer enforce the ``try_timeout`` of each task.
+    Return None if no task has one, or if there are too many for one reply."""
+    tasks = {name: one.limits for name, one in (handler.methods or {"": handler}).items()}
     timeouts_s = {name: one.try_timeout_s for name, one in tasks.items() if one.try_timeout_s}
-    return [worker_messages.add_task_timeouts(frames[0], timeouts_s)]
+    if not timeouts_s:
+        return None
+    # A batch has the time of one attempt. Its requests must not use up their retries for that.
+    counts_runs = any(tasks[name].retries is not None for name in timeouts_s)
+    batching = "whole" if handler.is_batch_handler else "none" if counts_runs else "each"
+    return worker_messages.encode_pong(batching, timeouts_s)
 
 
 def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> list[bytes]:

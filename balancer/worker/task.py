@@ -1,6 +1,6 @@
 """The decorator ``task``: a function that clients call by its name, with limits of its own.
 
-The worker keeps the limits, so they hold for every client, in whatever language it is written.
+The limits belong to the function, so they hold for clients in every language.
 """
 
 from collections.abc import Callable
@@ -13,13 +13,16 @@ TRY_TIMEOUT_MAX_S = 1e8
 """The longest time that the system's timer takes is a little above this."""
 
 
-class Limits(NamedTuple):
+class TaskLimits(NamedTuple):
     """The options of a task."""
 
     try_timeout_s: float | None
     """Seconds after which a worker that still runs the function is killed."""
     retries: int | None
     """How many further workers may run the same request."""
+
+
+NO_LIMITS = TaskLimits(None, None)
 
 
 @overload
@@ -49,7 +52,7 @@ def task(
     """
     for name in others:
         raise TypeError(_explain_unknown(name))
-    limits = Limits(_check_seconds(try_timeout), _check_number(retries))
+    limits = TaskLimits(_check_seconds(try_timeout), _check_number(retries))
 
     def mark(function: Function) -> Function:
         if isinstance(function, type) or not callable(function):
@@ -60,11 +63,11 @@ def task(
     return mark if function is None else mark(function)
 
 
-def limits_of(call: Any) -> Limits | None:
+def limits_of(call: Any) -> TaskLimits | None:
     """Return the limits of a function or method that is marked as a task, otherwise None."""
     for place in (call, type(call).__call__):
         limits = getattr(place, _ATTRIBUTE, None)
-        if isinstance(limits, Limits):  # some objects have every attribute
+        if isinstance(limits, TaskLimits):  # some objects have every attribute
             return limits
     return None
 

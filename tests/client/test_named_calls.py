@@ -37,7 +37,7 @@ def test_each_task_is_called_by_its_name() -> None:
 def test_a_request_beyond_its_limits_goes_to_the_next_worker_until_none_is_left() -> None:
     with Cluster(tasks.sleep, workers=2, strikes=2) as cluster:
         reply = cluster.send(NEVER_S, route="sleep")
-        assert [attempt.why for attempt in reply.tried] == ["died", "died"]
+        assert [attempt.why for attempt in reply.tried] == ["timeout", "timeout"]
         assert reply.tried[0].ms > 250
 
 

@@ -123,6 +123,18 @@ def hang(request: Any) -> None:
     time.sleep(600)
 
 
+@task(try_timeout=0.1)
+def hang_without_signals(request: Any) -> None:
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    signal.setitimer(signal.ITIMER_REAL, 0)
+    time.sleep(600)
+
+
+@task(try_timeout=600)
+def own_timer(request: Any) -> float:
+    return signal.getitimer(signal.ITIMER_REAL)[0]
+
+
 class LimitedMethods:
     @task(try_timeout=0.001)
     def wait(self, request: Any) -> None:

@@ -86,13 +86,12 @@ class Jobs:
     def pause_briefly(self, request: list[float]) -> Iterator[float]:
         return (yield from self.pause(request))
 
-    @task(try_timeout=600)
+    @task(try_timeout=200)
     def limits(self, request: None) -> Iterator[list[float]]:
-        """Yield the time after a pause, then when the call and the task would end at the latest."""
+        """Yield the time after a pause, then when the attempt would end at the latest."""
         time.sleep(0.05)
         yield [time.monotonic()]
-        left_s = current().remaining_s(), signal.getitimer(signal.ITIMER_REAL)[0]
-        yield [one_s + time.monotonic() for one_s in left_s]
+        yield [current().deadline]
 
     def wait_then_hang(self, path: str) -> Iterator[int]:
         """Yield one piece when the file exists, and never a second one."""

@@ -146,11 +146,9 @@ def test_a_declined_stream_has_no_worker(cluster: Cluster) -> None:
 
 
 def test_the_timeouts_begin_again_with_each_piece(cluster: Cluster) -> None:
-    [first_at], (call_ends_at, task_ends_at) = cluster.stream.limits(
-        None, timeout=100, try_timeout=200
-    )
-    assert call_ends_at - first_at > 100 - 0.01
-    assert task_ends_at - first_at > 600 - 0.01
+    for timeout_s, limit_s in ((100, 100), (300, 200)):
+        [first_at], [ends_at] = cluster.stream.limits(None, timeout=timeout_s, try_timeout=250)
+        assert limit_s - 0.01 < ends_at - first_at < limit_s + PATIENCE_S
 
 
 def test_a_piece_that_takes_too_long_ends_the_stream() -> None:
@@ -168,7 +166,7 @@ def test_a_piece_that_takes_too_long_ends_the_stream() -> None:
         assert [one.why for one in end_of(cluster.stream.pause, try_timeout=0.2).tries] == [
             "timeout"
         ]
-        assert [one.why for one in end_of(cluster.stream.pause_briefly).tries] == ["died"]
+        assert [one.why for one in end_of(cluster.stream.pause_briefly).tries] == ["timeout"]
         assert isinstance(end_of(cluster.stream.pause, timeout=0.2), DeadlineExceeded)
 
 

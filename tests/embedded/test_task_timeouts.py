@@ -5,8 +5,10 @@ import pytest
 from balancer import Cluster
 from balancer.errors import Poisoned, Unavailable
 from tests.embedded import jobs
+from tests.support.waiting import NEVER_S, PATIENCE_S
 
 pytestmark = pytest.mark.system
+LONG = {"timeout": PATIENCE_S, "try_timeout": NEVER_S, "deadline": "1h", "deadline_max": "1h"}
 
 
 def test_the_limit_of_a_function_is_named():
@@ -23,3 +25,15 @@ def test_the_limit_of_a_method_is_named_but_not_for_a_crash():
         with pytest.raises(Poisoned) as crashed:
             cluster.call.crash(1)
         assert "try_timeout" not in str(crashed.value)
+
+
+def test_the_limit_holds_whatever_the_handler_does_with_signals():
+    with Cluster(jobs.hang_without_signals, workers=1, strikes=2, **LONG) as cluster:
+        with pytest.raises(Poisoned, match=r"@task\(try_timeout=0.1\)") as raised:
+            cluster.call.hang_without_signals(1)
+        assert [attempt.why for attempt in raised.value.tries] == ["timeout", "timeout"]
+
+
+def test_the_handler_has_the_timer_of_its_process_for_itself():
+    with Cluster(jobs.own_timer, workers=1) as cluster:
+        assert cluster.call.own_timer(1) == 0

@@ -2,7 +2,7 @@
 
 import math
 
-from balancer.core.events import Outcome, WorkerReply
+from balancer.core.events import Outcome, WorkerId, WorkerReply
 from balancer.errors import error_for
 from balancer.values.payloads import unpack_typed, unpack_value
 from balancer.wire import typed_payload, worker_messages, worker_reply
@@ -60,7 +60,7 @@ def _read_task(dice):
 def _read_worker_reply(dice):
     """Check that the client can read each answer that the balancer accepts."""
     frames = damage_message(dice, samples.worker_reply(dice))
-    worker_reply.decode_pong(frames)
+    worker_reply.decode_pong(WorkerId("a", 1), frames)
     worker_reply.decode_took_s(frames)
     single = worker_reply.decode_worker_reply(frames, BODY_BYTES_MAX, False)
     batch, _ = worker_reply.decode_batch_reply(frames, 2, BODY_BYTES_MAX, False)

@@ -124,8 +124,8 @@ BATCHES: dict[str, Slips] = {
             "self.has_hung or why is Why.TIMEOUT",
         ),
         "a timeout in company excludes the slot": (
-            "if why in EXCLUDES_SLOT and (is_alone or why is not Why.TIMEOUT):",
-            "if why in EXCLUDES_SLOT:",
+            "(is_alone and not self.overrun)",
+            "not self.overrun",
         ),
         "once travels in company": (
             "        self.must_run_alone = arrived.once\n",
@@ -157,8 +157,7 @@ BATCHES: dict[str, Slips] = {
             "        if member is None or member.state is not State.CONNECTING:\n"
             "            return\n"
             "        self._deadlines.cancel(member.alarm)\n"
-            "        member.alarm = None\n"
-            "        member.batching = event.batching\n",
+            "        member.alarm = None\n",
             "        if member is not None:\n"
             "            member.batching = event.batching\n"
             "        if member is None or member.state is not State.CONNECTING:\n"

@@ -13,12 +13,12 @@ OVERTIME: dict[str, Slips] = {
             "why in STRIKES",
         ),
         "a late death is no strike": (
-            "            self.strikes += is_alone\n",
-            "",
+            "self.strikes += is_alone and (why is Why.DIED",
+            "self.strikes += False and (why is Why.DIED",
         ),
         "a late death is a strike for a whole batch": (
-            "            self.strikes += is_alone\n",
-            "            self.strikes += 1\n",
+            "self.strikes += is_alone and (why is Why.DIED",
+            "self.strikes += (why is Why.DIED",
         ),
         "a late death rules the slot out": (
             "            self.excluded -= {worker.slot}  #",
@@ -59,8 +59,8 @@ OVERTIME: dict[str, Slips] = {
             "",
         ),
         "the last late death does not stop poison": (
-            "is_strike = why is Why.DIED and request.phase is Phase.QUEUED",
-            "is_strike = why is Why.TIMEOUT and request.phase is Phase.QUEUED",
+            "is_strike = why is Why.DIED or",
+            "is_strike = why is Why.TIMEOUT or",
         ),
     },
     "scheduling/scheduler.py": {
@@ -159,8 +159,8 @@ OVERTIME: dict[str, Slips] = {
             "return 2 * len(self._pools.replaced(pool)) < len(pool.members)",
         ),
         "a late answer is waited for beyond the deadline": (
-            "is_overdue = held.has_overtime and now < request.deadline",
-            "is_overdue = held.has_overtime",
+            "now < min(request.deadline, held.task_ends_at)",
+            "now < held.task_ends_at",
         ),
     },
     "outcomes/workers.py": {

@@ -193,8 +193,8 @@ REQUESTS: dict[str, Slips] = {
             "",
         ),
         "a first death costs budget": (
-            "(why is Why.DIED and request.strikes > 1)",
-            "why is Why.DIED",
+            "why in STRIKES and request.strikes > 1",
+            "why in STRIKES",
         ),
         "the budget's window never ends": (
             "if n > oldest}",

@@ -126,9 +126,9 @@ WORKERS: dict[str, Slips] = {
             "\n    def on_hang_confirmed",
         ),
         "a reply does not stop its timeout": (
-            "        if held is None:\n            return\n        if now >= held.expires_at:",
+            "        if held is None:\n            return\n        if now >= held.task_ends_at:",
             "        held = held or Assignment((), now, now, self._scheduler.limits, False)\n"
-            "        if now >= held.expires_at:",
+            "        if now >= held.task_ends_at:",
         ),
         "a short try counts against the worker": (
             "        member.bad_tries += held.had_full_timeout and not held.has_overtime\n",

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balancer.core.events import Batching, Outcome, WorkerReply
+from balancer.core.events import Batching, Outcome, WorkerId, WorkerReply
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import WireError
@@ -34,8 +34,8 @@ def answer(value: Any) -> WorkerReply:
 
 
 def test_a_worker_of_ours_says_what_it_does_with_a_batch() -> None:
-    assert decode_pong(worker_messages.PONG_EACH) is Batching.EACH
-    assert decode_pong(worker_messages.PONG_WHOLE) is Batching.WHOLE
+    assert decode_pong(WorkerId("a", 1), worker_messages.PONG_EACH).batching is Batching.EACH
+    assert decode_pong(WorkerId("a", 1), worker_messages.PONG_WHOLE).batching is Batching.WHOLE
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_a_worker_of_ours_says_what_it_does_with_a_batch() -> None:
     ],
 )
 def test_any_other_pong_means_that_it_does_not_know_batches(frames: list[bytes]) -> None:
-    assert decode_pong(frames) is Batching.NONE
+    assert decode_pong(WorkerId("a", 1), frames).batching is Batching.NONE
 
 
 # --- the tasks ------------------------------------------------------------------------------------
@@ -389,6 +389,6 @@ def test_noise_never_raises_anything_but_a_wire_error(message, is_trusted, data)
     frames = [data.draw(st.just(frame) | damaged(frame)) for frame in message]
     replies, _ = decode_batch_reply(frames, 2, 60, is_trusted)
     assert len(replies) == 2
-    decode_pong(frames)
+    decode_pong(WorkerId("a", 1), frames)
     with suppress(WireError):
         worker_messages.decode_batch(frames)

@@ -6,7 +6,7 @@ import msgpack
 import pytest
 import zmq
 
-from balancer.core.events import Batching, WorkerReply
+from balancer.core.events import Batching, WorkerId, WorkerReply
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.worker_reply import decode_batch_reply, decode_pong
 from balancer.worker.handler import load
@@ -29,7 +29,7 @@ def receive_batch(req: zmq.SyncSocket, count: int) -> tuple[WorkerReply, ...]:
 )
 def test_a_ping_is_told_what_becomes_of_batches(handler: str, batching: Batching) -> None:
     pong = answer(worker_messages.PING, load(f"tests.worker.jobs:{handler}"), 1000)
-    assert decode_pong(pong) is batching
+    assert decode_pong(WorkerId("a", 1), pong).batching is batching
 
 
 def test_the_largest_batch_goes_there_and_back_through_the_smallest_frames() -> None:

@@ -9,11 +9,11 @@ import msgpack
 import pytest
 
 from balancer import task
-from balancer.core.events import Outcome
+from balancer.core.events import Batching, Outcome, WorkerId, WorkerReady
 from balancer.wire import worker_messages
-from balancer.wire.worker_reply import decode_worker_reply
+from balancer.wire.worker_reply import decode_pong, decode_worker_reply
 from balancer.worker.handler import load
-from balancer.worker.responses import answer
+from balancer.worker.responses import answer, pong
 from tests.support.waiting import PATIENCE_S
 from tests.worker import tasks
 from tests.worker.test_handler import about
@@ -93,3 +93,11 @@ def test_a_request_is_not_run_more_often_than_retries_allow(
         outcomes.append(decode_worker_reply(answer(frames, handler, 100), 100, False).outcome)
     assert outcomes == [Outcome.ANSWER, Outcome.ANSWER, Outcome.EMPTY] * 2
     assert "'r1' is not run again, because its task has retries=1" in capsys.readouterr().err
+
+
+def test_a_task_that_counts_its_runs_within_a_limit_gets_no_batches() -> None:
+    def ready(name: str) -> WorkerReady:
+        return decode_pong(WorkerId("a", 1), pong(load(name)))
+
+    assert ready(f"{TASKS}:Methods") == WorkerReady(WorkerId("a", 1), Batching.EACH, {"sleep": 0.3})
+    assert ready("tests.embedded.jobs:hang").batching is Batching.NONE

@@ -106,8 +106,9 @@ class Failover:
         """Record that an overdue worker will not answer this request any more. The caller then
         reschedules all waiting requests, this one included."""
         request.record_overdue_ended(worker, why, is_alone=is_alone)
-        is_strike = why is Why.DIED and request.phase is Phase.QUEUED
-        if is_strike and request.strikes >= self._scheduler.limits.strikes:
+        is_strike = why is Why.DIED or request.overrun is not None
+        is_queued = request.phase is Phase.QUEUED
+        if is_strike and is_queued and request.strikes >= self._scheduler.limits.strikes:
             self._requests.refuse(request, Reason.POISONED, now)
         else:
             self._suspects.restart_deferral(request, now)

@@ -1,11 +1,14 @@
 """Handle attempts that take too long: fail them, and replace or kill their workers."""
 
+from math import inf
+
 from balancer.core.events import Action, HangConfirmed, Kill, Replace, TryTimedOut, Why
 from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member, Pool, Pools
 from balancer.core.pools.worker_states import Signal, State
+from balancer.core.requests.request_lifecycle import Overrun
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.scheduler import Scheduler
 
@@ -42,8 +45,13 @@ class Timeouts:
         held, member.try_alarm = member.held, None
         if held is None:
             return
+        if now >= held.task_ends_at:
+            self._end_task(member, held, now)
+            return
         if now >= held.expires_at:
             self._end_try(member, held, now)
+            if member.is_ours and held.task_timeout_s < inf:
+                member.try_alarm = self._deadlines.set(held.task_ends_at, event)
             return
         look_again_at = held.expires_at
         if held.has_overtime and member.is_ours:
@@ -55,7 +63,18 @@ class Timeouts:
                 else:
                     self._kill(member, Why.DIED, now)
         if member.held is held:
-            member.try_alarm = self._deadlines.set(min(look_again_at, held.expires_at), event)
+            due_at = min(look_again_at, held.expires_at, held.task_ends_at)
+            member.try_alarm = self._deadlines.set(due_at, event)
+
+    def _end_task(self, member: Member, held: Assignment, now: float) -> None:
+        """Fail the attempt at the limit of its task, and kill the worker. One that is not ours has
+        a timer that ends it."""
+        for request in self._requests.open_of(held):
+            request.overrun = Overrun(member.slot, held.task_timeout_s)
+        if member.is_ours:
+            self._kill(member, Why.TIMEOUT, now)
+        else:
+            self._end_try(member, held, now)
 
     def _end_try(self, member: Member, held: Assignment, now: float) -> None:
         """Fail the attempt. The worker is killed soon after, unless it replies or may finish."""
@@ -67,7 +86,7 @@ class Timeouts:
             held.timer_late_s = now - held.expires_at
             held.alarm = self._deadlines.set(held.reclaim_at, HangConfirmed(member.worker))
         for request in self._requests.tried_by(member.worker, held):
-            is_overdue = held.has_overtime and now < request.deadline
+            is_overdue = held.has_overtime and now < min(request.deadline, held.task_ends_at)
             self._failover.fail_try(request, member, Why.TIMEOUT, now, is_overdue=is_overdue)
         self._scheduler.must_reschedule = True
 
@@ -129,7 +148,9 @@ class Timeouts:
         held = member.held
         requests = held.requests if held is not None else ()
         usual_s = member.pool.learned_timeout.longest_s
-        is_unneeded = held is not None and held.has_overtime and now - held.started_at <= usual_s
+        is_unneeded = False
+        if held is not None and held.has_overtime and now < held.task_ends_at:
+            is_unneeded = now - held.started_at <= usual_s
         self._actions.append(Kill(member.worker, requests, is_unneeded))
         self._workers.lose(member, why, now)
         self._workers.promote_successor(member.slot)

@@ -88,7 +88,7 @@ class Workers:
             for older in (*self._pools.successors(event.worker.slot), member):
                 self.lose(older, Why.DIED, now)
             self._pools.fill(member, event.worker)
-        member.host = event.host
+        member.host, member.has_supervisor = event.host, event.has_supervisor
         self._pools.move(member, Signal.CONNECTED)
         if member.is_ours:
             ends_at = now + self.limits.reclaim_after_s
@@ -101,7 +101,7 @@ class Workers:
             return
         self._deadlines.cancel(member.alarm)
         member.alarm = None
-        member.batching = event.batching
+        member.batching, member.task_timeouts_s = event.batching, event.task_timeouts_s
         older = self._pools.take_over_slot(member)
         if older is not None:
             self._retire(older)

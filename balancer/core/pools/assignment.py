@@ -1,6 +1,7 @@
 """What a worker is busy with: one request or a batch, and how long that may take."""
 
 from dataclasses import dataclass
+from math import inf
 
 from balancer.core.events import RequestId
 from balancer.core.limits import Limits
@@ -23,12 +24,19 @@ class Assignment:
     """True if the time that this takes counts for the estimated time per request."""
     own_try_timeout_s: float | None = None
     """The timeout of an attempt that the requests name themselves, if they do."""
+    task_timeout_s: float = inf
+    """The ``try_timeout`` of the task that runs. Nothing extends it, and it has no grace period."""
     is_replaced: bool = False
     """True if another process was requested for the worker's slot. The worker may finish."""
     timer_late_s: float = 0.0
     """How late the timeout was noticed, because our own process was paused."""
     alarm: Alarm | None = None
     """The timer that kills the worker. It is set when the attempt has timed out."""
+
+    @property
+    def task_ends_at(self) -> float:
+        """Return the instant at which the task has used up its own ``try_timeout``."""
+        return self.started_at + self.task_timeout_s
 
     @property
     def had_full_timeout(self) -> bool:

@@ -1,6 +1,7 @@
 """The pools, their slots and the processes in them: which workers exist, and which are idle."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from math import inf
 from typing import NamedTuple
 
 from balancer.core.events import Batching, WorkerId
@@ -23,6 +24,7 @@ class Member:
         "bad_tries",
         "batching",
         "ejections",
+        "has_supervisor",
         "held",
         "host",
         "is_ours",
@@ -31,6 +33,7 @@ class Member:
         "route",
         "slot",
         "state",
+        "task_timeouts_s",
         "try_alarm",
         "worker",
     )
@@ -46,7 +49,9 @@ class Member:
         """Put a new process into the slot. Its record is clean, whatever the one before it did."""
         self.worker = worker
         self.host = ""
+        self.has_supervisor = False
         self.batching = Batching.NONE
+        self.task_timeouts_s: Mapping[str, float] | None = None
         self.route: str | None = None
         """That of its latest request."""
         self.held: Assignment | None = None
@@ -61,6 +66,11 @@ class Member:
         """Ejections since the last good reply."""
         self.mean_s = 0.0
         """Average time for a request, if the pool prefers the fastest worker. 0: not known yet."""
+
+    def task_timeout_s(self, route: str | None) -> float:
+        """Return the ``try_timeout`` of the worker's task for this route, or infinity."""
+        timeouts_s = self.task_timeouts_s or {}
+        return timeouts_s.get((route or "").rpartition("/")[2], timeouts_s.get("", inf))
 
     def __repr__(self) -> str:
         held = f" on {', '.join(map(str, self.held.requests))}" if self.held else ""

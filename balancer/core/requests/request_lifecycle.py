@@ -48,6 +48,19 @@ class Done(NamedTuple):
     started_at: float
 
 
+class Overrun(NamedTuple):
+    """An attempt that took longer than the ``try_timeout`` of its task."""
+
+    slot: str
+    task_timeout_s: float
+
+    def explain(self) -> str:
+        return (
+            f"it took {self.slot} longer than @task(try_timeout={self.task_timeout_s:g}): "
+            "raise that limit, or see in the log where the function was"
+        )
+
+
 class Request:
     """A client's request, and what has happened to it so far."""
 
@@ -75,6 +88,7 @@ class Request:
         "must_run_alone",
         "once",
         "overdue",
+        "overrun",
         "own_try_timeout_s",
         "phase",
         "pools",
@@ -143,6 +157,9 @@ class Request:
         """The other one of two attempts at the same time, if the request was hedged."""
         self.overdue: tuple[WorkerId, ...] = ()
         """Workers that may still answer, although their attempts have timed out."""
+        self.overrun: Overrun | None = None
+        """The latest attempt that the limit of a task has ended. Its process ends with it, so the
+        request then has the same retries as after a death."""
         self.runs_max = RUNS_MAX
         """How many workers may be busy with the request at once. Another one is asked only when one
         of them has ended."""
@@ -266,7 +283,7 @@ class Request:
         if is_alone and why is Why.DIED:
             self.killed_at = self.tried_at + took_s
         # In a batch another request may be the cause, and the slot's next process may succeed.
-        if why in EXCLUDES_SLOT and (is_alone or why is not Why.TIMEOUT):
+        if why in EXCLUDES_SLOT and (why is not Why.TIMEOUT or (is_alone and not self.overrun)):
             self.excluded |= {worker.slot}
         self.worker = None
         if self.beside is not None:
@@ -294,8 +311,8 @@ class Request:
             return
         if is_alone:
             self.excluded -= {worker.slot}  # as after any death: a new process may succeed
+        self.strikes += is_alone and (why is Why.DIED or self.overrun is not None)
         if why is Why.DIED:
-            self.strikes += is_alone
             self.tried = tuple([_died(tried, worker.slot) for tried in self.tried])
 
 

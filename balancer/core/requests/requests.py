@@ -193,7 +193,7 @@ class Requests:
             detail = "marked once: not sent to another worker"
         elif request.returned_nothing:
             detail = explain_empty_result(request.returned_nothing[-1])
-        elif request.tried and request.tried[-1].why is Why.TIMEOUT:
+        elif request.tried and request.tried[-1].why is Why.TIMEOUT and not request.overrun:
             detail = f"it took {request.tried[-1].worker} longer than try_timeout"
         elif died := [one.worker for one in request.tried if one.why is Why.DIED]:
             detail = f"{died[-1]} died while it had the request"
@@ -212,6 +212,8 @@ class Requests:
             self.record_failed_try(request, request.worker, Why.TIMEOUT, now)
         if reason is Reason.DEADLINE and not detail:
             detail = self._deadline_detail(request)
+        elif request.overrun is not None:
+            detail = "; ".join(filter(None, [detail, request.overrun.explain()]))
         self._close(request, Signal.REFUSED)
         self._actions.append(
             Refuse(

@@ -2,7 +2,7 @@
 
 from balancer.core.events import Why
 from balancer.core.limits import Limits
-from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.request_lifecycle import STRIKES, Request
 
 
 class RetryBudget:
@@ -53,11 +53,13 @@ class RetryBudget:
 
 def costs_budget(request: Request, why: Why) -> bool:
     """Return True if a retry after this failure counts against the retry budget. That is so for
-    timeouts, and for deaths except a request's first.
+    timeouts, and for deaths except a request's first. The timeout of a task counts as a death.
 
     The death of one worker must never cost an answer, however many workers other requests have
     killed lately. The requests of a failed batch are retried alone and cost no budget.
     """
     if request.was_batched:
         return False
-    return why is Why.TIMEOUT or (why is Why.DIED and request.strikes > 1)
+    if why is Why.TIMEOUT and request.overrun is None:
+        return True
+    return why in STRIKES and request.strikes > 1

@@ -1,7 +1,12 @@
-"""Start attempts: send one request or a batch to a worker, and set the timeout."""
+"""Start attempts: send one request or a batch to a worker, and compute its time limit.
+
+The limit comes from the cluster's ``try_timeout``, the call's ``timeout`` and ``try_timeout``, and
+the task's ``try_timeout``. No other module combines them.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
+from math import inf
 
 from balancer.core.events import (
     Action,
@@ -88,6 +93,7 @@ class Attempts:
             timer_late_s=0.0,
         )
         due_at = min(held.expires_at, held.reclaim_at) if held.has_overtime else held.expires_at
+        due_at = min(due_at, held.task_ends_at)
         member.try_alarm = self._deadlines.set(due_at, TryTimedOut(member.worker))
         self._actions.append(Continue(forward))
 
@@ -110,7 +116,9 @@ class Attempts:
         usual_s, learned = 0.0, member.pool.learned_timeout
         if learned.longest_s and self.limits.overtime:
             usual_s = learned.timeout_s(now)
-        member.route = requests[0].route
+        if requests[0].pools:  # else it continues a stream, and the route stays that of its task
+            member.route = requests[0].route
+        task_s = inf if member.task_timeouts_s is None else member.task_timeout_s(member.route)
         tries: list[Forward] = []
         for request in requests:
             if request.queue_alarm is not None or request.grace_alarm is not None:
@@ -128,10 +136,14 @@ class Attempts:
                 expires_at = now + usual_s
             if deadline < expires_at:
                 expires_at = deadline
-            # Without overtime, our worker is given up at the end of the attempt.
-            may_finish = self.limits.overtime and request.own_try_timeout_s is None
-            if not may_finish and member.is_ours:
-                deadline = expires_at
+            # Without overtime, a worker that can be killed is given up with the attempt.
+            if member.is_ours:
+                if not self.limits.overtime or request.own_try_timeout_s is not None:
+                    deadline = expires_at
+            elif member.has_supervisor and not self.limits.overtime:
+                deadline = min(deadline, expires_at + self.limits.hang_kill_after_s)
+            if now + task_s < deadline:
+                deadline = now + task_s
             declined = _count_declined(request, member.pool) if request.tried else 0
             tries.append(
                 Forward(
@@ -166,6 +178,9 @@ class Attempts:
         due_at = expires_at
         if self.limits.overtime and expires_at > now + self.limits.try_timeout_s:
             due_at = min(due_at, held.reclaim_at)  # the slot may be needed before the timeout
+        if member.task_timeouts_s is not None:
+            held.task_timeout_s = member.task_timeout_s(member.route)
+            due_at = min(due_at, held.task_ends_at)
         if member.try_alarm is None or member.try_alarm.when > due_at:
             self._deadlines.cancel(member.try_alarm)
             member.try_alarm = self._deadlines.set(due_at, TryTimedOut(member.worker))

@@ -53,6 +53,8 @@ def rest_of_batch(
         return []
     found: list[Request] = []
     size_bytes, try_timeout_s = first.size_bytes, first.try_timeout_s
+    has_tasks = member.task_timeouts_s is not None
+    task_timeout_s = member.task_timeout_s(first.route) if has_tasks else 0.0
     line = queue.all_for(member)
     for other in line:
         if other is first:
@@ -65,6 +67,7 @@ def rest_of_batch(
             or other.must_run_alone
             or other.try_timeout_s != try_timeout_s
             or other.deadline - now < try_start_min_s
+            or (has_tasks and member.task_timeout_s(other.route) != task_timeout_s)
         ):
             break
         found.append(other)

@@ -17,6 +17,7 @@ def worker_arguments(
     """Return the arguments for ``balancer.worker``. The worker binds ``endpoint`` for ZeroMQ and
     ``stream_path`` for the Unix stream."""
     arguments = [handler, "--name", name, "--bind", endpoint, "--stream", stream_path]
+    arguments.append("--balancer-can-kill")
     return [*arguments, "--stop-signal", str(int(STOP_SIGNAL)), *limit_arguments(config)]
 
 

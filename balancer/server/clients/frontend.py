@@ -35,7 +35,6 @@ from balancer.server.clients.open_requests import ClientRequest, UnreadableMessa
 from balancer.server.clients.refusal_log import RefusalLog
 from balancer.server.clients.returning_clients import ReturningClients, kept_until
 from balancer.server.selector import PrioritySelector
-from balancer.server.timed_out_tasks import TimeoutsBySlot, name_task_timeout
 from balancer.wire import client_request, reply_encoding
 from balancer.wire.zmtp.zmtp_frames import Message
 
@@ -224,14 +223,13 @@ class Frontend:
 
     # --- sending ----------------------------------------------------------------------------------
 
-    def refuse(self, action: Refuse, task_timeouts: TimeoutsBySlot | None = None) -> None:
+    def refuse(self, action: Refuse) -> None:
         unreadable = self._unreadable.pop(action.request)
         if unreadable is not None:
             (connection, envelope, id), timeout_s = unreadable, None
         else:
             connection, envelope, header, _ = self.open_requests.pop(action.request)
             id, timeout_s = header.id, header.timeout_s
-            action = name_task_timeout(action, header.route, task_timeouts or {})
         body = reply_encoding.encode_refusal(action, id)
         if connection.is_write_blocked and not connection.has_room_for(body):
             body = reply_encoding.encode_unread(

@@ -6,7 +6,6 @@ from time import monotonic
 import zmq
 
 from balancer.core.events import Event, Forward, WorkerId
-from balancer.core.limits import Limits
 from balancer.net.keys.key_file import KeyFileError, read_secrets
 from balancer.net.zmq_socket import Part
 from balancer.server.links.worker_link import Link
@@ -23,10 +22,9 @@ NO_HANDSHAKE = (
 
 
 class KeySettings:
-    """What all links with a key share. A reload replaces the limits."""
+    """The secrets of the key file, which all links with a key share."""
 
-    def __init__(self, path: str, limits: Limits) -> None:
-        self.limits = limits
+    def __init__(self, path: str) -> None:
         self.problem = ""
         """Why the key file has never been read."""
         self._path = path
@@ -85,7 +83,7 @@ class KeyedLink(Link):
         self, name: str, attempt: Forward, payload: Blob, route: str | None = None
     ) -> bool:
         self._check_key()
-        return super().send_request(name, self._limited(attempt), payload, route)
+        return super().send_request(name, attempt, payload, route)
 
     def send_batch(
         self,
@@ -95,27 +93,7 @@ class KeyedLink(Link):
         routes: Sequence[str | None] = (),
     ) -> bool:
         self._check_key()
-        return super().send_batch(names, [*map(self._limited, attempts)], payloads, routes)
-
-    def ask_next(self, name: str, attempt: Forward) -> bool:
-        return super().ask_next(name, self._limited(attempt))
-
-    def _limited(self, one: Forward) -> Forward:
-        """Return the attempt with the time after which a local worker would be killed. With
-        overtime, that is the time until the request's deadline."""
-        limits = self._settings.limits
-        if limits.overtime:
-            return one
-        left_s = max(0.0, one.expires_at - monotonic()) + limits.hang_kill_after_s
-        return Forward(
-            one.worker,
-            one.request,
-            one.attempt,
-            min(one.remaining_s, left_s),
-            one.expires_at,
-            one.wants_time,
-            one.declined,
-        )
+        return super().send_batch(names, attempts, payloads, routes)
 
     def _check_key(self) -> None:
         if not self._settings.has(self._secret):

@@ -9,7 +9,6 @@ from itertools import count
 from time import monotonic
 
 from balancer.core.events import Event, WorkerId, WorkerLost
-from balancer.core.limits import Limits
 from balancer.net.admission import LogThrottle
 from balancer.server.links.host_names import HostNames
 from balancer.server.links.keyed_link import KeySettings
@@ -69,12 +68,10 @@ class Endpoints:
         self._host_names = HostNames(after)
         self.key: KeySettings | None = None
 
-    def configure(self, key_path: str | None, limits: Limits) -> None:
+    def configure(self, key_path: str | None) -> None:
         """Use CURVE for all tcp addresses if there is a key file. Call this before ``add``."""
-        if self.key is not None:
-            self.key.limits = limits
-        elif key_path is not None:
-            self.key = KeySettings(key_path, limits)
+        if self.key is None and key_path is not None:
+            self.key = KeySettings(key_path)
 
     def add(self, slot: str, address: str, probe: bool) -> None:
         """Keep a link to this address. If the slot had another address, the old link stays until

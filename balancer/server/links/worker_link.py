@@ -28,7 +28,6 @@ from balancer.server.links import worker_socket
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
 from balancer.wire.encoding import Blob
-from balancer.wire.task_timeouts import TaskTimeouts, read_task_timeouts
 from balancer.wire.worker_reply import (
     decode_batch_reply,
     decode_pong,
@@ -73,14 +72,13 @@ class Link:
         self.keeps_empty = False
         """True if None and empty texts are results in the worker's pool."""
         self._is_ours = is_ours
+        self._has_key = secret is not None
         self._must_ping = must_ping
         self._beside_older = beside_older
         self._max_body_bytes = max_body_bytes
         self._is_new = False
         """The handshake has succeeded, but WorkerConnected was not emitted yet."""
         self._is_pinging = False
-        self.task_timeouts: TaskTimeouts | None = None
-        """None until the worker has answered the ping."""
         self._expected_replies = 0
         """Number of requests that the worker has not answered yet. It is above 1 only for a
         batch."""
@@ -206,8 +204,7 @@ class Link:
         if self._is_pinging:
             self._is_pinging = False
             if len(frames[-1]):
-                self.task_timeouts = read_task_timeouts(frames[0]) if self._is_ours else {}
-                return WorkerReady(self.worker, decode_pong(frames))
+                return decode_pong(self.worker, frames)
             self._lose("it sent an empty reply to the ping")
             return None
         if expected > 1:
@@ -237,7 +234,7 @@ class Link:
             self._is_new = False
             is_remote = self.numeric_address.startswith("tcp://")
             host = self.numeric_address.rpartition(":")[0] if is_remote else ""
-            yield WorkerConnected(self.worker, self._beside_older, host)
+            yield WorkerConnected(self.worker, self._beside_older, host, self._has_key)
             if not self._must_ping:
                 yield WorkerReady(self.worker)
             else:

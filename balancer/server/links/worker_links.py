@@ -22,7 +22,6 @@ from balancer.server.links.static_workers import Endpoint, Endpoints
 from balancer.server.links.stream_link import StreamLink
 from balancer.server.links.worker_link import ASKED_FOR_REPLACEMENT, Link
 from balancer.wire.encoding import Blob
-from balancer.wire.task_timeouts import TaskTimeouts
 from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
 NO_DESCRIPTORS_PAUSE_S = 0.5
@@ -47,8 +46,6 @@ class Links:
     ) -> None:
         self.open: dict[WorkerId, Link] = {}
         self.endpoints = Endpoints(self._dial_endpoint, self._is_linked, selector, emit, after)
-        self.task_timeouts: dict[str, TaskTimeouts] = {}
-        """By slot: the limits of its latest lost worker, if that had any."""
         self._pools_keeping_empty: set[str] = set()
         self._context = context
         self._max_body_bytes = max_body_bytes
@@ -100,7 +97,6 @@ class Links:
     def _check_link(self, link: Link) -> Iterator[Event]:
         for event in link.read():
             if isinstance(event, WorkerLost):
-                self._keep_task_timeouts(link)
                 is_refused = isinstance(link, KeyedLink) and not link.is_accepted
                 has_successor = is_refused and self.endpoints.try_next_secret(link.worker)
                 self._close(link)
@@ -113,12 +109,6 @@ class Links:
         if stream is not None:
             self._selector.unregister(stream)
             stream.close()
-
-    def _keep_task_timeouts(self, link: Link) -> None:
-        if link.task_timeouts:
-            self.task_timeouts[link.worker.slot] = link.task_timeouts
-        elif link.task_timeouts is not None:
-            self.task_timeouts.pop(link.worker.slot, None)
 
     def _is_open(self, link: Link) -> bool:
         return self.open.get(link.worker) is link
