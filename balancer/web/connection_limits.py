@@ -17,7 +17,7 @@ from starlette.types import ASGIApp
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 
 from balancer.web.access import Access
-from balancer.web.cross_site_guard import HEAD_BYTES_MAX
+from balancer.web.guards import HEAD_BYTES_MAX
 from balancer.web.joined_writes import JoinedWrites
 from balancer.web.tls_acceptor import TlsAcceptor
 

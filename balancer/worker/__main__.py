@@ -167,8 +167,8 @@ def _run(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> i
 
 
 def _run_with_key(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> int:
+    from balancer.net.keys.curve import Unprotected
     from balancer.net.keys.key_file import KeyFileError  # Most workers have no key.
-    from balancer.net.keys.self_test import Unprotected
     from balancer.worker.sockets.keyed_server import KeyedServer
 
     with (

@@ -12,8 +12,8 @@ from balancer.net.keys.curve import Authenticator, new_secret
 from balancer.net.keys.key_file import KeyFile
 from balancer.net.listener import Listener
 from balancer.process.event_loop import Loop
-from balancer.remote.gateway.curve_router import GatewayContext
 from balancer.remote.gateway.gateway import Gateway
+from balancer.remote.gateway.tunnel import GatewayContext
 from tests.curve_gateway.conftest import LONG_LIMITS
 from tests.curve_gateway.jobs import send
 from tests.keys.files import write_keys

@@ -18,8 +18,13 @@ from prometheus_client.parser import text_string_to_metric_families
 from balancer.control.histogram import Histogram
 from balancer.core.pools.worker_states import State
 from balancer.process.restart_policy import RestartCause
-from balancer.web.dashboard.metric_values import REASONS, STATES
-from balancer.web.dashboard.metrics import METRICS, StatusCollector, documentation_table
+from balancer.web.dashboard.metrics import (
+    METRICS,
+    REASONS,
+    STATES,
+    StatusCollector,
+    documentation_table,
+)
 from balancer.web.dashboard.public_fields import public_status
 from tests.control.fake_cluster import pool, status, worker
 from tests.support.processes import PROJECT

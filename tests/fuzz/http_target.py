@@ -2,13 +2,11 @@
 
 from starlette.requests import Request
 
-from balancer.web.cross_site_guard import Guard
 from balancer.web.gateway.application import _pack
-from balancer.web.gateway.json_responses import Refusal
+from balancer.web.gateway.http_request import BodyMemory, read_options, read_payload
+from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.piece_formats import accepted_format
-from balancer.web.gateway.request_body import BodyMemory, read_payload
-from balancer.web.gateway.request_options import read_options
-from balancer.web.token_guard import _read_token
+from balancer.web.guards import Guard, _read_token
 from tests.fuzz.damage import cut, damage_bytes
 
 HEADERS = [

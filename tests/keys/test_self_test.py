@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 import zmq
 
-from balancer.net.keys import self_test
+from balancer.net.keys import curve
 from balancer.net.keys.curve import Authenticator, new_secret, protect_client, protect_server
 from balancer.net.zmq_socket import Monitor
 from tests.support.waiting import wait_until
@@ -15,15 +15,15 @@ SECRET, OTHER = new_secret(), new_secret()
 
 def prove(*accepted):
     with zmq.Context() as context, closing(Authenticator(context, lambda: accepted)) as zap:
-        self_test.prove_protection(context, zap, SECRET)
+        curve.prove_protection(context, zap, SECRET)
 
 
 def test_only_a_correct_server_passes(monkeypatch):
-    monkeypatch.setattr(self_test, "new_secret", lambda: OTHER)
+    monkeypatch.setattr(curve, "new_secret", lambda: OTHER)
     prove(SECRET)
-    with pytest.raises(self_test.Unprotected, match="wrong key was not refused"):
+    with pytest.raises(curve.Unprotected, match="wrong key was not refused"):
         prove(SECRET, OTHER)
-    with pytest.raises(self_test.Unprotected, match="right key was not accepted"):
+    with pytest.raises(curve.Unprotected, match="right key was not accepted"):
         prove()
 
 

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from balancer.remote.supervisor import handshake
+from balancer.remote.supervisor import connections
 from balancer.remote.supervisor.connections import Connections
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import GREETING, INVALID, OPENING_BYTES, WRONG_KEY
@@ -55,7 +55,7 @@ def test_a_disconnect_is_blamed_on_the_peer_only_if_the_worker_still_listens(
         with worker.accept()[0] as connection:
             connection.sendall(GREETING)
 
-    monkeypatch.setattr(handshake, "TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(connections, "TIMEOUT_S", PATIENCE_S)
     monkeypatch.chdir(tmp_path)  # the path of a Unix socket must be short
     ours, peer = socket.socketpair()
     worker = socket.create_server("worker", family=socket.AF_UNIX)
@@ -64,5 +64,5 @@ def test_a_disconnect_is_blamed_on_the_peer_only_if_the_worker_still_listens(
         answered = pool.submit(answer_and_leave)
         peer.sendall(OPENING)
         with pytest.raises(error, match=text):
-            handshake.Handshake(ours).complete(["worker"])
+            connections.Handshake(ours).complete(["worker"])
         answered.result()

@@ -8,7 +8,7 @@ import tomllib
 
 import pytest
 
-from balancer.web.gateway.json_responses import encode_json
+from balancer.web.gateway.http_response import encode_json
 from tests.client.fake_balancer import balancing
 from tests.client.test_command_line import ROOT
 from tests.support.waiting import PATIENCE_S

@@ -53,7 +53,7 @@ def test_a_malformed_header_is_refused(cluster, header):
 
 def test_a_client_that_still_sends_its_body_sees_the_refusal(tmp_path):
     token_file = write_files(tmp_path)["token"]
-    constants = {"balancer.web.token_guard.SKIP_BODY_S": NEVER_S}
+    constants = {"balancer.web.guards.SKIP_BODY_S": NEVER_S}
     with Dashboard("nobody", constants=constants, token_file=token_file) as dashboard:
         assert dashboard.post("/", bytes(10_000_000)).status == 401
 

@@ -11,15 +11,14 @@ from selectors import EVENT_READ
 import zmq
 
 from balancer.control.channel import Channel, Message
-from balancer.net.keys.curve import Authenticator
+from balancer.net.keys.curve import Authenticator, Unprotected, prove_protection
 from balancer.net.keys.key_file import KeyFile, KeyFileError
-from balancer.net.keys.self_test import Unprotected, prove_protection
 from balancer.net.listener import CannotBind, Listener
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.process.event_loop import Loop
 from balancer.process.parent_death import attach_to_launcher
-from balancer.remote.gateway.curve_router import GatewayContext
 from balancer.remote.gateway.gateway import Gateway
+from balancer.remote.gateway.tunnel import GatewayContext
 
 CONNECTIONS_MAX = 10_000
 DESCRIPTORS_PER_CONNECTION = 8

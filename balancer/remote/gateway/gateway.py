@@ -1,18 +1,27 @@
-"""Accept clients, limit their handshakes, and disconnect those with a removed key."""
+"""Accept CURVE clients, limit their handshakes, and disconnect them when their key is removed or
+the balancer is frozen."""
 
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from time import monotonic
+
+import zmq
 
 from balancer.net.admission import HandshakeLimit, LogThrottle
 from balancer.net.byte_stream import ByteStream
 from balancer.net.keys.key_file import KeyFile
 from balancer.net.listener import Acceptor, Listener
-from balancer.remote.gateway.balancer_pulse import BalancerPulse
-from balancer.remote.gateway.curve_router import CurveRouter, GatewayContext
-from balancer.remote.gateway.handshake import NO_DESCRIPTORS, Handshake
-from balancer.remote.gateway.tunnel import Tunnel
-from balancer.wire.zmtp.curve_handshake import TIMEOUT_S, TOO_MANY, TOO_SLOW
+from balancer.remote.gateway.tunnel import CurveRouter, GatewayContext, Tunnel
+from balancer.wire.encoding import WireError
+from balancer.wire.zmtp.curve_handshake import (
+    TIMEOUT_S,
+    TOO_MANY,
+    TOO_SLOW,
+    CurveHandshake,
+)
+from balancer.wire.zmtp.zmtp_client import OPENING
+from balancer.wire.zmtp.zmtp_heads import encode_command
 
 HANDSHAKES_MAX = 256
 CHECK_INTERVAL_S = 0.25
@@ -23,6 +32,8 @@ REMOVED_KEY_GRACE_S = 30.0
 
 FROZEN = "the balancer does not respond"
 KEY_REMOVED = "its key was removed from the key file"
+NO_DESCRIPTORS = "no file descriptors are left: raise `ulimit -n`"
+_PING = encode_command(b"PING", bytes(2))
 
 
 class Gateway:
@@ -70,7 +81,7 @@ class Gateway:
         handshake = Handshake(self._context, client, secrets, self._on_accepted, self._on_refused)
         self._handshakes.add(handshake, host, monotonic())
 
-    def _on_accepted(self, handshake: Handshake, router: CurveRouter, ready: bytes) -> None:
+    def _on_accepted(self, handshake: "Handshake", router: CurveRouter, ready: bytes) -> None:
         if self._pulse.is_frozen:
             handshake.refuse(FROZEN)
             return
@@ -83,7 +94,7 @@ class Gateway:
         self.tunnels[tunnel] = self._handshakes.remove(handshake)
         handshake.client.send(ready)
 
-    def _on_refused(self, handshake: Handshake, cause: str) -> None:
+    def _on_refused(self, handshake: "Handshake", cause: str) -> None:
         handshake.client.close()
         self._report(self._handshakes.remove(handshake), "refused", cause)
 
@@ -112,3 +123,112 @@ class Gateway:
             for tunnel in list(self.tunnels):
                 tunnel.close(FROZEN)
         self._after(CHECK_INTERVAL_S, self._check)
+
+
+class Handshake:
+    """Takes one client through its CURVE handshake, with each secret of the key file in turn.
+
+    It ends with one call of ``on_accepted`` or ``on_refused``, whose caller then owns the client.
+    The first also gets the router, and the bytes that complete the handshake for the client. The
+    second gets the cause, which is empty if the client has left.
+    """
+
+    def __init__(
+        self,
+        context: GatewayContext,
+        client: ByteStream,
+        secrets: Sequence[bytes],
+        on_accepted: Callable[["Handshake", CurveRouter, bytes], None],
+        on_refused: Callable[["Handshake", str], None],
+    ) -> None:
+        self.client = client
+        self._context = context
+        self._untried = list(secrets)
+        self._on_accepted = on_accepted
+        self._on_refused = on_refused
+        self._router: CurveRouter | None = None
+        self._curve = CurveHandshake()
+        client.on_data = self._on_client_data
+        client.send(self._curve.take_output())
+
+    def refuse(self, cause: str) -> None:
+        """End the handshake."""
+        if self._router is not None:
+            self._router.close()
+        self._on_refused(self, cause)
+
+    def _on_client_data(self, data: bytes) -> None:
+        if not data:
+            self.refuse("")
+            return
+        with self._answering():
+            self._curve.on_peer_data(data)
+            if self._router is not None:
+                self._router.encrypted.send(data)
+            elif self._curve.has_opening:
+                self._try_next_secret()
+
+    def _on_router_data(self, data: bytes) -> None:
+        assert self._router is not None
+        with self._answering():
+            if not data:
+                self._curve.on_socket_closed()
+                self._router.close()
+                self._try_next_secret()
+            elif self._curve.on_socket_data(data):
+                self._on_accepted(self, self._router, self._curve.take_output())
+
+    def _try_next_secret(self) -> None:
+        if not self._untried:
+            raise self._curve.refuse_key()
+        try:
+            self._router = CurveRouter(self._context, self._untried.pop(0))
+        except (OSError, zmq.ZMQError):
+            raise WireError(NO_DESCRIPTORS) from None
+        self._router.encrypted.on_data = self._on_router_data
+        self._router.encrypted.send(self._curve.received)
+
+    @contextmanager
+    def _answering(self) -> Iterator[None]:
+        """Send the client the output of the block. Refuse it if the block raises WireError."""
+        try:
+            yield
+        except WireError as error:
+            self.client.send(self._curve.take_output())
+            self.refuse(str(error))
+        else:
+            self.client.send(self._curve.take_output())
+
+
+class BalancerPulse:
+    """Counts unanswered PINGs, not seconds, so that a pause of this process counts as one."""
+
+    def __init__(self, context: GatewayContext, missed_max: int) -> None:
+        self._context = context
+        self._missed_max = missed_max
+        self._missed = 0
+        self._stream: ByteStream | None = None
+
+    @property
+    def is_frozen(self) -> bool:
+        return self._missed > self._missed_max
+
+    def connect(self) -> None:
+        """Begin to watch the balancer if it is new."""
+        if self._stream is None:
+            with suppress(OSError):  # it is down, which each tunnel notices itself
+                stream = ByteStream.connect(self._context.balancer_path, self._context.selector)
+                self._stream, stream.on_data = stream, self._on_data
+                stream.send(OPENING)
+
+    def ping(self) -> None:
+        """Send the next PING."""
+        if self._stream is not None and not self.is_frozen:
+            self._missed += 1
+            self._stream.send(_PING)
+
+    def _on_data(self, data: bytes) -> None:
+        self._missed = 0
+        if not data and self._stream is not None:
+            self._stream.close()
+            self._stream = None

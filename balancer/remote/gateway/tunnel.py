@@ -4,12 +4,17 @@ A direction is not read while its destination has unsent data. So the replies to
 not read stay in the balancer, which has limits for them.
 """
 
+import os
 from collections.abc import Callable
-from selectors import EVENT_READ
+from contextlib import ExitStack
+from selectors import EVENT_READ, BaseSelector
+from typing import NamedTuple
+
+import zmq
 
 from balancer.net.byte_stream import READ_BYTES, ByteStream
+from balancer.net.keys.curve import protect_server
 from balancer.net.zmq_socket import ZmqSocket
-from balancer.remote.gateway.curve_router import CurveRouter, GatewayContext
 from balancer.wire.envelope import RETURNED_FRAMES_MAX
 from balancer.wire.zmtp.zmtp_client import ReplyDecoder, encode_message, encode_opening
 
@@ -25,6 +30,41 @@ _TTL_BYTES = 2
 """A PING is this much longer than its PONG (RFC 37)."""
 _FRAMES_MAX = RETURNED_FRAMES_MAX + 4
 """The balancer refuses a message with fewer frames already, so further ones can be dropped."""
+
+
+class GatewayContext(NamedTuple):
+    """What all connections of the gateway share."""
+
+    zmq_context: zmq.SyncContext
+    selector: BaseSelector
+    balancer_path: str
+    """The Unix socket of the balancer, in a directory that only our user can open."""
+    message_bytes_max: int
+
+
+class CurveRouter:
+    """Decrypts what is sent to ``encrypted`` into messages of ``socket``, and the reverse."""
+
+    def __init__(self, context: GatewayContext, secret: bytes) -> None:
+        """Raise OSError or ZMQError if no descriptors are left."""
+        self.secret = secret
+        path = os.path.join(os.path.dirname(context.balancer_path), os.urandom(6).hex())
+        with ExitStack() as undo:
+            self.socket = router = undo.enter_context(context.zmq_context.socket(zmq.ROUTER))
+            router.linger = 0
+            router.sndhwm = router.rcvhwm = 0  # they count messages; the tunnel limits bytes
+            router.maxmsgsize = context.message_bytes_max
+            protect_server(router, secret)
+            router.bind(f"ipc://{path}")
+            try:
+                self.encrypted = ByteStream.connect(path, context.selector)
+            finally:
+                os.unlink(path)
+            undo.pop_all()
+
+    def close(self) -> None:
+        self.encrypted.close()
+        self.socket.close()
 
 
 class Tunnel:

@@ -1,8 +1,9 @@
-"""Accept connections to the worker's port, limit their number, and log refusals.
+"""Accept peers at a remote worker's port, check their CURVE handshake, and relay their bytes.
 
 Each connection has a thread, because blocking calls copy bytes with the fewest system calls.
 """
 
+import select
 import socket
 import threading
 from collections.abc import Callable, Sequence
@@ -12,15 +13,24 @@ from time import monotonic
 from balancer.net.admission import HandshakeLimit, LogThrottle
 from balancer.net.listener import Acceptor, Listener
 from balancer.process.event_loop import Loop
-from balancer.remote.supervisor.handshake import Handshake
-from balancer.remote.supervisor.relay import LINGER_S, relay, shut_down
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp.curve_handshake import TOO_MANY
+from balancer.wire.zmtp.curve_handshake import (
+    BYTES_MAX,
+    TIMEOUT_S,
+    TOO_MANY,
+    TOO_SLOW,
+    CurveHandshake,
+)
 
 HANDSHAKES_MAX = 64
 CONNECTIONS_MAX = 120
 """Each has two descriptors, and macOS allows a process 256 by default."""
 NO_THREADS = "no thread can be started: raise `ulimit -u`"
+READ_BYTES = 256 * 1024
+LINGER_S = 2.0
+"""Time that the peer gets for the last reply after the worker has disconnected."""
+UNACKNOWLEDGED_MAX_MS = 30_000
+"""Keepalive does not detect a vanished host while sent data is unacknowledged (tcp(7))."""
 
 
 class Connections:
@@ -100,3 +110,127 @@ class Connections:
             if not self._throttle.allows(cause, monotonic()):
                 return
         self._log(f"a peer at {host} was refused: {cause}")
+
+
+class Handshake:
+    """Takes one peer through its CURVE handshake, with the worker's socket of each secret in turn.
+    The few bytes of a handshake fit into the buffers of non-blocking sockets."""
+
+    def __init__(self, peer: socket.socket) -> None:
+        self._peer = peer
+        self._ends_at = monotonic() + TIMEOUT_S
+        self._curve = CurveHandshake()
+
+    def complete(self, paths: Sequence[str]) -> socket.socket:
+        """Return the connection to the socket that accepts the peer. Raise WireError with the cause
+        of a refusal. Raise OSError if the peer leaves or the worker is not ready."""
+        try:
+            while not self._curve.has_opening:
+                self._wait(self._peer)
+                self._read_peer()
+            return self._find_socket(paths)
+        finally:
+            self._send_output()
+
+    def _find_socket(self, paths: Sequence[str]) -> socket.socket:
+        refusals = 0
+        for path in paths:
+            with socket.socket(socket.AF_UNIX) as worker:
+                worker.setblocking(False)
+                if worker.connect_ex(path):
+                    continue  # the worker has ended, or has not read this secret yet
+                if self._is_accepted_by(worker, path):
+                    return socket.socket(fileno=worker.detach())
+                refusals += 1
+        if not paths or refusals < len(paths):
+            raise ConnectionRefusedError
+        raise self._curve.refuse_key()
+
+    def _is_accepted_by(self, worker: socket.socket, path: str) -> bool:
+        """Copy the handshake in both directions. Return False if the socket has another secret."""
+        data = self._read_first_bytes(worker)
+        worker.sendall(self._curve.received)
+        while not self._curve.on_socket_data(data):
+            while self._wait(worker, self._peer) is self._peer:
+                worker.sendall(self._read_peer())
+            if not (data := _read(worker)):
+                self._check_still_listens(path)
+                self._curve.on_socket_closed()
+                return False
+        return True
+
+    def _check_still_listens(self, path: str) -> None:
+        """Raise OSError if the worker has disconnected because it ends, and not as a refusal."""
+        with socket.socket(socket.AF_UNIX) as worker:
+            worker.setblocking(False)
+            worker.connect(path)
+            self._read_first_bytes(worker)
+
+    def _read_first_bytes(self, worker: socket.socket) -> bytes:
+        self._wait(worker)
+        if not (data := _read(worker)):
+            raise ConnectionResetError
+        return data
+
+    def _wait(self, *sockets: socket.socket) -> socket.socket:
+        """Send the peer what is due, and return one of the sockets as soon as it is readable."""
+        self._send_output()
+        poll = select.poll()
+        for one in sockets:
+            poll.register(one, select.POLLIN)
+        ready = dict(poll.poll(max(0.0, self._ends_at - monotonic()) * 1000))
+        if not ready:
+            raise WireError(TOO_SLOW)
+        return next(one for one in sockets if one.fileno() in ready)
+
+    def _read_peer(self) -> bytes:
+        data = _read(self._peer)
+        if not data:
+            raise ConnectionResetError
+        self._curve.on_peer_data(data)
+        return data
+
+    def _send_output(self) -> None:
+        if data := self._curve.take_output():
+            with suppress(OSError):  # the next read reports the end
+                self._peer.sendall(data)
+
+
+def _read(connection: socket.socket) -> bytes:
+    try:
+        return connection.recv(BYTES_MAX + 1)
+    except ConnectionResetError:
+        return b""
+
+
+def relay(peer: socket.socket, worker: socket.socket) -> None:
+    """Copy in both directions until either side disconnects."""
+    peer.setblocking(True)
+    worker.setblocking(True)
+    if hasattr(socket, "TCP_USER_TIMEOUT"):
+        peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS)
+    tasks = threading.Thread(target=_copy, args=(peer, worker), daemon=True)
+    tasks.start()
+    _copy(worker, peer)
+    tasks.join(LINGER_S)
+    shut_down(peer)
+    shut_down(worker)
+    tasks.join()
+
+
+def shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
+    """End the connection, and wake the threads that wait for it."""
+    with suppress(OSError):
+        connection.shutdown(how)
+
+
+def _copy(source: socket.socket, target: socket.socket) -> None:
+    buffer = memoryview(bytearray(READ_BYTES))
+    with suppress(OSError):
+        while size_bytes := source.recv_into(buffer):
+            target.sendall(buffer[:size_bytes])
+    shut_down(target, socket.SHUT_WR)
+    # Closing with unread data would reset the connection before the last reply has arrived.
+    with suppress(OSError):
+        while source.recv_into(buffer):
+            pass

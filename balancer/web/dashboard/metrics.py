@@ -1,7 +1,11 @@
-"""Export the last status as Prometheus metrics. The table METRICS defines all of them."""
+"""Export the last status as Prometheus metrics. The table METRICS defines all of them.
 
+Label values come from bounded sets only: the configured pools, and the constants below.
+"""
+
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from prometheus_client.metrics_core import (
     CounterMetricFamily,
@@ -11,9 +15,8 @@ from prometheus_client.metrics_core import (
 )
 from prometheus_client.registry import Collector
 
-from balancer.control.histogram import LIMITS_S
-from balancer.web.dashboard import metric_values
-from balancer.web.dashboard.metric_values import Durations, Reading, Status
+from balancer.control.histogram import LIMITS_S, from_json
+from balancer.core.events import STATUS, Why
 
 BUCKETS = tuple(
     number
@@ -22,6 +25,141 @@ BUCKETS = tuple(
 )
 """The classes of a Histogram that end at 1, 2.5 or 5 times a power of ten. Finer buckets would only
 add time series."""
+
+
+Status = Mapping[str, Any]
+Reading = tuple[tuple[str, ...], float]
+"""The label values and the metric's value."""
+NONE = "none"
+"""The pool of a request that was sent to no worker, and the reason of a successful answer."""
+STATES = (
+    *("starting", "connecting", "idle", "busy", "overdue", "ejected", "draining", "drained"),
+    *("down", "failed"),
+)
+OUTCOMES = ("answer", *(why.value for why in Why))
+CAUSES = ("signal", "exit", "hung", "unresponsive", "startup", "by_hand", "recycled")
+REASONS = {
+    "malformed": 400,
+    "handler_error": 500,
+    **{reason.value: status for reason, status in STATUS.items()},
+}
+"""Reasons and their status. An error that a worker returns has one of the reasons of its status."""
+STATUSES = tuple(sorted({200, *REASONS.values()}))
+
+
+class Durations(NamedTuple):
+    """The value of a histogram metric for one set of label values."""
+
+    labels: tuple[str, ...]
+    counts: Mapping[int, int]
+    """Count by class number, as in ``Histogram.counts``."""
+    sum_s: float
+
+
+def requests(status: Status) -> Iterator[Reading]:
+    """Count each answer once, by status and reason.
+
+    The status contains two separate counts, by status and by reason. Answers of a status that none
+    of its reasons accounts for get the reason NONE.
+    """
+    totals = status["totals"]
+    if not totals:
+        return
+    by_status, by_reason = totals["by_status"], totals["by_reason"]
+    for code in STATUSES:
+        rest = by_status.get(str(code), 0)
+        for reason in (reason for reason, status_code in REASONS.items() if status_code == code):
+            count = min(rest, by_reason.get(reason, 0))
+            yield (str(code), reason), count
+            rest -= count
+        if rest or code == 200:
+            yield (str(code), NONE), rest
+
+
+def tries(status: Status) -> Iterator[Reading]:
+    found: Counter[tuple[str, ...]] = Counter()
+    for pool in status["pools"]:
+        if pool["name"]:
+            found.update({(pool["name"], end): pool["tries"].get(end, 0) for end in OUTCOMES})
+    yield from found.items()
+
+
+def errors(status: Status) -> Iterator[Reading]:
+    found: Counter[tuple[str, ...]] = Counter()
+    for pool in status["pools"]:
+        if pool["name"]:
+            found[pool["name"],] += pool["errors"]
+    yield from found.items()
+
+
+def durations_of(which: str) -> Callable[[Status], Iterator[Durations]]:
+    """Return a reader for the durations in this field of each pool."""
+
+    def read(status: Status) -> Iterator[Durations]:
+        counts: dict[str, Counter[int]] = {}
+        sums_s: defaultdict[str, float] = defaultdict(float)
+        for pool in status["pools"]:
+            name = pool["name"] or NONE  # a configured pool may have this name, too
+            counts.setdefault(name, Counter()).update(from_json(pool[which]["counts"]))
+            sums_s[name] += pool[which]["sum_s"]
+        for name in counts:
+            yield Durations((name,), counts[name], sums_s[name])
+
+    return read
+
+
+def workers(status: Status) -> Iterator[Reading]:
+    found = Counter((worker["pool"], worker["state"]) for worker in status["workers"])
+    pools = dict.fromkeys(pool["name"] for pool in status["pools"] if pool["name"])
+    pools |= dict.fromkeys(worker["pool"] for worker in status["workers"])
+    for pool in pools:
+        for state in STATES:
+            yield (pool, state), found[pool, state]
+
+
+def worker_restarts(status: Status) -> Iterator[Reading]:
+    for cause in CAUSES:
+        yield (cause,), status["restarts"].get(cause, 0)
+
+
+def queue_of(field: str) -> Callable[[Status], Iterator[Reading]]:
+    """Return a reader for a field of the queue.
+
+    Only the balancer knows the queue's length. The limits are known even if it does not respond.
+    """
+
+    def read(status: Status) -> Iterator[Reading]:
+        if status["totals"] or field.startswith("limit"):
+            yield (), status["queue"][field]
+
+    return read
+
+
+def total_of(*path: str) -> Callable[[Status], Iterator[Reading]]:
+    """Return a reader for one of the totals; ``path`` leads to it through nested objects."""
+
+    def read(status: Status) -> Iterator[Reading]:
+        found: Any = status["totals"]
+        for name in path:
+            found = found.get(name, {})
+        if found != {}:
+            yield (), found
+
+    return read
+
+
+def balancer_restarts(status: Status) -> Iterator[Reading]:
+    yield (), status["cluster"]["balancer_restarts"]
+
+
+def pulse(status: Status) -> Iterator[Reading]:
+    pulse_ms = status["cluster"].get("balancer_pulse_ms")
+    if pulse_ms is not None:
+        yield (), pulse_ms / 1000
+
+
+def up(status: Status) -> Iterator[Reading]:
+    yield (), float(bool(status["totals"]))
 
 
 class Row(NamedTuple):
@@ -33,160 +171,160 @@ class Row(NamedTuple):
 
 
 METRICS = (
-    Row("failover_up", "gauge", (), "1 if the balancer answered, else 0", metric_values.up),
+    Row("failover_up", "gauge", (), "1 if the balancer answered, else 0", up),
     Row(
         "failover_requests_total",
         "counter",
         ("status", "reason"),
         "answered requests; `reason` is `none` if the status needs no explanation",
-        metric_values.requests,
+        requests,
     ),
     Row(
         "failover_requests_in_flight",
         "gauge",
         (),
         "requests that are queued or running",
-        metric_values.total_of("open"),
+        total_of("open"),
     ),
     Row(
         "failover_request_duration_seconds",
         "histogram",
         ("pool",),
         "time from arrival to answer, by the pool that answered; `none` if no pool did",
-        metric_values.durations_of("latency"),
+        durations_of("latency"),
     ),
     Row(
         "failover_queue_time_seconds",
         "histogram",
         ("pool",),
         "time from arrival to the first attempt, by the pool of that attempt",
-        metric_values.durations_of("queue_time"),
+        durations_of("queue_time"),
     ),
     Row(
         "failover_tries_total",
         "counter",
         ("pool", "outcome"),
         "attempts (a request sent to a worker), by outcome",
-        metric_values.tries,
+        tries,
     ),
     Row(
         "failover_handler_errors_total",
         "counter",
         ("pool",),
         "answers that report an error of the handler",
-        metric_values.errors,
+        errors,
     ),
     Row(
         "failover_failovers_total",
         "counter",
         (),
         "attempts after the first one of a request, except hedges",
-        metric_values.total_of("failovers"),
+        total_of("failovers"),
     ),
     Row(
         "failover_batches_total",
         "counter",
         (),
         "messages that carried several requests to a worker",
-        metric_values.total_of("batches"),
+        total_of("batches"),
     ),
     Row(
         "failover_late_replies_total",
         "counter",
         (),
         "worker replies that arrived after their request had ended",
-        metric_values.total_of("late_replies"),
+        total_of("late_replies"),
     ),
     Row(
         "failover_clients_gone_total",
         "counter",
         (),
         "requests dropped because their client disconnected or cancelled them",
-        metric_values.total_of("clients_gone"),
+        total_of("clients_gone"),
     ),
     Row(
         "failover_replies_undelivered_total",
         "counter",
         (),
         "answers that could not be delivered to their client",
-        metric_values.total_of("replies_undelivered"),
+        total_of("replies_undelivered"),
     ),
     Row(
         "failover_queue_length",
         "gauge",
         (),
         "requests that wait in the queue",
-        metric_values.queue_of("length"),
+        queue_of("length"),
     ),
     Row(
         "failover_queue_limit",
         "gauge",
         (),
         "most requests that may wait in the queue",
-        metric_values.queue_of("limit"),
+        queue_of("limit"),
     ),
     Row(
         "failover_queue_bytes",
         "gauge",
         (),
         "total size of the queued requests",
-        metric_values.queue_of("bytes"),
+        queue_of("bytes"),
     ),
     Row(
         "failover_queue_limit_bytes",
         "gauge",
         (),
         "largest total size of the queued requests",
-        metric_values.queue_of("limit_bytes"),
+        queue_of("limit_bytes"),
     ),
     Row(
         "failover_retry_budget_spent",
         "gauge",
         (),
         "recent attempts that were charged to the retry budget",
-        metric_values.total_of("retry_budget", "spent"),
+        total_of("retry_budget", "spent"),
     ),
     Row(
         "failover_retry_budget_allowed",
         "gauge",
         (),
         "attempts that the retry budget allows at present",
-        metric_values.total_of("retry_budget", "allowed"),
+        total_of("retry_budget", "allowed"),
     ),
     Row(
         "failover_workers",
         "gauge",
         ("pool", "state"),
         "workers in each state",
-        metric_values.workers,
+        workers,
     ),
     Row(
         "failover_worker_restarts_total",
         "counter",
         ("cause",),
         "worker restarts, by what ended the previous process",
-        metric_values.worker_restarts,
+        worker_restarts,
     ),
     Row(
         "failover_ejections_total",
         "counter",
         (),
         "workers taken out of rotation after repeated failures",
-        metric_values.total_of("ejections"),
+        total_of("ejections"),
     ),
     Row(
         "failover_balancer_restarts_total",
         "counter",
         (),
         "balancer processes that replaced a failed one",
-        metric_values.balancer_restarts,
+        balancer_restarts,
     ),
     Row(
         "failover_balancer_pulse_seconds",
         "gauge",
         (),
         "time that the balancer took to answer the launcher's last health check",
-        metric_values.pulse,
+        pulse,
     ),
 )
 

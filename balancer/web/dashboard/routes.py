@@ -11,8 +11,7 @@ from starlette.routing import Route, Router
 from starlette.types import ASGIApp
 
 from balancer.control.queries import IN_ROTATION, why_not_ready
-from balancer.web.dashboard.event_stream import TooManyViewers
-from balancer.web.dashboard.live_state import LiveState
+from balancer.web.dashboard.event_stream import LiveState, TooManyViewers
 from balancer.web.dashboard.metrics import StatusCollector
 from balancer.web.dashboard.worker_actions import Admin
 

@@ -7,9 +7,9 @@ from balancer.control.channel import Message
 from balancer.process.parent_death import watch
 from balancer.web.access import Access
 from balancer.web.connection_limits import LimitedProtocol, Server
-from balancer.web.dashboard.live_state import LiveState
+from balancer.web.dashboard.event_stream import LiveState
 from balancer.web.dashboard.routes import Application
-from balancer.web.token_guard import guarded
+from balancer.web.guards import guarded
 
 
 async def serve(

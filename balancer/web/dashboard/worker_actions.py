@@ -1,5 +1,6 @@
 """Handle the worker actions of the page: drain, ready, restart, kill. They require a token."""
 
+import hmac
 import json
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -10,14 +11,42 @@ from starlette.routing import Route
 
 from balancer.control.channel import Message
 from balancer.control.queries import NotRunning
-from balancer.web.dashboard.admin_token import AdminToken, Refused
 from balancer.web.dashboard.public_fields import escaped_text
+from balancer.web.guards import is_sent_by_our_page
 
 ACTIONS = ("drain", "ready", "restart", "kill")
 BODY_BYTES_MAX = 4 * 1024
 NAME_CHARACTERS_MAX = 200
 
 Ask = Callable[[Message], Awaitable[Message]]
+
+
+class Refused(Exception):
+    def __init__(self, status: int, error: str) -> None:
+        super().__init__(error)
+        self.status = status
+
+
+class AdminToken:
+    def __init__(self, token: str) -> None:
+        self._token = token
+
+    def check(self, request: Request) -> None:
+        """Raise Refused unless the dashboard's own page sent the request with this token."""
+        if not is_sent_by_our_page(request.headers):
+            raise Refused(403, "only the dashboard's own page may send this request")
+        if not hmac.compare_digest(_token_of(request).encode(), self._token.encode()):
+            raise Refused(401, "wrong token")
+        content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
+        if content_type != "application/json":
+            raise Refused(415, "the body must be application/json")
+
+
+def _token_of(request: Request) -> str:
+    """Return the token. The page sends it in a header of its own, because the password of a proxy
+    occupies ``Authorization``."""
+    scheme, _, token = request.headers.get("authorization", "").partition(" ")
+    return request.headers.get("x-admin-token", token if scheme.lower() == "bearer" else "")
 
 
 class Admin:

@@ -11,12 +11,10 @@ from balancer.web.gateway.cluster_clients import ClusterClients
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.disconnects import while_connected
 from balancer.web.gateway.documentation import Documentation
-from balancer.web.gateway.json_responses import Refusal
+from balancer.web.gateway.http_request import BodyMemory, read_options, read_payload
+from balancer.web.gateway.http_response import Refusal, to_response
 from balancer.web.gateway.piece_formats import accepted_format
 from balancer.web.gateway.piece_response import PieceResponse
-from balancer.web.gateway.replies import to_response
-from balancer.web.gateway.request_body import BodyMemory, read_payload
-from balancer.web.gateway.request_options import read_options
 from balancer.wire.reply import Reply
 
 

@@ -9,7 +9,7 @@ from balancer.control.channel import Message
 from balancer.core.pool_settings import NO_ROUTE
 from balancer.core.pools.routes import closeness
 from balancer.text.printable_text import excerpt
-from balancer.web.gateway.json_responses import Refusal
+from balancer.web.gateway.http_response import Refusal
 
 TIMEOUT_MIN_S = 0.001
 """The header of a request has whole milliseconds."""

@@ -1,14 +1,31 @@
-"""Answer GET requests: the overview and the OpenAPI document."""
+"""Answer GET requests: the overview of the paths, as HTML or text, and the OpenAPI document."""
 
-from collections.abc import Iterator, Sequence
+import json
+from collections.abc import Iterable, Iterator, Sequence
+from html import escape
+from pathlib import Path
+from urllib.parse import quote
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, Response
 
 from balancer.web.gateway.cluster_paths import ClusterPaths
-from balancer.web.gateway.json_responses import Refusal, json_response
+from balancer.web.gateway.handler_source import Schema
+from balancer.web.gateway.http_request import HEADERS
+from balancer.web.gateway.http_response import Refusal, json_response
 from balancer.web.gateway.openapi import Operation, openapi, operations
-from balancer.web.gateway.overview import STYLE, as_html, as_text
+
+STYLE = (Path(__file__).parent / "overview.css").read_bytes()
+_TOKEN_HEADER = {"Authorization": "Required: 'Bearer' and a token of the cluster's token file."}
+_EXAMPLES = {
+    "string": "text",
+    "integer": 1,
+    "number": 1.5,
+    "boolean": True,
+    "array": [],
+    "object": {},
+}
+"""A value for each type of a JSON schema."""
 
 
 class Documentation:
@@ -43,3 +60,47 @@ class Documentation:
 
     def _operations(self) -> Iterator[Operation]:
         return operations(self._paths, self._import_path)
+
+
+def as_text(url: str, operations: Iterable[Operation], needs_token: bool) -> str:
+    """Return a few lines for each path: a command, and the handler's docstring."""
+    return "\n".join(f"{_command(url, one, needs_token)}\n{_indented(one)}" for one in operations)
+
+
+def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: bool) -> str:
+    """Return the page. All text of users is escaped."""
+    sections = "".join(
+        f"<section><h2>{escape(one.path)}</h2><p class=text>{escape(one.handler.text)}</p>"
+        f"<pre>{escape(_command(url, one, needs_token))}</pre></section>"
+        for one in operations
+    )
+    headers = {**_TOKEN_HEADER, **HEADERS} if needs_token else HEADERS
+    rows = "".join(
+        f"<tr><td><code>{escape(header)}</code><td>{escape(meaning)}"
+        for header, meaning in headers.items()
+    )
+    return (
+        "<!doctype html><html lang=en><meta charset=utf-8>"
+        "<meta name=viewport content='width=device-width'>"
+        f"<title>{escape(name)}</title><link rel=stylesheet href=/docs.css>"
+        f"<h1>{escape(name)}</h1><p>Send a POST with a JSON value. The answer is JSON, too. "
+        "<a href=/openapi.json>OpenAPI document</a></p>"
+        f"{sections}<h2>Headers of a request</h2><table>{rows}</table></html>\n"
+    )
+
+
+def _command(url: str, operation: Operation, needs_token: bool) -> str:
+    example = json.dumps(_example(operation.handler.request))
+    token = ' -H "Authorization: Bearer $TOKEN"' if needs_token else ""
+    return f"curl{token} -d '{example}' {url}{quote(operation.path, safe='/*')}"
+
+
+def _indented(operation: Operation) -> str:
+    return "".join(f"    {line}\n" for line in operation.handler.text.splitlines())
+
+
+def _example(schema: Schema) -> object:
+    kind = schema.get("type")
+    if kind == "array" and "items" in schema:
+        return [_example(schema["items"])]
+    return _EXAMPLES.get(kind) if isinstance(kind, str) else None

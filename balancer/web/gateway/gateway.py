@@ -15,8 +15,8 @@ from balancer.web.gateway.application import Application
 from balancer.web.gateway.cluster_clients import ClusterClients
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.documentation import Documentation
-from balancer.web.gateway.json_responses import Refusal
-from balancer.web.token_guard import guarded
+from balancer.web.gateway.http_response import Refusal
+from balancer.web.guards import guarded
 
 KEEP_ALIVE_S = 75
 """How long an idle connection is kept. A client that reuses one just as it is closed loses its

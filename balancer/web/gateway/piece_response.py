@@ -8,9 +8,14 @@ from starlette.types import Receive, Scope, Send
 
 from balancer.client.streams import END, ONE, PIECE
 from balancer.web.gateway.disconnects import while_connected
-from balancer.web.gateway.json_responses import NOT_JSON, encode_json
+from balancer.web.gateway.http_response import (
+    NOT_JSON,
+    encode_json,
+    error_fields,
+    not_json_reply,
+    reply_headers,
+)
 from balancer.web.gateway.piece_formats import PieceFormat
-from balancer.web.gateway.replies import error_fields, not_json_reply, reply_headers
 from balancer.wire.reply import Reply
 
 

@@ -13,9 +13,8 @@ from time import monotonic
 
 import zmq
 
-from balancer.net.keys.curve import Authenticator, protect_server
+from balancer.net.keys.curve import Authenticator, protect_server, prove_protection
 from balancer.net.keys.key_file import KeyFile
-from balancer.net.keys.self_test import prove_protection
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import PING
 from balancer.wire.worker_supervision import (
