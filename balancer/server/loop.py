@@ -31,7 +31,7 @@ from balancer.core.events import (
 from balancer.net.listener import CannotBind, descriptors_for_clients
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.server.links.endpoint_slots import EndpointSlots
-from balancer.server.links.worker_link import ASKED_FOR_REPLACEMENT
+from balancer.server.links.link import ASKED_FOR_REPLACEMENT
 from balancer.server.reports import log_messages
 from balancer.server.reports.log_messages import LogMessage
 from balancer.server.reports.monitoring import Monitoring

@@ -32,8 +32,9 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.limits import Limits
-from balancer.server.clients.frontend import Frontend, once_id_digest
-from balancer.server.links.worker_links import Links
+from balancer.server.clients.frontend import Frontend
+from balancer.server.clients.open_requests import once_id_digest
+from balancer.server.links.all_links import Links
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request
 from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX

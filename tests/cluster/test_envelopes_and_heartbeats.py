@@ -7,7 +7,7 @@ import pytest
 import zmq
 from msgpack import packb, unpackb
 
-from balancer.server.clients.client_heartbeats import ClientHeartbeats
+from balancer.server.clients.connections import ClientHeartbeats
 from balancer.wire.zmtp.zmtp_client import encode_message
 from balancer.wire.zmtp.zmtp_handshake import Peer
 from balancer.wire.zmtp.zmtp_heads import encode_command

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from balancer.core.events import ClientId
 from balancer.server.clients.client_connection import ClientConnection
-from balancer.server.clients.graceful_close import drain_connections
+from balancer.server.clients.connections import drain_connections
 from balancer.wire.zmtp.zmtp_handshake import Peer
 from balancer.wire.zmtp.zmtp_heads import FRAMING
 from tests.server.dealer import GREETING, READY

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from balancer.net.listener import CannotBind, Listener, descriptors_for_clients
-from balancer.server.clients import handshakes
+from balancer.server.clients import connections
 from tests.server.test_frontend import Loop
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -194,7 +194,7 @@ def test_who_says_nothing_is_not_waited_for() -> None:
             greeted.sendall(OLD_ID + OLD_REQUEST)
             loop.arrival()
             assert not is_at_end(silent)
-            loop.skip(handshakes.GREETING_TIMEOUT_S)
+            loop.skip(connections.GREETING_TIMEOUT_S)
             wait_until(lambda: is_at_end(silent), step=loop.quiet_turn)
             greeted.sendall(OLD_REQUEST)
             assert loop.arrival().size_bytes == 1

@@ -41,7 +41,7 @@ from balancer.core.events import (
 from balancer.core.limits import Limits
 from balancer.server import transport
 from balancer.server.clients.client_connection import ClientConnection
-from balancer.server.links.worker_links import EXIT_GRACE_S
+from balancer.server.links.all_links import EXIT_GRACE_S
 from balancer.server.transport import NAP_S, SETTLE_MAX_S, STALL_S, Transport
 from balancer.wire import worker_messages
 from tests.server.arrivals import one_by_one

@@ -30,8 +30,8 @@ from balancer.core.events import (
 from balancer.net.keys import silence
 from balancer.net.unix_stream import Stream
 from balancer.server.links import worker_socket
+from balancer.server.links.link import Link
 from balancer.server.links.stream_link import StreamLink
-from balancer.server.links.worker_link import Link
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.stream_frames import encode
 from tests.server.old_workers import old_worker, serving

@@ -27,12 +27,9 @@ from balancer.core.events import (
 )
 from balancer.core.limits import Limits
 from balancer.server.clients.client_connection import ClientConnection
-from balancer.server.clients.graceful_close import drain_connections
-from balancer.server.clients.handshakes import Handshakes
-from balancer.server.clients.hellos import Hellos
-from balancer.server.clients.once_id_digest import once_id_digest as once_id_digest
-from balancer.server.clients.open_requests import ClientRequest, UnreadableMessages
-from balancer.server.clients.refusal_log import RefusalLog
+from balancer.server.clients.connections import Connections, RefusalLog, drain_connections
+from balancer.server.clients.control_messages import ControlMessages
+from balancer.server.clients.open_requests import ClientRequest, UnreadableMessages, once_id_digest
 from balancer.server.clients.returning_clients import ReturningClients, kept_until
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request, reply_encoding
@@ -74,7 +71,7 @@ class Frontend:
         self._request_ids = cast("Iterator[RequestId]", count(1))
         self.open_requests: dict[RequestId, ClientRequest] = {}
         """Requests that are not answered yet. Only this class changes it."""
-        self._hellos = Hellos(cluster_run_id, self.open_requests)
+        self._control = ControlMessages(cluster_run_id, self.open_requests)
         self._unreadable = UnreadableMessages(self._request_ids)
         self._to_flush: dict[ClientConnection, None] = {}
         """Connections with queued replies for ``flush`` to send. Used as an ordered set."""
@@ -83,7 +80,7 @@ class Frontend:
             have_open=lambda: {request.connection.id for request in self.open_requests.values()},
             on_reply_queued=lambda connection: self._to_flush.setdefault(connection),
         )
-        self._handshakes = Handshakes(
+        self._connections = Connections(
             limits,
             selector,
             after,
@@ -93,8 +90,7 @@ class Frontend:
             on_identity=self._returning.add_connection,
             end=self._close,
         )
-        self._connections = self._handshakes.connections
-        self.incomplete = self._handshakes.incomplete
+        self.incomplete = self._connections.incomplete
         """Connections during the handshake or in the middle of a large request."""
         self.readable: dict[ClientConnection, None] = {}
         """Connections to ``read``, in the order of their turns. Used as an ordered set."""
@@ -113,12 +109,12 @@ class Frontend:
 
     def bind(self, address: str, ipc_mode: int = 0o600) -> None:
         """Listen for clients. Raise CannotBind if the address is taken or invalid."""
-        self._handshakes.bind(address, ipc_mode)
+        self._connections.bind(address, ipc_mode)
 
     @property
     def address(self) -> str:
         """The bound address, with the actual port if the port was a wildcard."""
-        return self._handshakes.address
+        return self._connections.address
 
     def _on_ready(self, connection: ClientConnection) -> None:
         """Handle a socket that is readable, writable or both."""
@@ -165,8 +161,8 @@ class Frontend:
                 break
         if arrivals:
             events.append(RequestsArrived(tuple(arrivals)) if len(arrivals) > 1 else arrivals[0])
-        events += [*self._hellos.cancelled, *gone]  # after the arrivals, which they may refer to
-        self._hellos.cancelled.clear()
+        events += [*self._control.cancelled, *gone]  # after the arrivals, which they may refer to
+        self._control.cancelled.clear()
         return events
 
     def _finish_read(self, connection: ClientConnection, gone: list[ClientGone]) -> None:
@@ -197,7 +193,7 @@ class Frontend:
         header, payload = found
         if header.hello:
             kept = ClientRequest(connection, envelope, header, payload)
-            event, welcome = self._hellos.handle(request, kept, frames, self.limits)
+            event, welcome = self._control.handle(request, kept, frames, self.limits)
             if welcome is not None:
                 self._queue_reply(connection, envelope, welcome)
             return event
@@ -278,7 +274,7 @@ class Frontend:
     # --- closing ----------------------------------------------------------------------------------
 
     def _close(self, connection: ClientConnection) -> None:
-        self._connections.discard(connection)
+        self._connections.open.discard(connection)
         self.incomplete.discard(connection)
         self._to_flush.pop(connection, None)
         self.readable.pop(connection, None)
@@ -290,9 +286,9 @@ class Frontend:
 
     def close(self) -> None:
         """Close everything. Replies in transit get half a second."""
-        self._handshakes.close()
+        self._connections.close()
         self.flush()
-        told = [c for c in self._connections if c.is_known_to_core and not c.has_ended]
+        told = [c for c in self._connections.open if c.is_known_to_core and not c.has_ended]
         drain_connections(told, LINGER_S)
-        for connection in list(self._connections):
+        for connection in list(self._connections.open):
             self._close(connection)

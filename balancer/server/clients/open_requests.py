@@ -1,5 +1,6 @@
 """What is kept of client messages until they are answered, valid requests and others."""
 
+from _blake2 import blake2b  # hashlib would load all of OpenSSL
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -53,3 +54,15 @@ class UnreadableMessages:
     def pop(self, request: RequestId) -> tuple[ClientConnection, bytes, ClientRequestId] | None:
         """Return where to send the answer, or None if the id belongs to a valid request."""
         return self._open.pop(request, None)
+
+
+ONCE_ID_DIGEST_BYTES = 16
+
+
+def once_id_digest(header: Header) -> bytes | None:
+    """Return a digest of the client's id for a ``once`` request, or None if it has no id. A digest
+    has a fixed size, so the memory for many ids does not depend on their length."""
+    if not header.once or header.id is None:
+        return None
+    kind, id = (b"s", header.id.encode()) if isinstance(header.id, str) else (b"b", header.id)
+    return blake2b(kind + id, digest_size=ONCE_ID_DIGEST_BYTES).digest()

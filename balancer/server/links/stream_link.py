@@ -12,7 +12,7 @@ import zmq
 from balancer.core.events import Event, Forward, Outcome, ReplyArrived, WorkerId, WorkerReply
 from balancer.net.unix_stream import Stream, connect
 from balancer.net.zmq_socket import has_message
-from balancer.server.links.worker_link import Link
+from balancer.server.links.link import Link
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_message
 from balancer.wire.encoding import LARGE_BYTES, Blob
 from balancer.wire.stream_frames import frame_of

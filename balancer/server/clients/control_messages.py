@@ -1,7 +1,8 @@
-"""Messages that clients send to the balancer itself: hellos, with or without a wish.
+"""Handle what clients send to the balancer itself: hello, cancel, and the steps of a stream.
 
-Balancers that do not know a wish only answer the hello. So no such message reaches a worker of an
-older cluster, and other requests need no field for it.
+All of these are hellos, some with a further field. A balancer that does not know the field only
+answers the hello. So no such message reaches a worker of an older cluster, and other requests need
+no field for it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,22 +21,21 @@ from balancer.core.events import (
     StreamId,
 )
 from balancer.core.limits import Limits
-from balancer.server.clients.once_id_digest import once_id_digest
-from balancer.server.clients.open_requests import ClientRequest
+from balancer.server.clients.open_requests import ClientRequest, once_id_digest
 from balancer.wire import reply_encoding
 from balancer.wire.client_request import ID_LENGTH_MAX, is_cancellation
 from balancer.wire.encoding import Blob, WireError, decode_map
 from balancer.wire.streamed_payload import StreamedPayload
 
 
-class Hellos:
-    """Turns the wishes into events, and answers everything else."""
+class ControlMessages:
+    """Turns requests to cancel or to stream into events, and answers a plain hello."""
 
     def __init__(self, cluster_run_id: str, open_requests: dict[RequestId, ClientRequest]) -> None:
         """Answer with ``cluster_run_id``. Add what a stream asks for to ``open_requests``."""
         self.cancelled: list[Event] = []
-        """What clients do not need any more. The caller handles these after the requests that
-        arrived with them."""
+        """Events for cancelled requests and closed streams. The caller handles these after the
+        requests that arrived with them."""
         self._cluster_run_id = cluster_run_id
         self._open_requests = open_requests
 

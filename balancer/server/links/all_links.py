@@ -17,10 +17,10 @@ from balancer.core.events import (
     WorkerId,
     WorkerLost,
 )
+from balancer.server.links.endpoints import Endpoint, Endpoints
 from balancer.server.links.keyed_link import KEY_REMOVED, KeyedLink
-from balancer.server.links.static_workers import Endpoint, Endpoints
+from balancer.server.links.link import ASKED_FOR_REPLACEMENT, Link
 from balancer.server.links.stream_link import StreamLink
-from balancer.server.links.worker_link import ASKED_FOR_REPLACEMENT, Link
 from balancer.wire.encoding import Blob
 from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 

@@ -1,0 +1,202 @@
+"""The life of client connections: accept them, end the silent ones, log refusals, and close them
+without losing the last replies."""
+
+import selectors
+import socket
+import sys
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from time import monotonic
+
+from balancer.core.events import ClientId
+from balancer.core.limits import Limits
+from balancer.net.admission import LogThrottle
+from balancer.net.listener import Acceptor, Listener
+from balancer.server.clients.client_connection import ClientConnection
+from balancer.server.selector import PrioritySelector
+from balancer.wire import client_request, size_limits
+from balancer.wire.encoding import WireError
+from balancer.wire.skipped_frames import CLAIM_BYTES_MAX, FrameTooLarge
+from balancer.wire.zmtp.zmtp_handshake import Peer
+
+GREETING_TIMEOUT_S = 2.0
+UNREAD_ANSWERS_MAX = 65_536
+"""After this many unread replies, no more requests are read from the client. The limit is high
+because some clients send thousands of requests before they read the first reply. With a lower
+limit, such a client and the balancer would wait for each other."""
+CHECK_INTERVAL_S = 0.1
+"""The unit of a PING's time to live. All clients share one timer, so many PINGs cost no memory."""
+_FRAMES_MAX = client_request.FRAMES_MAX + 1
+"""One frame more than allowed is kept, to detect a message with too many."""
+
+
+class Connections:
+    """Accepts clients, and keeps the set of their open connections.
+
+    ``on_ready`` is called when a client's socket is readable or writable. ``on_identity`` is called
+    before the first message of a client that has set an identity. ``end`` is called to close a
+    client that has not completed its handshake in time.
+    """
+
+    def __init__(
+        self,
+        limits: Limits,
+        selector: PrioritySelector,
+        after: Callable[[float, Callable[[], None]], None],
+        *,
+        connections_max: int,
+        on_full: Callable[[int], None],
+        on_ready: Callable[[ClientConnection], None],
+        on_identity: Callable[[ClientConnection, bytes], None],
+        end: Callable[[ClientConnection], None],
+    ) -> None:
+        """Above ``connections_max``, new clients wait until another disconnects. ``on_full`` is
+        then called with the number of connections, at most once a minute. Of ``limits``, only those
+        are used that a reload cannot raise."""
+        self._selector = selector
+        self._after = after
+        self._connections_max = connections_max
+        self._on_full = on_full
+        self._on_ready = on_ready
+        self._on_identity = on_identity
+        self._end = end
+        self._frame_bytes_max = size_limits.frame_bytes_max(limits.max_body_bytes)
+        self._unread_max = max(UNREAD_ANSWERS_MAX, 2 * limits.client_limit)
+        self._heartbeats = ClientHeartbeats(after)
+        self._numbers = count(1)
+        self._acceptor: Acceptor | None = None
+        self.open: set[ClientConnection] = set()
+        """All open connections. The code that closes one removes it here."""
+        self.incomplete: set[ClientConnection] = set()
+        """Connections during the handshake or in the middle of a large request."""
+
+    def bind(self, address: str, ipc_mode: int) -> None:
+        """Listen for clients. Raise CannotBind if the address is taken or invalid."""
+        self._acceptor = Acceptor(
+            Listener(address, ipc_mode),
+            self._selector,
+            self._after,
+            room=lambda: self._connections_max - len(self.open),
+            on_full=lambda: self._on_full(len(self.open)),
+            on_accepted=self._on_accepted,
+        )
+
+    @property
+    def address(self) -> str:
+        """The bound address, with the actual port if the port was a wildcard."""
+        assert self._acceptor is not None
+        return self._acceptor.address
+
+    def _on_accepted(self, accepted: socket.socket) -> None:
+        id = ClientId(next(self._numbers).to_bytes(8, "big"))
+        peer = Peer(self._frame_bytes_max, _FRAMES_MAX)
+        connection = ClientConnection(accepted, id, peer, self._unread_max)
+        peer.on_identity = partial(self._on_identity, connection)
+        peer.on_time_to_live = partial(self._heartbeats.expect, accepted)
+        self.open.add(connection)
+        self.incomplete.add(connection)
+        callback = partial(self._on_ready, connection)
+        self._selector.register_low_priority(connection, selectors.EVENT_READ, callback)
+        self._after(GREETING_TIMEOUT_S, partial(self._end_if_silent, connection))
+
+    def _end_if_silent(self, connection: ClientConnection) -> None:
+        if not connection.is_greeted and connection in self.open:
+            self._end(connection)
+
+    def close(self) -> None:
+        """Accept no more clients."""
+        if self._acceptor is not None:
+            self._acceptor.close()
+
+
+class ClientHeartbeats:
+    """Disconnects clients that stay silent for longer than their PING has announced ("Connection
+    Heartbeating" in https://rfc.zeromq.org/spec/37/). ``after`` schedules a delayed call."""
+
+    def __init__(self, after: Callable[[float, Callable[[], None]], None]) -> None:
+        self._after = after
+        self._due: dict[socket.socket, tuple[Peer, float]] = {}
+
+    def expect(self, client: socket.socket, peer: Peer, within_s: float) -> None:
+        """End the connection unless further data arrives within this time."""
+        if not self._due:
+            self._after(CHECK_INTERVAL_S, self._check)
+        self._due[client] = peer, monotonic() + within_s
+
+    def _check(self) -> None:
+        now = monotonic()
+        for client, (peer, due_at) in list(self._due.items()):
+            if not peer.is_quiet_since_ping or client.fileno() < 0:
+                del self._due[client]
+            elif due_at <= now:
+                del self._due[client]
+                _end_unless_readable(client)
+        if self._due:
+            self._after(CHECK_INTERVAL_S, self._check)
+
+
+def _end_unless_readable(client: socket.socket) -> None:
+    """Shut the socket down, so that its next read closes it. Unread data means that the balancer is
+    late, not the client."""
+    with suppress(OSError):
+        try:
+            client.recv(1, socket.MSG_PEEK)
+        except BlockingIOError:
+            client.shutdown(socket.SHUT_RDWR)
+
+
+def drain_connections(connections: Iterable[ClientConnection], linger_s: float) -> None:
+    """Send all queued replies and wait until the clients have disconnected, at most ``linger_s``.
+    The caller closes the connections afterwards.
+
+    Data that clients send meanwhile is read and dropped. If a socket is closed with unread data,
+    the kernel resets the connection, and replies in transit are lost (RFC 2525, 2.17).
+    """
+    ends_at = monotonic() + linger_s
+    with selectors.DefaultSelector() as selector:
+        for connection in connections:
+            wanted = selectors.EVENT_READ | (selectors.EVENT_WRITE * connection.is_write_blocked)
+            selector.register(connection, wanted, connection)
+            if not connection.is_write_blocked:
+                connection.finish()
+        while selector.get_map() and (left_s := ends_at - monotonic()) > 0:
+            for key, _ in selector.select(left_s):
+                _drain(key.data, selector)
+
+
+def _drain(connection: ClientConnection, selector: selectors.BaseSelector) -> None:
+    if connection.is_write_blocked:
+        connection.flush()
+        if not connection.is_write_blocked:
+            selector.modify(connection, selectors.EVENT_READ, connection)
+            connection.finish()
+    connection.discard()
+    if connection.has_ended:
+        selector.unregister(connection)
+
+
+class RefusalLog:
+    """Logs why clients were disconnected: a wrong kind of socket, or a frame that is too large.
+
+    The launcher copies stderr into the log. Each cause gets one line a minute, because the write
+    may block.
+    """
+
+    def __init__(self) -> None:
+        self._throttle = LogThrottle()
+
+    def log(self, error: WireError, max_body_bytes: int) -> None:
+        """Log the error that ended the connection of a client."""
+        cause = FrameTooLarge.__name__
+        text = (
+            f"a client was disconnected because it announced {error}. A request above "
+            f"max_body ({max_body_bytes} bytes) is answered with 413, but only if no frame "
+            f"is above {CLAIM_BYTES_MAX} bytes. Send less at once, or split the request."
+        )
+        if not isinstance(error, FrameTooLarge):
+            cause = str(error)
+            text = f"a client was refused: {cause}"
+        if self._throttle.allows(cause, monotonic()):
+            print(text, file=sys.stderr, flush=True)
