@@ -26,9 +26,12 @@ def run() -> int:
 
 
 def install() -> None:
-    """Have every later import in this process ask the two finders, too."""
-    sys.meta_path.insert(0, _ProjectFolders())  # type: ignore[arg-type]
+    """Add the finders that this kind of install needs to Python's import system."""
+    if any(isinstance(finder, _OlderNames) for finder in sys.meta_path):
+        return  # In a virtual environment, Python reads each .pth file twice.
     sys.meta_path.append(_OlderNames())  # type: ignore[arg-type]
+    if not _has_package(os.path.dirname(__file__)):  # an editable install
+        sys.meta_path.insert(0, _ProjectFolders())  # type: ignore[arg-type]
 
 
 class _ProjectFolders:

@@ -8,7 +8,7 @@ import os
 import sys
 from collections.abc import Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from importlib.util import find_spec, module_from_spec, spec_from_file_location
+from importlib.util import find_spec, module_from_spec
 from types import ModuleType
 from typing import Any
 
@@ -74,41 +74,14 @@ class _WorkersFinder:
 
 
 def _completed(theirs: ModuleSpec) -> ModuleSpec:
-    """The same module, to be made as a ``_CompletedModule``; compiled ones stay as they are."""
-    if theirs.loader is None:
-        loader_of_folder = _FolderLoader(theirs)
-        return ModuleSpec(theirs.name, loader_of_folder, is_package=True)  # type: ignore[arg-type]
-    if type(theirs.loader) is not SourceFileLoader or theirs.origin is None:
-        return theirs
-    loader = _FileLoader(theirs.name, theirs.origin)
-    folders = theirs.submodule_search_locations
-    found = spec_from_file_location(
-        theirs.name, theirs.origin, loader=loader, submodule_search_locations=folders
-    )
-    return found or theirs
-
-
-class _FileLoader(SourceFileLoader):
-    def create_module(self, spec: ModuleSpec) -> ModuleType:
-        module = _CompletedModule(spec.name)
-        # Without a path, Python would not look for ``workers.demo`` beside a file ``workers.py``.
-        module.__path__ = spec.submodule_search_locations or []
-        return module
-
-
-class _FolderLoader:
-    """Makes the module of a folder without ``__init__.py``, which has nothing to run."""
-
-    def __init__(self, theirs: ModuleSpec) -> None:
-        self._theirs = theirs
-
-    def create_module(self, spec: ModuleSpec) -> ModuleType:
-        module = module_from_spec(self._theirs)
+    """Have the import create a ``_CompletedModule``, unless the module is compiled."""
+    if theirs.loader is None or type(theirs.loader) is SourceFileLoader:
+        module = module_from_spec(theirs)  # This gives a folder without __init__.py its loader.
         module.__class__ = _CompletedModule
-        return module
-
-    def exec_module(self, module: ModuleType) -> None:
-        module.__spec__ = self._theirs
+        # Without a path, Python would not look for ``workers.demo`` beside a file ``workers.py``.
+        module.__path__ = theirs.submodule_search_locations or []
+        vars(theirs.loader)["create_module"] = lambda _: module
+    return theirs
 
 
 class _BalancerFinder:
