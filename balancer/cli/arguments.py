@@ -1,17 +1,16 @@
 """Parse the command line. The parser is built from the table of options."""
 
 import argparse
-import json
 import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, NoReturn
 
 from balancer.cli import compiled_check
-from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, OPERANDS, USAGE
+from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, USAGE, describe, with_operands
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import load_name_and_directory
-from balancer.config.options import OPTIONS, Option
+from balancer.config.options import GROUPS, OPTIONS, Option
 from balancer.config.pools import POOL_KEYS
 from balancer.config.value_types import SWITCH
 from balancer.control.discovery import look_first_in
@@ -55,8 +54,8 @@ def parse_command(
 
     ``add_options`` adds the options that only this command has.
     """
-    usage = f"{PROGRAM} {command} {OPERANDS.get(command, '')}[options]"
-    parser = _Parser(usage=usage, description=COMMANDS[command])
+    usage = f"{PROGRAM} {with_operands(command)} [options]"
+    parser = _Parser(usage, describe(command))
     if add_options is not None:
         add_options(parser)
     for option in OPTIONS:
@@ -111,24 +110,18 @@ def count(text: str) -> int:
     return int(text)
 
 
-def print_json(value: Any) -> None:
-    print(json.dumps(value, indent=2), flush=True)
-
-
 # --- the parsers -------------------------------------------------------------------------------
 
 
 def _cluster_parser(command: str) -> argparse.ArgumentParser:
     if command:
-        usage = f"{PROGRAM} {command} [HANDLER ...] [options as for running]"
-        parser = _Parser(usage, COMMANDS[command])
+        usage = f"{PROGRAM} {with_operands(command)} [options as for running]"
+        parser = _Parser(usage, describe(command))
     else:
         parser = _Parser(USAGE, DESCRIPTION, EPILOG)
     parser.add_argument("handlers", metavar="HANDLER", nargs="*", help=argparse.SUPPRESS)
-    groups: dict[str, argparse._ArgumentGroup] = {}
+    groups = {title: parser.add_argument_group(title) for title in GROUPS}
     for option in OPTIONS:
-        if option.group not in groups:
-            groups[option.group] = parser.add_argument_group(option.group)
         _add_option(groups[option.group], option)
     other = parser.add_argument_group("other")
     if not command:

@@ -15,12 +15,12 @@ from balancer.cli.arguments import (
     count,
     fail,
     parse_command,
-    print_json,
     select_cluster,
 )
 from balancer.cli.events_and_trace import (
     add_events_options,
     add_trace_options,
+    print_json,
     show_events,
     show_traces,
 )

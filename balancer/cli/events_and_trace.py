@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any
 
-from balancer.cli.arguments import FAILED, OK, add_json, add_last, fail, print_json
+from balancer.cli.arguments import FAILED, OK, add_json, add_last, fail
 from balancer.control.queries import ask, follow
 from balancer.text.printable_text import printable_line, quoted
 
@@ -51,6 +51,10 @@ def format_event(record: Mapping[str, Any]) -> str:
 def time_of_day(date: str) -> str:
     """Return the local time of day, in the format of the log."""
     return datetime.fromisoformat(date).astimezone().strftime("%H:%M:%S.%f")[:-3]
+
+
+def print_json(value: Any) -> None:
+    print(json.dumps(value, indent=2), flush=True)
 
 
 def add_trace_options(parser: argparse.ArgumentParser) -> None:

@@ -3,59 +3,59 @@
 from balancer.text.command_name import PROGRAM
 
 COMMANDS = {
-    "check": "Check the configuration and import every handler, without starting anything.",
-    "status": "Show what a running cluster, its workers and its queue are doing.",
-    "top": "Watch a running cluster in the terminal, and control its workers.",
-    "drain": "Drain a worker: finish its current request, then stop it.",
-    "ready": "Start a worker that was drained or has failed for good.",
-    "restart": "Replace a worker, or all one after another, without losing a request.",
-    "kill": "Kill a worker, as kill -9 does.",
-    "scale": "Change the number of workers in a pool of a running cluster.",
-    "endpoints": "Set the addresses of the workers in a pool of endpoints: the whole list.",
-    "events": "Show what happens in a running cluster, as it happens.",
-    "trace": "Show the attempts of one request, or of the latest, with results and durations.",
-    "stop": "Stop a running cluster after it has finished its requests; return when it has ended.",
-    "bench": "Measure a running cluster under load, optionally while its workers are killed.",
-    "key": "Print a new secret for a key file, which lets a cluster span several machines.",
-    "systemd": "Print a systemd unit that runs the cluster with these options in this directory.",
+    "status": ("", "show what a running cluster, its workers and its queue do"),
+    "top": ("", "watch a cluster in the terminal, and control its workers"),
+    "events": ("", "show what happens in a cluster, as it happens"),
+    "trace": ("[REQUEST]", "show the attempts of one request, or of the latest ones"),
+    "drain": ("WORKER", "let a worker finish its request, then stop it"),
+    "ready": ("WORKER", "start a worker that was drained or has failed for good"),
+    "restart": ("[WORKER]", "replace one worker, or all in turn; no request is lost"),
+    "kill": ("WORKER", "kill a worker, as kill -9 does; its request fails over"),
+    "scale": ("POOL N", "change the number of workers in a pool"),
+    "endpoints": ("POOL [ADDRESS ...]", "replace the list of worker addresses of a pool"),
+    "stop": ("", "finish the open requests, stop, and wait for the end"),
+    "bench": ("", "measure a cluster under load, also while workers are killed"),
+    "check": ("[HANDLER ...]", "check the options and import each handler; start nothing"),
+    "worker": ("HANDLER --bind ADDRESS", "run one worker that a cluster has as an endpoint"),
+    "key": ("", "print a secret for the key file that other machines need"),
+    "systemd": ("[HANDLER ...]", "print a systemd unit that runs this cluster from here"),
 }
-OPERANDS = {
-    **dict.fromkeys(("drain", "ready", "kill"), "WORKER "),
-    "restart": "[WORKER] ",
-    "scale": "POOL N ",
-    "endpoints": "POOL [ADDRESS ...] ",
-    "trace": "[REQUEST] ",
-}
+"""The operands of each command, and what it does."""
 
-USAGE = f"""{PROGRAM} [HANDLER ...] [options]        run a cluster
-       {PROGRAM} check [HANDLER ...] [options]  check whether its handlers import
-       {PROGRAM} status [--json] [--name NAME]  show a running cluster
-       {PROGRAM} top [--interval 1s]            watch it and control its workers
-       {PROGRAM} events | trace [REQUEST]       show events, or attempts of requests
-       {PROGRAM} drain | ready | restart | kill WORKER
-       {PROGRAM} scale POOL N
-       {PROGRAM} endpoints POOL [ADDRESS ...]   set the addresses of a pool's workers
-       {PROGRAM} stop [--name NAME]             finish its requests, then stop it
-       {PROGRAM} bench [options]                measure it under load
-       {PROGRAM} key > cluster.key              create the secret for other machines
-       {PROGRAM} systemd [HANDLER ...]          print a unit file for a service"""
-DESCRIPTION = """\
+
+def with_operands(command: str) -> str:
+    return f"{command} {COMMANDS[command][0]}".rstrip()
+
+
+def describe(command: str) -> str:
+    """Return what the command does, as a sentence."""
+    text = COMMANDS[command][1]
+    return f"{text[0].upper()}{text[1:]}."
+
+
+_COMMAND_LINES = "\n".join(f"  {with_operands(c):<31}{text}" for c, (_, text) in COMMANDS.items())
+
+USAGE = f"""{PROGRAM} [HANDLER ...] [options]
+       {PROGRAM} COMMAND [options]"""
+DESCRIPTION = f"""\
 Run Python functions in a supervised pool of worker processes behind one ZeroMQ address.
 A worker that dies or hangs is replaced, and the request it held goes to the next one.
 
-HANDLER is module:attribute, a function or a class. Several handlers make several pools,
-tried in that order. Without one, the demo runs."""
-EPILOG = f"""\
 examples:
   {PROGRAM}                                the demo on tcp://127.0.0.1:5555
   {PROGRAM} jobs:resize -w 8               8 processes of resize() in jobs.py
-  {PROGRAM} fast:answer slow:answer        slow gets what fast has no answer for
-  {PROGRAM} jobs:resize --try-timeout 5s   move on after 5 s without an answer
+  {PROGRAM} fast:answer slow:answer        slow gets what fast declines
+  {PROGRAM} jobs:resize --try-timeout 5s   fail over after 5 s without an answer
   {PROGRAM} --config cluster.toml          options and pools from a file
   {PROGRAM} jobs:resize --print-config > cluster.toml
-  {PROGRAM} check jobs:resize              does it import? starts nothing
   {PROGRAM} status                         what every worker does right now
 
+HANDLER is module:attribute, a function or a class. Several handlers make several pools,
+which are asked in that order. Without one, the demo runs.
+
+commands (COMMAND --help shows the options of each):
+{_COMMAND_LINES}"""
+EPILOG = """\
 values:
   durations: 30, 30s, 500ms, 5m, 2h    sizes: 1000000, 64KiB, 16MiB    shares: 20%, 0.2
 

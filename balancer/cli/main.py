@@ -81,6 +81,12 @@ def _command(word: str, argv: list[str]) -> int:
     if word == "key":
         _refuse_without_packages()
         return print_key(argv)
+    if word == "worker":
+        _refuse_without_packages()
+        from balancer.process.child_process import python
+
+        # A new interpreter, so that the worker has loaded no more than one of a launcher.
+        os.execv(sys.executable, [*python("balancer.worker"), *argv])
     if word == "systemd":
         from balancer.cli.systemd_command import print_unit
 

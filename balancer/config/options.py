@@ -28,8 +28,10 @@ from balancer.config.value_types import (
 from balancer.core.limits import HEDGE_P95, Limits
 
 VARIABLE_PREFIX = "CLUSTER_"
-CLUSTER, TIME, FAILOVER, BATCHES, BOUNDS = "cluster", "time", "failover", "batches", "limits"
-"""The groups in which the help text lists the options."""
+CLUSTER, PROCESSES, NETWORK, WEB, LOGS = "cluster", "workers", "network", "web", "logs"
+TIME, FAILOVER, BATCHES, BOUNDS = "time", "failover", "batches", "limits"
+GROUPS = (CLUSTER, PROCESSES, NETWORK, WEB, LOGS, TIME, FAILOVER, BATCHES, BOUNDS)
+"""The headings under which ``--help`` lists the options, in its order."""
 ON_EMPTY = choice({word: word for word in ("next_worker", "next_pool", "answer")})
 _LIMITS = Limits()
 
@@ -97,7 +99,7 @@ OPTIONS: tuple[Option, ...] = (
     Option(
         name="bind",
         kind=ADDRESS,
-        group=CLUSTER,
+        group=NETWORK,
         help="where clients connect: tcp or ipc; beyond loopback only with a key",
         field="bind",
         default="tcp://127.0.0.1:5555",
@@ -105,14 +107,14 @@ OPTIONS: tuple[Option, ...] = (
     Option(
         name="key",
         kind=or_off(KEY_FILE),
-        group=CLUSTER,
+        group=NETWORK,
         help="encrypt all tcp connections of clients and workers with the secret in this file",
         field="key",
     ),
     Option(
         name="ipc_access",
         kind=choice({"user": 0o600, "group": 0o660, "everyone": 0o666}),
-        group=CLUSTER,
+        group=NETWORK,
         help="which users of this machine may connect if bind is an ipc address",
         field="ipc_mode",
         default=0o600,
@@ -128,7 +130,7 @@ OPTIONS: tuple[Option, ...] = (
     Option(
         name="workers",
         kind=WORKERS,
-        group=CLUSTER,
+        group=PROCESSES,
         help="worker processes of each pool",
         default_text="usable CPUs for one handler; 1 each for several, and for the demo",
         short_flag="-w",
@@ -136,14 +138,14 @@ OPTIONS: tuple[Option, ...] = (
     Option(
         name="on",
         kind=or_off(ENGINE),
-        group=CLUSTER,
+        group=PROCESSES,
         help="run the workers on the machines of this Dask scheduler: dask://HOST:PORT",
         field="on",
     ),
     Option(
         name="restart",
         kind=SWITCH,
-        group=CLUSTER,
+        group=PROCESSES,
         help="start a new worker in place of one that died",
         field="restart",
         default=True,
@@ -151,21 +153,21 @@ OPTIONS: tuple[Option, ...] = (
     Option(
         name="max_requests",
         kind=or_off(COUNT),
-        group=CLUSTER,
+        group=PROCESSES,
         help="replace a worker after this many requests (up to 20 % fewer, at random)",
         field="max_requests",
     ),
     Option(
         name="max_rss",
         kind=or_off(SIZE),
-        group=CLUSTER,
+        group=PROCESSES,
         help="replace a worker whose resident memory exceeds this size",
         field="max_rss_bytes",
     ),
     Option(
         name="log_format",
         kind=choice({"text": "text", "json": "json"}),
-        group=CLUSTER,
+        group=LOGS,
         help="log lines for people or for machines",
         field="log_format",
         default="text",
@@ -173,7 +175,7 @@ OPTIONS: tuple[Option, ...] = (
     Option(
         name="access_log",
         kind=SWITCH,
-        group=CLUSTER,
+        group=LOGS,
         help="log a line for each finished request, with all its attempts",
         field="access_log",
         default=False,
@@ -181,14 +183,14 @@ OPTIONS: tuple[Option, ...] = (
     Option(
         name="dashboard",
         kind=or_off(WEB_ADDRESS),
-        group=CLUSTER,
+        group=WEB,
         help="serve the dashboard and Prometheus metrics on this address",
         field="dashboard",
     ),
     Option(
         name="dashboard_admin",
         kind=SWITCH,
-        group=CLUSTER,
+        group=WEB,
         help="allow drain, ready, restart and kill from the dashboard; "
         "the log names the file with the token",
         field="dashboard_admin",
@@ -197,42 +199,42 @@ OPTIONS: tuple[Option, ...] = (
     Option(
         name="http",
         kind=or_off(WEB_ADDRESS),
-        group=CLUSTER,
+        group=WEB,
         help="answer HTTP requests with JSON on this address",
         field="http",
     ),
     Option(
         name="tls_cert",
         kind=or_off(KEY_FILE),
-        group=CLUSTER,
+        group=WEB,
         help="serve dashboard and http with TLS, with the certificate chain in this PEM file",
         field="tls_cert",
     ),
     Option(
         name="tls_key",
         kind=or_off(KEY_FILE),
-        group=CLUSTER,
+        group=WEB,
         help="the PEM file with the private key of tls_cert",
         field="tls_key",
     ),
     Option(
         name="token",
         kind=or_off(KEY_FILE),
-        group=CLUSTER,
+        group=WEB,
         help="dashboard and http require a token from this file; beyond loopback, TLS too",
         field="token",
     ),
     Option(
         name="allowed_hosts",
         kind=or_off(HOSTS),
-        group=CLUSTER,
+        group=WEB,
         help="host names that a proxy sends to dashboard and http, separated by commas",
         field="allowed_hosts",
     ),
     Option(
         name="reload",
         kind=SWITCH,
-        group=CLUSTER,
+        group=PROCESSES,
         help="for development: replace the workers when a Python file of the project is saved",
         field="reload",
         default=False,

@@ -1,4 +1,4 @@
-"""``python -m workers module:attr --bind ADDR``: one worker process, from its start to its exit.
+"""One worker process, from its start to its exit: ``failover-cluster worker HANDLER --bind ADDR``.
 
 With ``--check`` in place of ``--bind`` it only imports the handler. Exit codes: 0 stopped by
 a signal or checked, 2 no such handler or bad arguments, 3 the handler or its socket could not be
@@ -263,11 +263,14 @@ class _Parser(argparse.ArgumentParser):
 
 def _parse_arguments() -> argparse.Namespace:
     parser = _Parser(
-        prog="python -m workers", description="Serve one handler on a REP socket until SIGTERM."
+        prog="failover-cluster worker" if __name__ == "__main__" else "python -m workers",
+        description="Run one worker until SIGTERM. It serves one handler on a ZeroMQ REP socket, "
+        "for a cluster that has its address among the endpoints of a pool.",
     )
-    parser.add_argument("handler", metavar="module:attribute", help="for example workers.demo:echo")
+    parser.add_argument("handler", metavar="module:attribute", help="for example jobs:resize")
     task = parser.add_mutually_exclusive_group(required=True)
-    task.add_argument("--bind", metavar="ADDR")
+    help = "where the cluster connects: tcp://HOST:PORT or ipc://PATH; beyond loopback with --key"
+    task.add_argument("--bind", metavar="ADDR", help=help)
     task.add_argument("--check", action="store_true", help="import the handler and end")
     parser.add_argument(
         "--key",
@@ -277,7 +280,7 @@ def _parse_arguments() -> argparse.Namespace:
     )
     parser.add_argument("--private-dir", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--name", help="what this worker is called in its messages")
-    help = "the max_body of the cluster (default: 16MiB)"
+    help = "largest request or reply; give the --max-body of the cluster (default: 16MiB)"
     parser.add_argument(
         "--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="SIZE", help=help
     )

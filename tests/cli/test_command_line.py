@@ -19,6 +19,7 @@ import pytest
 from balancer.cli import cluster_commands
 from balancer.cli.arguments import VERSION
 from balancer.cli.cluster_commands import not_running, show_status, stop
+from balancer.cli.help_texts import COMMANDS
 from balancer.cli.main import main
 from balancer.config.cluster import Config
 from balancer.config.options import OPTIONS
@@ -67,8 +68,15 @@ def test_help_names_every_option_with_its_default_and_every_command() -> None:
         assert option.flag in shown
         assert f"{option.help} (default: {option.shown_default})" in shown
     assert re.search(r" -w( N)?, --workers N ", shown)  # from 3.13 on, N is shown once
-    for text in ("--no-restart", "check", "status", "stop", "examples:", "exit codes:"):
-        assert text in shown
+    assert "--no-restart" in shown
+    for command in COMMANDS:
+        assert re.search(rf"^  {command} .*  [a-z]+ ", shown, re.M), command
+
+
+def test_help_has_examples_first_then_commands_then_groups_of_options() -> None:
+    _, shown, _ = run("--help")
+    headings = re.findall(r"^(\w+).*:$", shown, re.M)
+    assert headings[:7] == ["examples", "commands", "cluster", "workers", "network", "web", "logs"]
 
 
 def test_help_fits_into_80_columns_but_for_the_fixed_texts() -> None:

@@ -28,6 +28,7 @@ BIN = Path(sys.executable).parent
 OTHER_PROGRAMS = {
     "client": "-m balancer.client --key missing.key hello",
     "worker": "-m workers workers.demo:echo --bind tcp://127.0.0.1:* --key missing.key",
+    "command worker": "-m run_cluster worker workers.demo:echo --bind tcp://127.0.0.1:* --key none",
     "worker without a key": "-m workers workers.demo:echo --bind nonsense",
 }
 
@@ -95,6 +96,15 @@ def test_usage_errors_and_hints_use_that_name(tmp_path: Path) -> None:
     failed = run(name, tmp_path, "nowhere:handle", *own)
     assert failed.startswith(f"{name}: error: there is no module 'nowhere'")
     assert "run_cluster" not in usage + nothing + failed
+
+
+def test_the_help_of_a_worker_names_its_command_and_describes_its_options(tmp_path: Path) -> None:
+    usage = run("failover-cluster", tmp_path, "worker", "--help")
+    assert usage.startswith("usage: failover-cluster worker ")
+    for flag in ("--bind ADDR", "--key FILE", "--max-body SIZE"):
+        assert re.search(rf"^  {flag}  +\w+ ", usage, re.M), flag
+    older = output_of([sys.executable, "-m", "workers", "--help"], tmp_path)
+    assert older.startswith("usage: python -m workers ")
 
 
 def test_a_suffix_of_the_command_is_kept() -> None:

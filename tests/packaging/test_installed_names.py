@@ -8,7 +8,9 @@ import venv
 from pathlib import Path
 from zipfile import ZipFile
 
+import msgpack
 import pytest
+import zmq
 
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S
@@ -124,6 +126,13 @@ def test_the_older_names_go_on_working(python: Path, tmp_path: Path) -> None:
     assert run(python, tmp_path, "-m", "workers", "workers.demo:echo", "--check")[0] == 0
     code, text = run(python, tmp_path, "-m", "run_cluster", "check", "workers.demo:echo")
     assert (code, text.startswith("workers.demo:echo  ok")) == (0, True), text
+
+
+@once
+def test_a_wheel_adds_one_finder_which_is_asked_last(python: Path, tmp_path: Path) -> None:
+    code = "import sys; print(*(one.__module__ for one in sys.meta_path))"
+    modules = run(python, tmp_path, "-c", code)[1].split()
+    assert (modules.count("_failover_cluster"), modules[-1]) == (1, "_failover_cluster")
 
 
 def test_a_clone_runs_the_demo_that_it_shows(tmp_path: Path) -> None:
@@ -249,6 +258,23 @@ def test_a_cluster_of_a_project_with_such_names_answers(python: Path, tmp_path: 
         assert run(python, tmp_path, "call.py", address) == (0, "mine\nexhausted")
         cluster.terminate()
         assert cluster.wait(PATIENCE_S) == 0
+
+
+@once
+def test_the_command_worker_serves_beside_a_projects_workers(python: Path, tmp_path: Path) -> None:
+    """``python -m workers`` cannot, because it would run the project's package."""
+    write(tmp_path, **FORMS["package"])
+    address = f"ipc://{tmp_path}/socket"
+    start = [command(python), "worker", "workers.images:handle", "--bind", address]
+    with running(start, cwd=tmp_path) as worker, zmq.Context() as context:
+        with context.socket(zmq.REQ) as cluster:
+            cluster.linger = 0
+            cluster.connect(address)
+            cluster.send(msgpack.packb("mine"))
+            assert cluster.poll(PATIENCE_S * 1000)
+            assert msgpack.unpackb(cluster.recv_multipart()[-1]) == "mine"
+        worker.terminate()
+        assert worker.wait(PATIENCE_S) == 0
 
 
 # --- what a handler starts ------------------------------------------------------------------------
