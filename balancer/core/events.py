@@ -5,9 +5,9 @@ from dataclasses import field
 from enum import StrEnum
 from typing import NamedTuple, NewType
 
+from balancer.core.fast_dataclass import record
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import PoolSettings
-from balancer.core.record_decorator import record
 
 RequestId = NewType("RequestId", int)
 ClientId = NewType("ClientId", bytes)

@@ -14,7 +14,7 @@ from balancer.client.streams import StreamSteps
 from balancer.config.cluster import Config
 from balancer.config.pools import with_reported_routes
 from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater, WorkerReply
-from balancer.core.outcomes.later_retries import FIRST_DELAY_S
+from balancer.core.outcomes.failover import FIRST_DELAY_S
 from balancer.core.pools.pool import Pools
 from balancer.core.pools.routes import Routes
 from balancer.core.requests.requests import explain_empty_result
@@ -25,7 +25,7 @@ from balancer.wire.reply import Reply, decode_reply
 from balancer.wire.streamed_payload import StreamedPayload
 from balancer.wire.worker_reply import decode_worker_reply
 from balancer.worker.handler import Handler, current_request, load
-from balancer.worker.responses import answer
+from balancer.worker.handler_calls import answer
 
 
 @dataclass(frozen=True, slots=True)

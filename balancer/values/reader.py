@@ -13,7 +13,7 @@ from typing import Any
 from balancer.values import registry, standard_types
 from balancer.values.writer import DEPTH_MAX
 from balancer.wire.encoding import UnpackError, WireError, decode_payload, to_key, unpacker_of
-from balancer.wire.places import at_place
+from balancer.wire.value_paths import at_place
 
 ARRAY_BYTES_LEAST = 256 * 1024 * 1024
 ARRAY_GROWTH_MAX = 16

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
-from balancer.wire.places import at_place
+from balancer.wire.value_paths import at_place
 
 _METHODS = {
     "model_dump": "model_dump()",

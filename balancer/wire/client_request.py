@@ -5,10 +5,14 @@ from typing import Any
 
 import msgpack
 
-from balancer.core.record_decorator import record
+from balancer.core.fast_dataclass import record
+from balancer.wire.client_frames import (
+    ENVELOPE_FRAME_BYTES_MAX,
+    ENVELOPE_FRAMES_MAX,
+    TOO_LARGE,
+    count_frames,
+)
 from balancer.wire.encoding import Blob, WireError, decode_map, read_duration_s, read_field
-from balancer.wire.envelope import ENVELOPE_FRAME_BYTES_MAX, ENVELOPE_FRAMES_MAX, count_frames
-from balancer.wire.skipped_frames import TOO_LARGE
 
 VERSION = 1
 ID_LENGTH_MAX = 255

@@ -7,8 +7,8 @@ from typing import Any, Protocol
 
 import msgpack
 
-from balancer.wire.places import find_problem
 from balancer.wire.size_limits import HEADER_BYTES_MAX
+from balancer.wire.value_paths import find_problem
 
 LARGE_BYTES = 64 * 1024
 """From this size on, copying a frame costs more than avoiding the copy."""

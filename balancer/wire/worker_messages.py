@@ -334,3 +334,35 @@ def encode_pong(batching: str, task_timeouts_s: dict[str, float]) -> list[bytes]
     """Return a reply to a ping with the limits of tasks. Return None if it is too long."""
     packed: bytes = msgpack.packb({"batch": batching, "try_timeouts": task_timeouts_s})
     return [packed] if len(packed) <= HEADER_BYTES_MAX else None
+
+
+KEY_REMOVED_REPLY = encode_error(401, "the key was removed from the key file")
+"""The task has not begun. The balancer connects again with another secret."""
+CLEANUP_TIMEOUT_S = 30.0
+"""For a ping and the end of a stream. They bring no time limit, but may close a generator."""
+
+
+def time_limit_s(frames: Sequence[Blob]) -> float:
+    """Return how long the sender waits for its reply; infinite if the message does not tell."""
+    fields = _header(frames)
+    try:
+        if "batch" in fields:
+            return float(max([entry[2] for entry in fields["batch"]]) / 1000)
+        return float(fields["remaining_ms"] / 1000)
+    except (LookupError, TypeError, ValueError):
+        is_cleanup = fields.get("op") == "ping" or fields.get("stream") == CLOSE
+        return CLEANUP_TIMEOUT_S if is_cleanup else math.inf
+
+
+def continues_stream(frames: Sequence[Blob]) -> bool:
+    """Return True if the message asks for the next piece of a stream, or ends the stream."""
+    return len(frames) == 2 and _header(frames).get("stream") in (NEXT, CLOSE)
+
+
+def _header(frames: Sequence[Blob]) -> dict[str, Any]:
+    if len(frames) == 1:
+        return {}
+    try:
+        return decode_task_header(frames[0], batch_header_bytes_max(len(frames) - 1))
+    except WireError:
+        return {}

@@ -31,11 +31,11 @@ from balancer.text.units import parse_size_bytes
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
 from balancer.worker.handler import Handler, current_request, load
+from balancer.worker.handler_calls import pong_with_task_timeouts
 from balancer.worker.loading.handler_import import UnguardedScript, UnknownHandler, import_handler
 from balancer.worker.loading.project_modules import HiddenModule, install
 from balancer.worker.recycling import RecycleLimits
 from balancer.worker.request_loop import serve
-from balancer.worker.responses import pong_with_task_timeouts
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.sockets.rep_socket import RepSocket
 from balancer.worker.stop_signal import StopSignal, set_signal_handler
@@ -219,12 +219,12 @@ def _prepare_for(handler: Handler) -> Poll | None:
 
 
 def _prepare_for_async(has_timer: bool) -> Poll:
-    from balancer.worker import async_worker  # Slow to import, and most handlers are not async.
+    from balancer.worker import async_handlers  # Slow to import, and most handlers are not async.
 
-    async_worker.print_tasks_on(signal.SIGABRT)
+    async_handlers.print_tasks_on(signal.SIGABRT)
     if has_timer:
-        async_worker.print_tasks_on(signal.SIGALRM)
-    return async_worker.LoopPoll()
+        async_handlers.print_tasks_on(signal.SIGALRM)
+    return async_handlers.LoopPoll()
 
 
 def _recycle_limits(options: argparse.Namespace, launcher: Launcher) -> RecycleLimits | None:

@@ -259,7 +259,9 @@ def _awaited(call: Callable[..., Any]) -> Callable[..., Any]:
     """Return the function itself, or if it is async, one that waits for its result."""
     if not is_async(call):
         return call
-    from balancer.worker.event_loop import run_async  # It takes a worker 50 ms to import asyncio.
+    from balancer.worker.async_handlers import (
+        run_async,  # It takes a worker 50 ms to import asyncio.
+    )
 
     return run_async(call)
 
@@ -319,6 +321,8 @@ def iterator_of(generator: Any) -> Iterator[Any]:
     """Return an iterator over what a generator or an async generator yields."""
     if isinstance(generator, GeneratorType):
         return generator
-    from balancer.worker.event_loop import pieces_of  # It takes a worker 50 ms to import asyncio.
+    from balancer.worker.async_handlers import (
+        pieces_of,  # It takes a worker 50 ms to import asyncio.
+    )
 
     return pieces_of(generator)

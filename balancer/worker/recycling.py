@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Sequence
 
 from balancer.wire.encoding import Blob
-from balancer.wire.worker_supervision import continues_stream
+from balancer.wire.worker_messages import continues_stream
 
 MAX_REQUESTS_SPREAD = 0.2
 """A process may serve up to this share fewer than ``max_requests`` requests, so that not all are

@@ -1,7 +1,7 @@
 """The main loop of a worker: receive a message, answer it, repeat.
 
 Almost every message is a single request from the balancer's Unix stream. ``answer_single`` handles
-it in one function; ``answer`` in ``responses.py`` does the same, and everything else, in a dozen.
+it in one function; ``answer`` in ``handler_calls.py`` does that, and all else, in a dozen.
 After other processes have used the caches, each function costs some microseconds: together 40 of
 the 130 that a worker took beside its handler.
 """
@@ -24,6 +24,7 @@ from balancer.wire.encoding import LARGE_BYTES, unpack
 from balancer.wire.stream_frames import frame_of, pack_one
 from balancer.worker import fork_guard
 from balancer.worker.handler import Current, Handler, current_request
+from balancer.worker.handler_calls import answer, last_reply, pong
 from balancer.worker.recycling import RecycleLimits, requests_in
 from balancer.worker.replies import (
     TEXTS,
@@ -33,7 +34,6 @@ from balancer.worker.replies import (
     reply_to_too_large,
     reply_to_unpackable,
 )
-from balancer.worker.responses import answer, last_reply, pong
 from balancer.worker.sockets.inbox import Inbox
 
 

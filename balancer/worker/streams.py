@@ -21,11 +21,11 @@ from balancer.worker.replies import (
     current_for,
     encode_reply,
     log_problem,
+    pack_result,
     reply_to_error,
     reply_to_too_large,
     reply_to_unpackable,
 )
-from balancer.worker.result_packing import pack_result
 
 
 class OpenStream:

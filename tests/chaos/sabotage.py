@@ -142,7 +142,7 @@ SABOTAGES: dict[str, Sabotage] = {
         "stop",
         (
             Edit(
-                "balancer/worker/responses.py",
+                "balancer/worker/handler_calls.py",
                 "time.monotonic() >= task.expires_at:",
                 "time.monotonic() >= task.expires_at + 60.0:",
             ),

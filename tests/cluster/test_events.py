@@ -11,7 +11,7 @@ import pytest
 
 from balancer import Client
 from balancer.control import queries
-from balancer.server.reports.log_filter import LINES_BURST
+from balancer.server.reports.log_messages import LINES_BURST
 from tests.cluster.steps import WORK, balancer_pid, hang, paused, wait_until_all
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command

@@ -5,8 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from balancer.core.events import Event, RequestId, Why, WorkerId
-from balancer.core.requests.request_lifecycle import Request
-from balancer.core.requests.request_phases import TRANSITIONS, Phase, Signal
+from balancer.core.requests.request_lifecycle import TRANSITIONS, Phase, Request, Step
 from tests.core.story import (
     Story,
     answer,
@@ -31,7 +30,7 @@ def test_every_phase_can_be_reached_from_the_queue() -> None:
 
 
 def test_every_signal_moves_something() -> None:
-    assert {signal for _, signal in TRANSITIONS} == set(Signal)
+    assert {signal for _, signal in TRANSITIONS} == set(Step)
 
 
 def test_nothing_leads_out_of_an_end() -> None:
@@ -45,11 +44,11 @@ def new_request(*, once: bool = False) -> Request:
 
 def test_an_illegal_move_crashes() -> None:
     with pytest.raises(KeyError):
-        new_request().move(Signal.TRY_FAILED)
+        new_request().move(Step.TRY_FAILED)
     over = new_request()
-    over.move(Signal.REFUSED)
+    over.move(Step.REFUSED)
     with pytest.raises(KeyError):
-        over.move(Signal.ANSWERED)
+        over.move(Step.ANSWERED)
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from balancer.core.events import Batching, Event, RequestsArrived
-from balancer.core.requests.pool_queue import SHARE
+from balancer.core.requests.fair_order import SHARE
 from tests.core.story import Story, answer, comes_up, leaves, replies, request
 
 

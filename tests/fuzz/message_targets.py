@@ -10,7 +10,7 @@ from balancer.wire.client_request import Unreadable, decode_request, is_cancella
 from balancer.wire.encoding import WireError
 from balancer.wire.reply import decode_reply, read_welcome
 from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
-from balancer.wire.worker_supervision import continues_stream, time_limit_s
+from balancer.wire.worker_messages import continues_stream, time_limit_s
 from tests.fuzz import samples
 from tests.fuzz.damage import damage_frame, damage_message
 

@@ -85,13 +85,11 @@ BATCHES: dict[str, Slips] = {
             "forwarded_to(worker, now, was_batched and request is not requests[0])",
         ),
     },
-    "scheduling/wait_alarms.py": {
+    "scheduling/scheduler.py": {
         "nobody looks when the wait for company is over": (
             "pool.batch_wait_alarm = self._deadlines.set(ends_at, BatchWaitEnded(pool.name))",
             "pool.batch_wait_alarm = None",
         ),
-    },
-    "scheduling/scheduler.py": {
         "whoever goes with others stays in the queue": (
             "queue.take_batch(requests, member.pool)",
             "queue.take_batch(requests[:-1], member.pool)",

@@ -123,15 +123,13 @@ OVERTIME: dict[str, Slips] = {
             "if one.held is not None and one.held.is_replaced]",
             "if one.held is None]",
         ),
+        "a try may take only as long as the longest": ("LONG_FACTOR = 2\n", "LONG_FACTOR = 1\n"),
     },
     "requests/requests.py": {
         "a worker that no client waits for any more goes on": (
             "        if request.overdue:\n            self.recall_overdue(request)\n",
             "",
         ),
-    },
-    "pools/learned_timeout.py": {
-        "a try may take only as long as the longest": ("LONG_FACTOR = 2\n", "LONG_FACTOR = 1\n"),
     },
     "outcomes/timeouts.py": {
         "a worker is killed that a client waits for": (

@@ -125,7 +125,7 @@ REQUESTS: dict[str, Slips] = {
             "self.may_have_run = why in MAY_HAVE_RUN",
         ),
     },
-    "requests/pool_queue.py": {
+    "requests/fair_order.py": {
         "who comes back waits behind newcomers": (
             "(not request.attempts)",
             "(request.attempts > 0)",
@@ -139,8 +139,6 @@ REQUESTS: dict[str, Slips] = {
             "orders[SHARE - 1] = parts",
         ),
         "a low priority has every other turn": ("\nSHARE = 16\n", "\nSHARE = 2\n"),
-    },
-    "requests/turns.py": {
         "a client is served twice in a row while another waits": (
             "        elif is_served and len(clients) > 1:\n",
             "        elif is_served and len(clients) > 2:\n",

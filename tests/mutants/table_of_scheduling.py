@@ -36,8 +36,6 @@ SCHEDULING: dict[str, Slips] = {
             "        self.must_reschedule = False\n        self._suspects.clear_troubles()\n",
             "        self.must_reschedule = False\n",
         ),
-    },
-    "scheduling/wait_alarms.py": {
         "a grace is not ended when somebody is alive": (
             "                self._deadlines.cancel(request.grace_alarm)\n"
             "                request.grace_alarm = None\n",

@@ -52,8 +52,6 @@ SESSIONS: dict[str, Slips] = {
             "                if request.affinity is not None:\n",
             "                if request.affinity is not None and False:\n",
         ),
-    },
-    "scheduling/wait_alarms.py": {
         "the wait for a worker has no end": (
             "affinity.alarm = self._deadlines.set(ends_at, StickyWaitEnded(request.id))",
             "affinity.alarm = None",

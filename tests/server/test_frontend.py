@@ -40,7 +40,7 @@ from balancer.server.clients.frontend import (
 from balancer.server.clients.open_requests import once_id_digest
 from balancer.server.selector import PrioritySelector
 from balancer.wire import size_limits
-from balancer.wire.skipped_frames import CLAIM_BYTES_MAX
+from balancer.wire.client_frames import CLAIM_BYTES_MAX
 from balancer.wire.zmtp.zmtp_frames import Decoder
 from balancer.wire.zmtp.zmtp_heads import OLD_FRAMING, encode_command
 from tests.server.arrivals import one_by_one

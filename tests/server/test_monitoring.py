@@ -34,8 +34,7 @@ from balancer.core.events import (
 from balancer.core.limits import Limits
 from balancer.launcher.log import shortened
 from balancer.server.reports import traces
-from balancer.server.reports.log_filter import LINES_BURST, LINES_PER_SECOND, Throttle
-from balancer.server.reports.log_messages import LogMessage
+from balancer.server.reports.log_messages import LINES_BURST, LINES_PER_SECOND, LogMessage, Throttle
 from balancer.server.reports.monitoring import UNCOUNTED_MAX, Monitoring
 from balancer.server.reports.traces import TRACES_MAX
 

@@ -26,10 +26,10 @@ from balancer.core.events import (
 )
 from balancer.wire import client_request, encoding, reply_encoding, size_limits, worker_messages
 from balancer.wire.binary_task import Task
+from balancer.wire.client_frames import TOO_LARGE
 from balancer.wire.client_request import Header, Unreadable
 from balancer.wire.encoding import LARGE_BYTES, Blob, WireError
 from balancer.wire.reply import Reply, Try, decode_reply, decode_welcome
-from balancer.wire.skipped_frames import TOO_LARGE
 from balancer.wire.worker_reply import decode_took_s, decode_worker_reply
 from tests.wire.strategies import damaged
 

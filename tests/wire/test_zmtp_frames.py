@@ -7,9 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from balancer.wire.client_frames import (
+    CLAIM_BYTES_MAX,
+    RETURNED_FRAMES_MAX,
+    TOO_LARGE,
+    count_frames,
+)
 from balancer.wire.encoding import LARGE_BYTES, WireError
-from balancer.wire.envelope import RETURNED_FRAMES_MAX, count_frames
-from balancer.wire.skipped_frames import CLAIM_BYTES_MAX, TOO_LARGE
 from balancer.wire.zmtp.zmtp_frames import FRAMES_PER_MESSAGE, Decoder, Message
 from balancer.wire.zmtp.zmtp_heads import FRAMING, OLD_FRAMING, Framing, encode_command
 

@@ -12,7 +12,7 @@ from balancer.core.events import Outcome, WorkerReply
 from balancer.wire import worker_messages
 from balancer.wire.worker_reply import decode_worker_reply
 from balancer.worker.handler import load
-from balancer.worker.responses import answer
+from balancer.worker.handler_calls import answer
 from tests.support.waiting import NEVER_S
 from tests.worker.worker_process import ask, receive, serving
 
@@ -73,7 +73,7 @@ def test_an_error_is_answered_with_type_and_message_and_its_traceback_stays_in_t
     log = capsys.readouterr().err
     assert "request 'r1' failed (try 2): Traceback" in log
     assert 'raise ValueError("no good")' in log
-    assert "responses.py" not in log
+    assert "handler_calls.py" not in log
 
 
 @pytest.mark.parametrize("handler", ["close_stderr_and_fail", "replace_stderr_and_fail"])

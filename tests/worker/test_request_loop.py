@@ -12,8 +12,8 @@ from balancer.wire.binary_task import pack_message, task_of
 from balancer.wire.encoding import LARGE_BYTES
 from balancer.wire.stream_frames import Assembler, encode
 from balancer.worker.handler import Handler, load
+from balancer.worker.handler_calls import answer
 from balancer.worker.request_loop import answer_single
-from balancer.worker.responses import answer
 from tests.support.waiting import NEVER_S, PATIENCE_S
 from tests.worker import jobs
 
@@ -57,7 +57,7 @@ def test_both_ways_come_to_the_same(
 ) -> None:
     loaded, frames = load(f"tests.worker.jobs:{handler}"), task(request_)
     expected = answer(frames, loaded, MAX_BODY_BYTES)
-    log = capsys.readouterr().err.replace("responses.py", "")
+    log = capsys.readouterr().err.replace("handler_calls.py", "")
     reply = frames_of(answer_single(encode(frames), loaded, MAX_BODY_BYTES))
     assert reply == expected
     assert capsys.readouterr().err.replace("request_loop.py", "") == log

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from balancer.worker import stopwatch
-from balancer.worker.stopwatch import Stopwatch
+from balancer.worker import handler_calls
+from balancer.worker.handler_calls import Stopwatch
 from tests.support.compiled import needs_plain_python
 
 
@@ -23,8 +23,8 @@ def test_a_wait_of_its_own_accord_counts() -> None:
 def test_work_counts_and_the_time_of_others_does_not(monkeypatch: pytest.MonkeyPatch) -> None:
     usage = SimpleNamespace(ru_nvcsw=7, ru_nivcsw=0)
     clocks = SimpleNamespace(monotonic=lambda: 100.0, thread_time=lambda: 1.0)
-    monkeypatch.setattr(stopwatch, "getrusage", lambda _: usage)
-    monkeypatch.setattr(stopwatch, "time", clocks)
+    monkeypatch.setattr(handler_calls, "getrusage", lambda _: usage)
+    monkeypatch.setattr(handler_calls, "time", clocks)
     watch = Stopwatch()
     usage.ru_nivcsw += 3  # other processes have taken the processor
     clocks.monotonic, clocks.thread_time = lambda: 105.0, lambda: 3.0

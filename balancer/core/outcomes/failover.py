@@ -1,4 +1,4 @@
-"""Decide what happens to a request when an attempt has failed.
+"""Decide what happens to a request when an attempt has failed, or its handler raised ``Retry``.
 
 A retry takes the same path as a new request: ``choose`` decides where it goes. If it has to wait,
 it is queued ahead of the untried requests of its priority, unless it is deferred as a suspect.
@@ -6,15 +6,17 @@ it is queued ahead of the untried requests of its priority, unless it is deferre
 
 from collections.abc import Set
 
-from balancer.core.events import Reason, Why, WorkerId
-from balancer.core.outcomes.later_retries import LaterRetries
+from balancer.core.events import Reason, RetryDue, RetryLater, Why, WorkerId
 from balancer.core.pools.pool import Member, Pools
-from balancer.core.requests.request_lifecycle import MAY_HAVE_RUN, Request
-from balancer.core.requests.request_phases import Phase, Signal
+from balancer.core.requests.request_lifecycle import MAY_HAVE_RUN, Phase, Request, Step
 from balancer.core.requests.requests import Requests
 from balancer.core.requests.retry_budget import RetryBudget, costs_budget
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.worker_choice import GiveUp, choose
+
+FIRST_DELAY_S = 0.1
+DELAY_MAX_S = 5.0
+"""Without a delay of its own, a request waits twice as long each time, up to this."""
 
 
 class Failover:
@@ -53,7 +55,7 @@ class Failover:
             request, member.worker, why, now, is_overdue=is_overdue, is_silent=is_silent
         )
         if request.worker is None:
-            request.move(Signal.TRY_FAILED)
+            request.move(Step.TRY_FAILED)
         if request.is_suspect:
             for other in self._suspects.record_failure(request, now):
                 if other.id in self._queue:
@@ -112,3 +114,37 @@ class Failover:
             self._requests.refuse(request, Reason.POISONED, now)
         else:
             self._suspects.restart_deferral(request, now)
+
+
+class LaterRetries:
+    """Requests that wait for their next attempt. They are in no queue and keep no worker busy."""
+
+    def __init__(self, requests: Requests, scheduler: Scheduler) -> None:
+        self._requests = requests
+        self._scheduler = scheduler
+
+    def add(self, request: Request, member: Member, reply: RetryLater, now: float) -> None:
+        """End the attempt, and set the time of the next one. Refuse the request if that would be
+        too late, or if the request must not run twice."""
+        self._requests.record_failed_try(request, member.worker, Why.RETRY, now)
+        if request.worker is not None:
+            return  # it was hedged, and the other attempt goes on
+        request.move(Step.TRY_FAILED)
+        due_at = now + (reply.delay_s or _delay_s(request))
+        if request.is_final or due_at + self._scheduler.limits.try_start_min_s > request.deadline:
+            detail = f"the handler asked for a later attempt: {reply.error}"
+            self._requests.refuse(request, Reason.EXHAUSTED, now, detail)
+        else:
+            request.grace_alarm = self._requests.deadlines.set(due_at, RetryDue(request.id))
+
+    def on_due(self, event: RetryDue, now: float) -> None:
+        """Schedule the request again."""
+        request = self._requests.find(event.request)
+        assert request is not None
+        request.grace_alarm = None
+        self._scheduler.schedule(request, now, is_joining=True)
+
+
+def _delay_s(request: Request) -> float:
+    times = sum([tried.why is Why.RETRY for tried in request.tried])
+    return float(min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(times - 1, 10)))

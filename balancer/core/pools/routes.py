@@ -32,7 +32,7 @@ class Routes:
 
     def __init__(self, pools: tuple[Pool, ...]) -> None:
         self._found: dict[str | None, Match] = {}
-        self._turns = Turns()
+        self._turns = RoundRobin()
         self.update(pools)
 
     def update(self, pools: tuple[Pool, ...]) -> None:
@@ -128,7 +128,7 @@ def _closeness(pattern: str, route: str) -> int:
     return len(start) + 1 if is_match else 0
 
 
-class Turns:
+class RoundRobin:
     """Whose turn it is among pools with weights.
 
     This is the smooth weighted round robin of NGINX (``ngx_http_upstream_round_robin.c``): with the

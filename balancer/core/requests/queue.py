@@ -10,9 +10,8 @@ from collections.abc import Iterator, Sequence
 from balancer.core.events import RequestId
 from balancer.core.limits import Limits
 from balancer.core.pools.pool import Member, Pool, Pools
-from balancer.core.requests.pool_queue import PoolQueue, urgency
+from balancer.core.requests.fair_order import PoolQueue, RoundRobin, urgency
 from balancer.core.requests.request_lifecycle import Request
-from balancer.core.requests.turns import Turns
 
 
 class Queue:
@@ -20,7 +19,7 @@ class Queue:
 
     def __init__(self) -> None:
         self._queues: dict[str | None, PoolQueue] = {}
-        self.places: dict[RequestId, Turns] = {}
+        self.places: dict[RequestId, RoundRobin] = {}
         """For reading: what holds each request, in the order in which they were queued."""
         self.size_bytes = 0
 
@@ -92,7 +91,7 @@ class Queue:
         self.places[request.id] = part = self._holder(part).by_urgency[urgency(request)]
         part.add(request)
 
-    def _holder(self, part: Turns) -> PoolQueue:
+    def _holder(self, part: RoundRobin) -> PoolQueue:
         return next(queue for queue in self._queues.values() if part in queue.by_urgency)
 
     def first_for(self, member: Member) -> Request | None:

@@ -1,8 +1,9 @@
-"""One request, and what has happened to it so far.
+"""The state of one request: its phase, its attempts, and what they mean for the next one.
 
-This file uses no worker, no queue and no clock but the instants it is handed.
+Every change of a request's phase is a row of TRANSITIONS. A missing row is a bug of this project.
 """
 
+from enum import StrEnum
 from typing import NamedTuple
 
 from balancer.core.events import (
@@ -16,11 +17,39 @@ from balancer.core.events import (
 )
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.session_affinity import Affinity
-from balancer.core.requests.request_phases import TRANSITIONS, Phase, Signal
 from balancer.core.timers import Alarm
 
+
+class Phase(StrEnum):
+    QUEUED = "queued"
+    TRYING = "trying"
+    ANSWERED = "answered"
+    REFUSED = "refused"
+    DROPPED = "dropped"
+
+
+class Step(StrEnum):
+    FORWARDED = "forwarded"
+    TRY_FAILED = "try failed"
+    ANSWERED = "answered"
+    REFUSED = "refused"
+    CLIENT_GONE = "client gone"
+
+
+TRANSITIONS: dict[tuple[Phase, Step], Phase] = {
+    (Phase.QUEUED, Step.FORWARDED): Phase.TRYING,
+    (Phase.QUEUED, Step.ANSWERED): Phase.ANSWERED,  # by the late reply of an earlier attempt
+    (Phase.QUEUED, Step.REFUSED): Phase.REFUSED,
+    (Phase.QUEUED, Step.CLIENT_GONE): Phase.DROPPED,
+    (Phase.TRYING, Step.FORWARDED): Phase.TRYING,  # to a second worker, too
+    (Phase.TRYING, Step.TRY_FAILED): Phase.QUEUED,
+    (Phase.TRYING, Step.ANSWERED): Phase.ANSWERED,
+    (Phase.TRYING, Step.REFUSED): Phase.REFUSED,
+    (Phase.TRYING, Step.CLIENT_GONE): Phase.DROPPED,
+}
+
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_QUEUED, _FORWARDED = Phase.QUEUED, Signal.FORWARDED
+_QUEUED, _FORWARDED = Phase.QUEUED, Step.FORWARDED
 
 MAY_HAVE_RUN = {Why.GARBLED, Why.TIMEOUT, Why.DIED}
 STRIKES = {Why.TIMEOUT, Why.DIED}
@@ -199,7 +228,7 @@ class Request:
         is_allowed = self.affinity is None or self.affinity.allows(slot)
         return is_allowed and slot not in self.excluded
 
-    def move(self, signal: Signal) -> None:
+    def move(self, signal: Step) -> None:
         self.phase = TRANSITIONS[self.phase, signal]
 
     def forwarded_to(self, worker: WorkerId, now: float, was_batched: bool) -> int:

@@ -25,9 +25,7 @@ from balancer.core.pools.routes import Routes
 from balancer.core.pools.session_affinity import Affinity, rate_answer
 from balancer.core.requests.once_ids import OnceIds
 from balancer.core.requests.queue import Queue
-from balancer.core.requests.request_lifecycle import Request
-from balancer.core.requests.request_phases import TRANSITIONS, Phase, Signal
-from balancer.core.requests.retry_after import retry_after_s
+from balancer.core.requests.request_lifecycle import TRANSITIONS, Phase, Request, Step
 from balancer.core.requests.suspect_requests import Suspects
 from balancer.core.timers import Deadlines
 
@@ -35,7 +33,7 @@ _NIL = WorkerReply(Outcome.ANSWER, 200, b"\xc0")
 """The answer if the work was done by a handler that returns nothing."""
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_TRYING, _ANSWERED = Phase.TRYING, Signal.ANSWERED
+_TRYING, _ANSWERED = Phase.TRYING, Step.ANSWERED
 
 
 def explain_empty_result(worker: str) -> str:
@@ -214,7 +212,7 @@ class Requests:
             detail = self._deadline_detail(request)
         elif request.overrun is not None:
             detail = "; ".join(filter(None, [detail, request.overrun.explain()]))
-        self._close(request, Signal.REFUSED)
+        self._close(request, Step.REFUSED)
         self._actions.append(
             Refuse(
                 request.id,
@@ -241,10 +239,10 @@ class Requests:
 
     def drop(self, request: Request, *, is_cancelled: bool = False) -> None:
         """End the request without a reply. Its client has disconnected or cancelled it."""
-        self._close(request, Signal.CLIENT_GONE)
+        self._close(request, Step.CLIENT_GONE)
         self._actions.append(Forget(request.id, request.arrived_at, is_cancelled))
 
-    def _close(self, request: Request, signal: Signal) -> None:
+    def _close(self, request: Request, signal: Step) -> None:
         """Remove the request and its timers. A worker that is busy with it keeps its assignment."""
         was_trying = request.phase is _TRYING
         if not was_trying:
@@ -308,3 +306,15 @@ class Requests:
                 is_beside=request.worker is not None,
             )
         )
+
+
+def retry_after_s(reason: Reason, limits: Limits, pools: Pools, waiting: int) -> float | None:
+    """Return how soon a new request could expect an idle worker, or None if unknown. ``waiting`` is
+    the number of requests in the queue."""
+    if reason is Reason.NO_WORKERS:
+        return limits.grace_s
+    if reason in (Reason.QUEUE_FULL, Reason.QUEUE_TIMEOUT, Reason.CLIENT_LIMIT):
+        service_s = max((pool.service.mean_s for pool in pools), default=0.0)
+        waits_s = (waiting + 1) * service_s / max(1, pools.serving())
+        return waits_s or None
+    return None

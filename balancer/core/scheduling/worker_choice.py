@@ -11,11 +11,11 @@ A request that must wait for a pool may go to another one instead: see ``overflo
 
 from collections.abc import Collection, Iterable, Iterator, Set
 
+from balancer.core.fast_dataclass import record
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import idle_by_key
 from balancer.core.pools.worker_states import State
-from balancer.core.record_decorator import record
 from balancer.core.requests.request_lifecycle import Request
 
 

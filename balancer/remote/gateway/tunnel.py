@@ -15,7 +15,7 @@ import zmq
 from balancer.net.byte_stream import READ_BYTES, ByteStream
 from balancer.net.keys.curve import protect_server
 from balancer.net.zmq_socket import ZmqSocket
-from balancer.wire.envelope import RETURNED_FRAMES_MAX
+from balancer.wire.client_frames import RETURNED_FRAMES_MAX
 from balancer.wire.zmtp.zmtp_client import ReplyDecoder, encode_message, encode_opening
 
 ENCRYPTING_BYTES_MAX = 1024 * 1024

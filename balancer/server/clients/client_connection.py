@@ -10,8 +10,8 @@ import socket
 import time
 
 from balancer.core.events import ClientId
+from balancer.wire.client_frames import FrameTooLarge
 from balancer.wire.encoding import LARGE_BYTES, WireError
-from balancer.wire.skipped_frames import FrameTooLarge
 from balancer.wire.zmtp.zmtp_frames import Message
 from balancer.wire.zmtp.zmtp_handshake import Peer
 from balancer.wire.zmtp.zmtp_heads import SMALL_BYTES, Framing, Head

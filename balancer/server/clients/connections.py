@@ -17,8 +17,8 @@ from balancer.net.listener import Acceptor, Listener
 from balancer.server.clients.client_connection import ClientConnection
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request, size_limits
+from balancer.wire.client_frames import CLAIM_BYTES_MAX, FrameTooLarge
 from balancer.wire.encoding import WireError
-from balancer.wire.skipped_frames import CLAIM_BYTES_MAX, FrameTooLarge
 from balancer.wire.zmtp.zmtp_handshake import Peer
 
 GREETING_TIMEOUT_S = 2.0

@@ -10,7 +10,7 @@ from balancer.net.keys.key_file import KeyFileError, read_secrets
 from balancer.net.zmq_socket import Part
 from balancer.server.links.link import Link
 from balancer.wire.encoding import Blob
-from balancer.wire.worker_supervision import KEY_REMOVED_REPLY
+from balancer.wire.worker_messages import KEY_REMOVED_REPLY
 from balancer.wire.zmtp.curve_handshake import WRONG_KEY
 from balancer.wire.zmtp.worker_handshake import Capabilities
 

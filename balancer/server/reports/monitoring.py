@@ -41,8 +41,12 @@ from balancer.core.events import (
 from balancer.core.pools.worker_states import State
 from balancer.core.scheduling.overload import OVERLOADED
 from balancer.server.reports import log_messages
-from balancer.server.reports.log_filter import UNLOGGED_REFUSALS, Throttle, has_trouble
-from balancer.server.reports.log_messages import LogMessage
+from balancer.server.reports.log_messages import (
+    UNLOGGED_REFUSALS,
+    LogMessage,
+    Throttle,
+    has_trouble,
+)
 from balancer.server.reports.statistics import Answered, Counters
 from balancer.server.reports.stream_requests import StreamRequests
 from balancer.server.reports.traces import AttemptTrace, RequestTrace, TraceHistory, continued

@@ -10,8 +10,8 @@ from typing import Any
 
 from starlette.responses import Response
 
-from balancer.wire.places import find_problem
 from balancer.wire.reply import Reply
+from balancer.wire.value_paths import find_problem
 
 NOT_JSON = (TypeError, ValueError, RecursionError)
 """What ``encode_json`` raises if the value has something that JSON lacks."""

@@ -1,8 +1,15 @@
 """Decode ZMTP messages from a byte stream."""
 
+from balancer.wire.client_frames import (
+    CLAIM_BYTES_MAX,
+    DISCARDED,
+    ENVELOPE_FRAME_BYTES_MAX,
+    RETURNED_FRAMES_MAX,
+    TOO_LARGE,
+    FrameTooLarge,
+    count_frames,
+)
 from balancer.wire.encoding import LARGE_BYTES, WireError
-from balancer.wire.envelope import ENVELOPE_FRAME_BYTES_MAX, RETURNED_FRAMES_MAX, count_frames
-from balancer.wire.skipped_frames import CLAIM_BYTES_MAX, DISCARDED, TOO_LARGE, FrameTooLarge
 from balancer.wire.zmtp.zmtp_heads import COMMAND, MORE, Framing, Head
 
 _TINY_BYTES = 4096

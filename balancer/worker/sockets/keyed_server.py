@@ -16,19 +16,19 @@ import zmq
 from balancer.net.keys.curve import Authenticator, protect_server, prove_protection
 from balancer.net.keys.key_file import KeyFile
 from balancer.wire.encoding import Blob
-from balancer.wire.worker_messages import PING
-from balancer.wire.worker_supervision import (
+from balancer.wire.worker_messages import (
     CLEANUP_TIMEOUT_S,
     KEY_REMOVED_REPLY,
+    PING,
     continues_stream,
     time_limit_s,
 )
 from balancer.worker import fork_guard
 from balancer.worker.handler import Handler, current_request
+from balancer.worker.handler_calls import answer, last_reply
 from balancer.worker.recycling import RecycleLimits, requests_in
-from balancer.worker.responses import answer, last_reply
 from balancer.worker.sockets.inbox import Poll
-from balancer.worker.sockets.router_socket import RouterSocket
+from balancer.worker.sockets.rep_socket import RouterSocket
 from balancer.worker.stop_signal import StopSignal
 from balancer.worker.supervisor_files import SharedDeadline, socket_path
 

@@ -1,4 +1,4 @@
-"""Name a place within a value for an error message, as in ``rows[3].when``."""
+"""Write the path to a part of a value for an error message, as in ``rows[3].when``."""
 
 import reprlib
 from collections.abc import Callable, Sequence

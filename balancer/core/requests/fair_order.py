@@ -1,17 +1,73 @@
-"""Let clients take turns, so that none has to wait for all requests of another.
+"""The order in which a pool takes its waiting requests: by priority, then round robin by client.
 
-Clients are told apart by their connections. A proxy has one connection for many clients, so clients
-that share a connection take turns in the same way, as senders.
+No client has to wait for all requests of another. Clients are told apart by their connections. A
+proxy has one connection for many clients, so these take turns in the same way, as senders.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
+from itertools import chain, cycle
 
 from balancer.core.events import ClientId
 from balancer.core.requests.request_lifecycle import Request
 
+SHARE = 16
+"""Each lower priority goes first once in so many times, so that none waits for ever."""
 
-class Turns:
+_PRIORITIES = 3
+_LAST = 2 * _PRIORITIES
+"""The urgency of those that wait behind all others."""
+
+
+class PoolQueue:
+    """The requests that wait for one pool."""
+
+    __slots__ = ("by_urgency", "length", "order", "orders")
+
+    def __init__(self) -> None:
+        self.by_urgency = parts = tuple([RoundRobin() for _ in range(_LAST + 1)])
+        """The retries and the untried requests of each priority, then the deferred suspects."""
+        orders = [parts] * SHARE
+        orders[SHARE // 2 - 1] = parts[2:4] + parts[:2] + parts[4:]
+        orders[SHARE - 1] = parts[4:6] + parts[:4] + parts[6:]
+        self.orders = cycle(orders)
+        self.order = next(self.orders)
+        """The same parts, in the order in which the next idle worker looks for a request."""
+        self.length = 0
+        """How many requests wait. The owner counts them, because it adds several at once."""
+
+    def clear(self) -> None:
+        self.length = 0
+        for part in self.by_urgency:
+            part.clear()
+
+    def all_for(self, slot: str | None) -> Iterator[Request]:
+        """Yield the requests that the worker in this slot may have, in the order in which it would
+        take them together. None stands for a worker that may have all."""
+        for part in self.order:
+            if part.clients:
+                yield from part.all_for(slot)
+
+    def first_for(self, slot: str) -> Request | None:
+        """Return the first request that the worker in this slot may have, or None."""
+        for part in self.order:
+            if part.clients:
+                for senders in part.clients.values():
+                    for request in senders.values():
+                        if slot not in request.excluded and request.affinity is None:
+                            return request
+                        return next(self.all_for(slot), None)
+        return None
+
+
+def urgency(request: Request) -> int:
+    """Return the rank of a request. The lowest is served first: by priority, and retries before
+    untried requests. Deferred suspects that wait for workers are last."""
+    if request.waits_last:
+        return _LAST
+    return 2 * request.priority + (not request.attempts)
+
+
+class RoundRobin:
     """Waiting requests of the same urgency. A client that was served goes behind all others."""
 
     __slots__ = ("_further", "clients")

@@ -1,6 +1,7 @@
-"""Create the reply to a message: decode it, call the handler, encode the result."""
+"""Call the handler for a message with one request or a batch, and return the reply."""
 
 import os
+import sys
 import time
 from collections.abc import Sequence
 from functools import partial
@@ -23,7 +24,6 @@ from balancer.worker.replies import (
     log_problem,
     reply_to_error,
 )
-from balancer.worker.stopwatch import Stopwatch
 
 _NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 0.001)
 """For the rest of a batch, after the handler has called ``replace_worker``."""
@@ -241,4 +241,40 @@ def _current_for_batch(batch: list[Task], began_at: float) -> Current:
     )
 
 
-# --- the reply ------------------------------------------------------------------------------------
+# --- the time of a call ---------------------------------------------------------------------------
+
+
+if sys.platform == "linux":
+    from resource import RUSAGE_THREAD, getrusage
+
+    def _waits() -> int:
+        """Return how often this thread has waited voluntarily (``ru_nvcsw`` in getrusage(2))."""
+        return getrusage(RUSAGE_THREAD).ru_nvcsw
+
+else:
+
+    def _waits() -> int:
+        """Return a new value each time, as if the thread had always waited."""
+        return time.monotonic_ns()
+
+
+class Stopwatch:
+    """Measures the time of a handler, from its creation and in the thread that created it."""
+
+    __slots__ = ("_began_at", "_cpu_s", "_waits")
+
+    def __init__(self) -> None:
+        self._waits = _waits()
+        self._cpu_s = time.thread_time()
+        self._began_at = time.monotonic()
+
+    def needed_s(self) -> float:
+        """Return the seconds since the start.
+
+        If the thread has never waited, except for a processor, return only its processor time. The
+        result decides how many requests share a batch. That must not depend on other processes:
+        smaller batches would make a busy machine even busier.
+        """
+        if self._waits != _waits():
+            return time.monotonic() - self._began_at
+        return time.thread_time() - self._cpu_s

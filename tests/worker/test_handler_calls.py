@@ -11,7 +11,7 @@ from balancer.wire import worker_messages
 from balancer.wire.encoding import NOT_MSGPACK
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
 from balancer.worker.handler import Handler, load
-from balancer.worker.responses import answer
+from balancer.worker.handler_calls import answer
 from tests.worker import jobs
 
 MAX_BODY_BYTES = 2_000_000
@@ -171,7 +171,7 @@ def test_where_batch_raises_each_is_asked_again_alone(capsys: pytest.CaptureFixt
     )
     assert log.count("Traceback") == 1
     assert "handler.py" not in log
-    assert "responses.py" not in log
+    assert "handler_calls.py" not in log
 
 
 def test_a_traceback_is_logged_once_for_a_batch(capsys: pytest.CaptureFixture[str]) -> None:
