@@ -65,6 +65,12 @@ class Terminal:
             pass
         return "\n".join(line.rstrip() for line in self._screen.display)
 
+    def cells(self) -> list[list[pyte.screens.Char]]:
+        """What is seen now, line by line, with the color of each character."""
+        self.screen()
+        lines, columns = range(self._screen.lines), range(self._screen.columns)
+        return [[self._screen.buffer[line][column] for column in columns] for line in lines]
+
     def wait_for(self, *texts: str) -> str:
         """Wait until all of these are on the screen, and return it."""
 
