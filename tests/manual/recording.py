@@ -23,7 +23,7 @@ from tests.top.terminals import Terminal
 PICTURE = PROJECT / "balancer/docs/pictures/failover.svg"
 START = "workers.demo:slow -w 4"
 TOP = "top --interval 250ms"
-BENCH = "bench --rate 60 --request 0.05 --kill-every 2s --duration {seconds}s"
+BENCH = "bench --request 0.05 --kill-every 2s --duration {seconds}s"
 NO_LOSS = re.compile(r"[1-9]\d* workers? w\w+ killed, .* 0 failed")
 
 COLUMNS, TOP_LINES = 100, 24

@@ -8,11 +8,13 @@ import msgpack
 import pytest
 import zmq
 
+import balancer
 from balancer.config.options import OPTIONS
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import DrainStarted
 from balancer.core.limits import Limits
 from balancer.server.transport import Transport
+from tests.manual import generate
 from tests.manual.pages import (
     LOOP_MARK,
     PAGES,
@@ -22,14 +24,17 @@ from tests.manual.pages import (
 )
 
 CONFIGURATION = page("balancer/docs/configuration.md")
+REGENERATE = "run python -m tests.manual.generate"
 HOW_IT_WORKS = page("balancer/README.md")
 
 
 def test_the_table_of_options_is_the_programs_own() -> None:
-    rows = re.findall(r"^\| `(\w+)` \| (.*?) \| (.*?) \|$", CONFIGURATION.text, re.M)
-    names = [option.name for option in OPTIONS if option.in_file]
-    table = [row for row in rows if row[0] in names]
-    assert table == [(o.name, o.shown_default, o.help) for o in OPTIONS if o.in_file]
+    assert CONFIGURATION.text == generate.configuration(), REGENERATE
+
+
+def test_the_api_reference_has_every_public_name() -> None:
+    listed = re.findall(r"^- \*\*`(\w+)", generate.API.text, re.M)
+    assert [name for name in balancer.__all__ if name not in listed] == []
 
 
 def test_the_limits_in_the_readme_are_the_defaults() -> None:

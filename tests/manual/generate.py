@@ -1,9 +1,10 @@
-"""Write the manual's API reference from the signatures and docstrings of the public names."""
+"""Write the parts of the manual that come from the code: the API reference and the options."""
 
 import argparse
 import ast
 import inspect
 import itertools
+import re
 import textwrap
 from collections.abc import Iterator
 from functools import cached_property
@@ -11,11 +12,13 @@ from typing import Any, Never, get_args, get_type_hints
 
 import balancer
 from balancer import errors
+from balancer.config.options import OPTIONS
 from balancer.executor.call_future import CallFuture
 from balancer.wire.reply import Reply, Try
 from tests.manual.pages import page
 
-PAGE = page("balancer/docs/api.md")
+API = page("balancer/docs/api.md")
+CONFIGURATION = page("balancer/docs/configuration.md")
 INTRODUCTION = """\
 # API reference
 
@@ -24,7 +27,7 @@ public are `balancer.errors` with the exceptions of a call, `balancer.client` wi
 `balancer.joblib_backend`, and `workers`, an older name for what handlers import. All other modules
 are internal. `help()` shows the types and the full text.
 
-`python -m tests.manual.api_reference` generates this page from the code.
+`python -m tests.manual.generate` generates this page from the code.
 """
 SECTIONS: dict[str, list[Any]] = {
     "Clients": [balancer.Client, balancer.AsyncClient, balancer.Cluster, Reply, Try],
@@ -47,8 +50,16 @@ SECTIONS: dict[str, list[Any]] = {
 }
 
 
-def reference() -> str:
-    """Return the text of the page."""
+def configuration() -> str:
+    """Return the page on configuration with the current table of options."""
+    rows = (f"| `{o.name}` | {o.shown_default} | {o.help} |\n" for o in OPTIONS if o.in_file)
+    before, head, rest = CONFIGURATION.text.partition("| option | default | |\n|---|---|---|\n")
+    assert head, "the table of options has another head"
+    return before + head + "".join(rows) + re.sub(r"\A(\|.*\n)*", "", rest)
+
+
+def api_reference() -> str:
+    """Return the page that lists the public names, from their signatures and docstrings."""
     lines = [INTRODUCTION]
     for title, things in SECTIONS.items():
         lines += [f"## {title}", ""]
@@ -133,4 +144,5 @@ def summary(docstring: str) -> str:
 
 if __name__ == "__main__":
     argparse.ArgumentParser(description=__doc__).parse_args()
-    PAGE.path.write_text(reference(), encoding="utf-8")
+    API.path.write_text(api_reference(), encoding="utf-8")
+    CONFIGURATION.path.write_text(configuration(), encoding="utf-8")
