@@ -1,4 +1,4 @@
-"""The launcher's event loop: file descriptors, timers and signals, each with a callback."""
+"""An event loop that starts faster than asyncio: file descriptors, timers and signals."""
 
 import heapq
 import selectors
@@ -30,8 +30,8 @@ class Loop:
     arrive there.
     """
 
-    def __init__(self) -> None:
-        self.selector = selectors.DefaultSelector()
+    def __init__(self, selector: selectors.BaseSelector | None = None) -> None:
+        self.selector = selector or selectors.DefaultSelector()
         self._timers: list[tuple[float, int, Timer]] = []
         self._numbers = count()
         self._signal_handlers: dict[int, Callable[[], None]] = {}

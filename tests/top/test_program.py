@@ -114,6 +114,27 @@ def test_a_terminal_that_stands_still_is_not_waited_for() -> None:
         assert terminal.process.wait(PATIENCE_S) == 128 + signal.SIGTERM
 
 
+def test_a_terminal_that_goes_on_gets_what_has_changed_meanwhile() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("\x13")  # Ctrl-S
+        for why in ("first change", "second change"):
+            cluster.set_worker("slow-3", state="down", why=why)
+            enough = len(cluster.asked_for("status")) + 3
+            wait_until(lambda enough=enough: len(cluster.asked_for("status")) >= enough)
+        terminal.press("\x11")  # Ctrl-Q
+        terminal.wait_for("second change")
+
+
+def test_the_escape_key_alone_cancels_a_question() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("x")
+        terminal.wait_for("kill slow-1?")
+        terminal.press("\x1b")
+        terminal.wait_for("cancelled")
+
+
 def test_our_own_error_leaves_the_terminal_as_before() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for("▸ slow-1")

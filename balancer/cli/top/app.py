@@ -1,21 +1,22 @@
-"""Run the main loop of ``top``: handle messages, keys and signals, and draw the screen."""
+"""Run ``top`` on an event loop: poll the cluster, handle keys and signals, and draw the screen."""
 
 import os
 import selectors
 import signal
 import sys
-import time
-from collections.abc import Callable
+from functools import partial
 from io import StringIO
+from time import monotonic
 
 from rich.console import Console, ConsoleDimensions
 
 from balancer.cli.top.layout import render
-from balancer.cli.top.model import EVENTS_MAX, Command, Model
-from balancer.cli.top.terminal import EXIT_SIGNALS, SignalPipe, Terminal, suspend
+from balancer.cli.top.model import EVENTS_MAX, Model
+from balancer.cli.top.terminal import Terminal
 from balancer.cli.top.terminal_input import KeyDecoder
 from balancer.control.channel import Channel, Message
 from balancer.control.queries import NotRunning, connect
+from balancer.process.event_loop import Alarm, Loop
 
 ESCAPE_S = 0.05
 """A terminal sends the rest of a key's escape sequence within this time."""
@@ -23,155 +24,61 @@ DRAW_EVERY_S = 0.05
 """Shortest time between two drawings, however many events arrive."""
 AGE_EVERY = 1.25
 """Longest time between two drawings, in polling intervals."""
-_HUNG_UP = 128 + signal.SIGHUP
 
 
 def run(name: str, interval_s: float) -> int:
     """Show the cluster until the user quits, and return the exit code."""
-    signals = SignalPipe()
+    # On macOS, kqueue and poll do not work with every terminal device.
+    loop = Loop(selectors.SelectSelector())
     terminal = Terminal(sys.stdin.fileno(), sys.stdout.fileno())
     try:
-        terminal.enter()
-        return App(name, interval_s, terminal, signals).run()
+        return App(Model(name, interval_s), terminal, loop).run()
     finally:
         terminal.leave()
-        signals.close()
+        loop.close()
 
 
 class App:
-    def __init__(
-        self, name: str, interval_s: float, terminal: Terminal, signals: SignalPipe
-    ) -> None:
-        self._terminal = terminal
-        self._signals = signals
-        # On macOS, kqueue and poll do not work with every terminal device.
-        self._selector = selectors.SelectSelector()
-        self._model = Model(name, interval_s)
-        self._connection = ClusterConnection(self._model, self._selector, time.monotonic)
+    """Passes the cluster's messages and the user's keys to the model, and draws the model."""
+
+    def __init__(self, model: Model, terminal: Terminal, loop: Loop) -> None:
+        self._model, self._terminal, self._loop = model, terminal, loop
+        self._channel: Channel | None = None
         self._keys = KeyDecoder()
         self._console = Console(
             file=StringIO(), force_terminal=True, legacy_windows=False, highlight=False
         )
+        self._escape_timer, self._draw_timer = Alarm(loop), Alarm(loop)
+        self._may_draw_at = 0.0
         self._exit_code: int | None = None
-        self._poll_at = self._draw_at = self._age_at = self._escape_at = 0.0
-        self._is_stale = True
-        """True if something has changed since the last drawing."""
 
     def run(self) -> int:
-        """Run until the user quits, a signal arrives or the terminal is gone.
-
-        Returns the exit code.
-        """
-        self._selector.register(self._terminal.input_fd, selectors.EVENT_READ, self._on_input)
-        self._selector.register(self._signals, selectors.EVENT_READ, self._on_signals)
+        """Run until the user quits, a signal arrives or the terminal is gone. Return the exit
+        code."""
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+            self._loop.on_signal(number, partial(self._exit_as_if_killed, number))
+        self._loop.on_signal(signal.SIGTSTP, self._suspend)
+        self._loop.on_signal(signal.SIGCONT, self._enter)
+        self._loop.on_signal(signal.SIGWINCH, self._on_resize)
+        self._loop.selector.register(self._terminal.input_fd, selectors.EVENT_READ, self._on_input)
+        self._enter()
+        self._poll()
         while self._exit_code is None:
-            self._run_due_tasks()
-            for key, _ in self._wait():
-                key.data()
-                self._is_stale = True
-        self._connection.close()
-        self._selector.close()
+            self._loop.turn()
+        if self._channel is not None:
+            self._channel.close()
         return self._exit_code
 
-    def _run_due_tasks(self) -> None:
-        now = time.monotonic()
-        if self._keys.is_unfinished and now >= self._escape_at:
-            self._press(self._keys.flush())
-        if now >= self._poll_at:
-            self._poll_at = now + self._model.interval_s
-            self._connection.request_status()
-        # The displayed ages grow even if nothing happens. While the cluster responds, its replies
-        # trigger a drawing before this deadline.
-        self._is_stale |= now >= self._age_at
-        if self._is_stale and now >= self._draw_at and not self._terminal.is_behind:
-            self._draw_at, self._is_stale = now + DRAW_EVERY_S, False
-            self._age_at = now + AGE_EVERY * self._model.interval_s
-            self._draw()
+    # --- the cluster ----------------------------------------------------------------------------
 
-    def _wait(self) -> list[tuple[selectors.SelectorKey, int]]:
-        """Wait for input, for a terminal that accepts more output, or for the next deadline."""
-        deadlines = [self._poll_at]
-        if self._keys.is_unfinished:
-            deadlines.append(self._escape_at)
-        if not self._terminal.is_behind:
-            deadlines.append(self._draw_at if self._is_stale else self._age_at)
-        timeout_s = max(0.0, min(deadlines) - time.monotonic())
-        if not self._terminal.is_behind:
-            return self._selector.select(timeout_s)
-        output_fd, flush = self._terminal.output_fd, self._terminal.flush
-        self._selector.register(output_fd, selectors.EVENT_WRITE, flush)
-        try:
-            return self._selector.select(timeout_s)
-        finally:
-            self._selector.unregister(output_fd)
-
-    def _on_input(self) -> None:
-        try:
-            data = os.read(self._terminal.input_fd, 4096)
-        except OSError:
-            data = b""
-        if not data:
-            self._exit_code = _HUNG_UP
-        self._escape_at = time.monotonic() + ESCAPE_S
-        self._press(self._keys.feed(data))
-
-    def _press(self, keys: list[str]) -> None:
-        for key in keys:
-            command = self._model.on_key(time.monotonic(), key)
-            if command is not None:
-                self._connection.send_command(command)
-        if self._model.has_quit:
-            self._exit_code = 0
-        self._draw_at = 0.0
-
-    def _on_signals(self) -> None:
-        for number in self._signals.read():
-            if number in EXIT_SIGNALS:
-                self._exit_code = 128 + number
-            elif number == signal.SIGTSTP:
-                self._terminal.leave()
-                suspend()
-                self._terminal.enter()
-            elif number == signal.SIGCONT:
-                self._terminal.enter()
-            elif number == signal.SIGWINCH:
-                self._terminal.redraw_all()
-        self._draw_at = 0.0
-
-    def _draw(self) -> None:
-        width, height = self._terminal.size()
-        self._console.size = ConsoleDimensions(width, height)
-        with self._console.capture() as capture:
-            self._console.print(render(self._model, width, height, time.monotonic()))
-        self._terminal.draw(capture.get().split("\n")[:height])
-
-
-class ClusterConnection:
-    """Passes all messages to the model. Never blocks, and never has two status requests open."""
-
-    def __init__(
-        self, model: Model, selector: selectors.BaseSelector, clock: Callable[[], float]
-    ) -> None:
-        self._model = model
-        self._selector = selector
-        self._clock = clock
-        self._channel: Channel | None = None
-
-    def request_status(self) -> None:
-        """Request the status. Connect first if there is no connection."""
+    def _poll(self) -> None:
+        """Request the status, unless the last request is still open. Connect first if needed."""
+        self._loop.after(self._model.interval_s, self._poll)
         if self._channel is None:
             self._connect()
         if self._channel is not None and not self._model.is_waiting:
-            self._model.on_status_requested(self._clock())
+            self._model.on_status_requested(monotonic())
             self._channel.send({"op": "status"})
-
-    def send_command(self, command: Command) -> None:
-        if self._channel is not None:
-            self._channel.send(command.message)
-
-    def close(self) -> None:
-        if self._channel is not None:
-            self._channel.close()
 
     def _connect(self) -> None:
         try:
@@ -179,17 +86,92 @@ class ClusterConnection:
         except NotRunning as error:
             if isinstance(error.__cause__, TimeoutError):
                 # The cluster exists but accepts no connections: its silence counts from now on.
-                self._model.on_status_requested(self._clock())
+                self._model.on_status_requested(monotonic())
             else:
-                self._model.on_disconnected(self._clock())
+                self._model.on_disconnected(monotonic())
             return
-        self._channel = Channel(connection, self._selector, self._on_message, self._on_close)
+        self._channel = Channel(connection, self._loop.selector, self._on_message, self._on_close)
         self._model.on_connected()
         self._channel.send({"op": "events", "last": EVENTS_MAX, "follow": True})
 
     def _on_message(self, message: Message) -> None:
-        self._model.on_message(self._clock(), message)
+        self._model.on_message(monotonic(), message)
+        self._draw_soon()
 
     def _on_close(self) -> None:
         self._channel = None
-        self._model.on_disconnected(self._clock())
+        self._model.on_disconnected(monotonic())
+        self._draw_soon()
+
+    # --- keys and signals -----------------------------------------------------------------------
+
+    def _on_input(self) -> None:
+        try:
+            data = os.read(self._terminal.input_fd, 4096)
+        except OSError:
+            data = b""
+        if not data:
+            self._exit_as_if_killed(signal.SIGHUP)
+        self._press(self._keys.feed(data))
+        self._escape_timer.cancel()
+        if self._keys.is_unfinished:
+            self._escape_timer.set(ESCAPE_S, lambda: self._press(self._keys.flush()))
+
+    def _press(self, keys: list[str]) -> None:
+        for key in keys:
+            command = self._model.on_key(monotonic(), key)
+            if command is not None and self._channel is not None:
+                self._channel.send(command.message)
+        if self._model.has_quit:
+            self._exit_code = 0
+        self._draw_soon(at_once=True)
+
+    def _exit_as_if_killed(self, signal_number: int) -> None:
+        self._exit_code = 128 + signal_number
+
+    def _suspend(self) -> None:
+        """Stop this process as Ctrl-Z does by default. Without a shell that could continue it, the
+        kernel does not stop it."""
+        self._terminal.leave()
+        handler = signal.signal(signal.SIGTSTP, signal.SIG_DFL)
+        os.kill(os.getpid(), signal.SIGTSTP)
+        signal.signal(signal.SIGTSTP, handler)
+        self._enter()
+
+    def _enter(self) -> None:
+        self._terminal.enter()
+        self._draw_soon(at_once=True)
+
+    def _on_resize(self) -> None:
+        self._terminal.redraw_all()
+        self._draw_soon(at_once=True)
+
+    # --- drawing --------------------------------------------------------------------------------
+
+    def _draw_soon(self, *, at_once: bool = False) -> None:
+        """Draw in this turn of the loop, or as soon as DRAW_EVERY_S allows."""
+        if at_once:
+            self._may_draw_at = 0.0
+        self._draw_timer.set(max(0.0, self._may_draw_at - monotonic()), self._draw)
+
+    def _draw(self) -> None:
+        """Draw the model. If the terminal has not taken all output, draw again once it has."""
+        terminal, selector, now = self._terminal, self._loop.selector, monotonic()
+        if self._exit_code is None and not terminal.is_behind:
+            self._may_draw_at = now + DRAW_EVERY_S
+            # The displayed ages grow even if nothing happens. While the cluster responds, its
+            # replies cause a drawing before this one.
+            self._draw_timer.set(AGE_EVERY * self._model.interval_s, self._draw)
+            width, height = terminal.size()
+            self._console.size = ConsoleDimensions(width, height)
+            with self._console.capture() as capture:
+                self._console.print(render(self._model, width, height, now))
+            terminal.draw(capture.get().split("\n")[:height])
+        if terminal.is_behind and terminal.output_fd not in selector.get_map():
+            selector.register(terminal.output_fd, selectors.EVENT_WRITE, self._on_writable)
+
+    def _on_writable(self) -> None:
+        self._terminal.flush()
+        if not self._terminal.is_behind:
+            self._loop.selector.unregister(self._terminal.output_fd)
+            self._draw_soon()

@@ -1,20 +1,15 @@
-"""Control the terminal: read keys immediately, draw without blocking, and receive signals."""
+"""Control the terminal: switch it to single keys and a full screen, and draw without blocking."""
 
 import contextlib
 import os
 import select
-import signal
 import termios
 import time
-from types import FrameType
 
 _ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l\x1b[?2004h\x1b[H\x1b[2J"
 """Alternate screen, no cursor, no line wrapping, bracketed paste, clear."""
 _LEAVE = "\x1b[?2004l\x1b[?7h\x1b[?25h\x1b[0m\x1b[?1049l"
 LEAVE_TIMEOUT_S = 1.0
-
-EXIT_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
-_CAUGHT = (*EXIT_SIGNALS, signal.SIGWINCH, signal.SIGTSTP, signal.SIGCONT)
 
 
 class Terminal:
@@ -120,47 +115,3 @@ def _reopened(terminal_fd: int) -> int:
 
 def _is_writable(fd: int, give_up_at: float) -> bool:
     return bool(select.select([], [fd], [], max(0.0, give_up_at - time.monotonic()))[1])
-
-
-class SignalPipe:
-    """Turns signals into bytes on a pipe, so that a selector can wait for them.
-
-    Until ``close``, the caught signals have no other effect.
-    """
-
-    def __init__(self) -> None:
-        self._read_end, self._write_end = os.pipe()
-        os.set_blocking(self._read_end, False)
-        os.set_blocking(self._write_end, False)
-        self._wakeup_before = signal.set_wakeup_fd(self._write_end, warn_on_full_buffer=False)
-        self._handlers_before = {number: signal.signal(number, _ignore) for number in _CAUGHT}
-
-    def fileno(self) -> int:
-        return self._read_end
-
-    def read(self) -> list[int]:
-        """Return the numbers of the signals received since the last call."""
-        with contextlib.suppress(BlockingIOError):
-            return list(os.read(self._read_end, 1024))
-        return []
-
-    def close(self) -> None:
-        for number, handler in self._handlers_before.items():
-            signal.signal(number, handler)
-        signal.set_wakeup_fd(self._wakeup_before)
-        os.close(self._read_end)
-        os.close(self._write_end)
-
-
-def suspend() -> None:
-    """Stop this process as Ctrl-Z does by default, and return when it is continued.
-
-    Returns immediately if there is no shell that could continue it.
-    """
-    signal.signal(signal.SIGTSTP, signal.SIG_DFL)
-    os.kill(os.getpid(), signal.SIGTSTP)
-    signal.signal(signal.SIGTSTP, _ignore)
-
-
-def _ignore(_number: int, _frame: FrameType | None) -> None:
-    """Do nothing. With SIG_IGN instead, the number would not be written to the pipe."""
