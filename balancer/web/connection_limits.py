@@ -1,6 +1,7 @@
 """Run a web server with limits for each connection.
 
 The limits keep clients that open many connections, send slowly or read slowly from blocking others.
+They use parts of uvicorn that are not public, so pyproject.toml bounds its version.
 """
 
 import asyncio
@@ -18,7 +19,6 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResp
 
 from balancer.web.access import Access
 from balancer.web.guards import HEAD_BYTES_MAX
-from balancer.web.joined_writes import JoinedWrites
 from balancer.web.tls_acceptor import TlsAcceptor
 
 IDLE_BEFORE_EVICTION_S = 0.5
@@ -95,6 +95,9 @@ class LimitedProtocol(HttpToolsProtocol):
         self._idle_since: float | None = self.loop.time()
         self._socket: socket.socket = transport.get_extra_info("socket")
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+        # uvicorn writes head and body separately, and asyncio sets this option only on Linux.
+        with contextlib.suppress(OSError):  # macOS refuses it after a reset
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if len(self.connections) > self.connections_max:
             self._close_one_connection()
         self._start_request_timer()
@@ -123,7 +126,6 @@ class LimitedProtocol(HttpToolsProtocol):
         super().on_headers_complete()
         self.headers = []  # or the fields after a body in chunks would be added to its head
         self._head_bytes = None
-        self.cycle.transport = JoinedWrites(self.transport, self.loop)
         self._unanswered.append(self.cycle)
 
     def on_message_complete(self) -> None:
