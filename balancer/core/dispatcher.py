@@ -1,4 +1,4 @@
-"""The way into and out of the core: ``step(event, now)`` and ``expire(now)`` return actions.
+"""The entry point of the core: ``step(event, now)`` and ``expire(now)`` return actions.
 
 Nothing else changes the core's state. Requests are handled in ``scheduler``, ``attempts``,
 ``failover`` and ``requests``, workers in ``workers`` and ``timeouts``.
@@ -98,7 +98,8 @@ class Dispatcher:
         self._handlers = self._choose_handlers()
 
     def _choose_handlers(self) -> dict[type[Event], Handler]:
-        """Return what handles each event. If no pool overflows, no event costs more for that."""
+        """Return the method for each type of event. It checks for overflow only if a pool has
+        one."""
         if not self.pools.have_overflow:
             return self._usual_handlers
         return {
@@ -150,9 +151,8 @@ class Dispatcher:
 
     @property
     def has_no_idle_worker(self) -> bool:
-        """Return True if a request that arrives now must wait, because no worker is idle. While the
-        balancer drains, the result is False: the request is refused at once. So it is while clients
-        may ask for the next piece of a stream."""
+        """Return True if a new request could only be queued, so reading it can be put off. Return
+        False during a drain or an open stream, because such messages need no idle worker."""
         for pool in self.pools.order:
             if pool.idle:
                 return False

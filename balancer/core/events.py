@@ -116,7 +116,7 @@ END_STATUS = 204
 
 @record
 class WorkerReply:
-    """A worker's reply. The core reads only ``outcome`` and passes on the rest."""
+    """A worker's reply to one request. The core reads only ``outcome`` and passes on the rest."""
 
     outcome: Outcome
     status: int = 200
@@ -182,15 +182,15 @@ class RequestUnreadable:
 
 @record
 class OnceIdsRestored:
-    """Requests marked ``once`` with these ids may have run under an earlier balancer process. This
-    event must come before the first request, with the oldest id first."""
+    """The ids of ``once`` requests that may have run under an earlier balancer process, oldest
+    first. This event must come before the first request."""
 
     ids: tuple[bytes | str, ...]
 
 
 @record
 class RequestCancelled:
-    """The request's client does not need it any more, and asks to stop the work on it."""
+    """A client has cancelled its request, and asks to stop the work on it."""
 
     request: RequestId
 
@@ -237,7 +237,7 @@ class SlotAdded:
 
 @record
 class SlotRemoved:
-    """The slot gets no new worker. If its worker still held requests, they have failed."""
+    """A slot was removed from its pool at once. The attempts of its worker have failed."""
 
     slot: str
 
@@ -251,7 +251,7 @@ class SlotRetired:
 
 @record
 class Reconfigured:
-    """Use these limits from now on, and ask the pools in this order."""
+    """The configuration was reloaded: these are the new limits, and the pools in their order."""
 
     limits: Limits
     pools: tuple[str, ...]
@@ -284,8 +284,8 @@ class WorkerReady:
 
 @record
 class WorkerLost:
-    """The worker is dead. The link, the heartbeat and the launcher all report it with this
-    event."""
+    """A worker has died or cannot be reached, as its link, its heartbeat or the launcher
+    reports."""
 
     worker: WorkerId
     cause: str = ""
@@ -324,7 +324,8 @@ class BatchReplied:
 
 @record
 class DrainStarted:
-    """Accept no new requests, and refuse those that are still open after ``timeout_s``."""
+    """The cluster begins to stop. It takes no new requests, and refuses those that are still open
+    after ``timeout_s``."""
 
     timeout_s: float
 
@@ -344,42 +345,44 @@ class QueueTimedOut:
 
 @record
 class RetryDue:
-    """A request that its handler could not answer may be tried again."""
+    """Timer: the delay is over after which a handler asked to get the request again."""
 
     request: RequestId
 
 
 @record
 class GraceEnded:
-    """No worker came back in time for this request."""
+    """Timer: the request has waited ``revive_grace`` for a dead worker to come back."""
 
     request: RequestId
 
 
 @record
 class DeferralEnded:
-    """The suspect request has let others go first for long enough."""
+    """Timer: a request that is suspected of killing workers need not let others go first any
+    more."""
 
     request: RequestId
 
 
 @record
 class StickyWaitEnded:
-    """The request has waited long enough for the worker that its key prefers."""
+    """Timer: the request has waited ``sticky_wait`` for the worker that its key prefers."""
 
     request: RequestId
 
 
 @record
 class TryTimedOut:
-    """The timer of the worker's attempt is due. The worker may have a later attempt by now."""
+    """Timer: check whether the worker's attempt has timed out. It may have a later attempt by
+    now."""
 
     worker: WorkerId
 
 
 @record
 class HangConfirmed:
-    """The worker has not replied for so long after its timeout that it must be killed."""
+    """Timer: a worker whose attempt has timed out has still not replied, and may be killed."""
 
     worker: WorkerId
 
@@ -392,21 +395,21 @@ class EjectionEnded:
 
 @record
 class BatchWaitEnded:
-    """The first request that waits in this pool to share a batch has waited long enough."""
+    """Timer: the oldest request of this pool has waited ``batch_wait`` for a batch to fill."""
 
     pool: str
 
 
 @record
 class HedgeDue:
-    """A request of this pool may have been with its worker for so long that it is to be hedged."""
+    """Timer: check whether a request of this pool is slow enough to go to a second worker."""
 
     pool: str
 
 
 @record
 class StreamIdle:
-    """The client has not asked for the next piece of its stream for too long."""
+    """Timer: the client has not asked for the next piece of its stream within ``stream_idle``."""
 
     client: ClientId
     stream: StreamId
@@ -500,15 +503,15 @@ class Hedge:
 
 @record
 class Continue:
-    """Ask the worker of a stream for its next piece. Report a loss as for ``Forward``."""
+    """Ask the worker of a stream for its next piece. If that is impossible, report WorkerLost."""
 
     forward: Forward
 
 
 @record
 class CloseStream:
-    """Have the worker end its stream. It then replies with END_STATUS. Report a loss as for
-    ``Forward``."""
+    """Have the worker end its stream and reply with END_STATUS. If that is impossible, report
+    WorkerLost."""
 
     worker: WorkerId
 
@@ -583,7 +586,8 @@ class Replace:
 
 @record
 class Spoilt:
-    """Recycle the worker if it is ours. Its handler keeps failing where others succeed."""
+    """Replace a worker whose handler keeps failing where others succeed, if our launcher started
+    it."""
 
     worker: WorkerId
     errors: int
@@ -593,15 +597,16 @@ class Spoilt:
 
 @record
 class Released:
-    """Stop the worker if it is ours. It was retired and is idle, and the core has forgotten it."""
+    """Close the link to a retired worker that is now idle, and stop it if our launcher started
+    it."""
 
     worker: WorkerId
 
 
 @record
 class Ejected:
-    """For observers: the worker failed several attempts in a row, and gets no requests for this
-    time. Nothing is to be done."""
+    """A notice for logs and metrics: the worker gets no requests for a time, after failures in a
+    row."""
 
     worker: WorkerId
     duration_s: float
@@ -611,7 +616,7 @@ class Ejected:
 
 @record
 class Readmitted:
-    """For observers: the ejection of a worker is over. Nothing is to be done."""
+    """A notice for logs and metrics: an ejected worker gets requests again."""
 
     worker: WorkerId
     after_errors: bool = False
@@ -619,7 +624,7 @@ class Readmitted:
 
 @record
 class TryFailed:
-    """For observers: an attempt ended without an answer. Nothing is to be done."""
+    """A notice for logs and metrics: an attempt ended without an answer."""
 
     worker: WorkerId
     request: RequestId
@@ -635,7 +640,7 @@ class TryFailed:
 
 @record
 class ReplyDropped:
-    """For observers: a reply came too late to be used. Nothing is to be done."""
+    """A notice for logs and metrics: a reply came too late to be used."""
 
     worker: WorkerId
     request: RequestId

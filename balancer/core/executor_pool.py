@@ -33,7 +33,7 @@ class State(Enum):
 
 
 class Call:
-    """A call without an outcome. The pool does not look into its future, job and message."""
+    """A submitted call that has not finished. The pool only stores its future, job and message."""
 
     def __init__(self, timeout_s: float, future: Any, job: Any) -> None:
         self.timeout_s, self.future, self.job = timeout_s, future, job
@@ -46,7 +46,7 @@ class Call:
 
 
 class Worker:
-    """One process. Its replacement gets the same slot."""
+    """The state of one worker process of an Executor. Its replacement gets the same slot."""
 
     def __init__(self, slot: int, calls_left: float) -> None:
         self.slot, self.state = slot, State.STARTING
@@ -62,7 +62,8 @@ class Worker:
         """It is ended because its first call is overdue."""
 
     def begin_first(self) -> Call | None:
-        """Let its first call count as running. Return that call, unless it has done so before."""
+        """Mark the worker's oldest call as running and return it. Return None if it runs
+        already."""
         if not self.calls or self.calls[0].is_running:
             return None
         self.calls[0].is_running = True
@@ -70,7 +71,7 @@ class Worker:
 
     @property
     def overdue_at(self) -> float:
-        """When its first call must be stopped."""
+        """Return when the worker's running call exceeds its timeout."""
         if not self.calls or self.is_stopped:
             return inf
         return self.since + (0.0 if self.calls[0].is_killed else self.calls[0].timeout_s)
@@ -80,7 +81,8 @@ class ExecutorPool:
     """The workers and the waiting calls of one Executor."""
 
     def __init__(self, workers_max: int, calls_max: float, retries: int, idle_s: float) -> None:
-        """A worker ends after ``calls_max`` calls, and after ``idle_s`` without a call."""
+        """Create an empty pool. A worker ends after ``calls_max`` calls, or after ``idle_s``
+        without one."""
         self.workers: list[Worker] = []
         self.waiting: deque[Call] = deque()
         """Calls that no worker holds. Any thread may append to it."""
@@ -112,7 +114,8 @@ class ExecutorPool:
         self._has_served, self._failed_starts, self._start_at = True, 0, 0.0
 
     def on_failed_start(self, worker: Worker, now: float, may_be_chance: bool) -> None:
-        """Remove a worker that never became ready. ``may_be_chance``: another process killed it."""
+        """Remove a worker that never became ready. Pass ``may_be_chance`` if another process killed
+        it."""
         self.workers.remove(worker)
         backoff_s = BACKOFF_FIRST_S * 2 ** min(self._failed_starts, 10)
         self._start_at = now + min(backoff_s, BACKOFF_MAX_S)
@@ -132,7 +135,8 @@ class ExecutorPool:
         return int(min(share, self._window - held, worker.calls_left - held))
 
     def on_sent(self, worker: Worker, calls: list[Call], now: float, is_large: bool) -> None:
-        """Record that the worker holds these calls, too. Few large calls are held at a time."""
+        """Record that these calls were sent to the worker. Large calls limit how many more it
+        gets."""
         if not worker.calls:
             worker.since = now
         worker.calls += calls
@@ -143,7 +147,7 @@ class ExecutorPool:
             self._window = WINDOW_MIN
 
     def on_outcomes(self, worker: Worker, count: int, now: float) -> list[Call]:
-        """Return the calls that the next outcomes of the worker belong to."""
+        """Remove and return the worker's oldest calls, because their results have arrived."""
         if now - worker.since < SHORT_S * count:
             self._window = min(self._window + count, WINDOW_MAX)
         worker.since, worker.is_behind = now, False
@@ -151,7 +155,7 @@ class ExecutorPool:
         return [worker.calls.popleft() for _ in range(count)]
 
     def on_withdrawn(self, worker: Worker, count: int) -> None:
-        """Let the last calls of the worker wait again. It has not begun them."""
+        """Move calls that the worker has not begun back to the waiting calls."""
         worker.is_behind, worker.sent_at = bool(worker.calls), inf
         if count:
             self._window = WINDOW_MIN
@@ -168,20 +172,22 @@ class ExecutorPool:
         return worker.sent_at + (SHORT_S if is_urgent else PREFETCH_S)
 
     def retire_at(self, worker: Worker) -> float:
-        """Return when the worker should end, because it is used up or not needed."""
+        """Return when the worker should end, because it has reached its limit of calls or is
+        idle."""
         if worker.state is not State.SERVING or worker.calls:
             return inf
         return worker.since + (self._idle_s if worker.calls_left else 0.0)
 
     def next_deadline(self, open_calls: int) -> float:
-        """Return when something is due even if no worker reports anything."""
+        """Return when the next timeout or other timer of the pool is due."""
         at = self._start_at if self.needs_worker(open_calls) else inf
         for one in self.workers:
             at = min(at, one.kill_at, one.overdue_at, self.withdraw_at(one), self.retire_at(one))
         return at
 
     def on_pause(self, paused_s: float) -> None:
-        """Record that the program did not run, as after Ctrl-Z. No call is charged for this."""
+        """Record that the program was stopped, as by Ctrl-Z. That time counts for no call's
+        timeout."""
         for worker in self.workers:
             worker.since += paused_s
             worker.kill_at += paused_s
@@ -198,7 +204,8 @@ class ExecutorPool:
         self.on_ending(worker, now, STACK_DUMP_S)
 
     def on_exit(self, worker: Worker, now: float) -> Call | None:
-        """Remove a worker whose calls were withdrawn. Return the call that has failed for good."""
+        """Remove a worker that has exited. Return its running call if that may not be tried
+        again."""
         self.workers.remove(worker)
         if not worker.calls:
             return None

@@ -1,4 +1,5 @@
-"""Immutable records for what passes through the core, cheap enough to be made by the thousand."""
+"""The decorator ``record``: a dataclass for events and actions that is cheap to define and
+create."""
 
 from dataclasses import dataclass, fields
 from typing import Any, TypeVar, dataclass_transform

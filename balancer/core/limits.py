@@ -1,11 +1,11 @@
-"""The numbers that the core decides by. What happens when one is reached is defined."""
+"""The configurable limits of the balancer: timeouts, queue sizes, retries and batches."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """Durations end in ``_s``, sizes in ``_bytes``. The defaults are those of the command line."""
+    """The limits that the core decides by, with the defaults of the command line."""
 
     deadline_s: float = 30.0
     """Total time of a request from arrival to answer, unless the client asks for another."""
@@ -68,12 +68,13 @@ class Limits:
 
     @property
     def reclaim_after_s(self) -> float:
-        """Return how long a worker may be busy or starting before its slot is needed."""
+        """Return how long a worker may be busy or silent before another process takes its slot."""
         return self.try_timeout_s + self.hang_kill_after_s
 
     @property
     def grace_s(self) -> float:
-        """Return how long to wait for a worker that may or may not come back."""
+        """Return how long a request waits for a worker whose restart the balancer cannot
+        observe."""
         return UNSEEN_GRACE_S if self.revive_grace_s is None else self.revive_grace_s
 
 

@@ -1,4 +1,4 @@
-"""How a pool takes part in the choice of a worker."""
+"""The settings of a pool that decide where requests go: routes, weight, policy and overflow."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -37,7 +37,8 @@ class Deadlines:
     deadlines of requests."""
 
     def __init__(self, open_requests: Container[RequestId]) -> None:
-        """Skip the deadlines of requests that are not in ``open_requests`` when they are due."""
+        """Create an empty heap. A deadline fires only if its request is still in
+        ``open_requests``."""
         # Tuples are compared in C, and no two have the same number, so alarms are never compared.
         self._heap: list[tuple[float, int, Alarm]] = []
         self._order = 0
@@ -65,7 +66,8 @@ class Deadlines:
         return alarm
 
     def cancel(self, alarm: Alarm | None) -> None:
-        """Cancel the alarm. None, or an alarm that has fired or was cancelled, is accepted."""
+        """Cancel the alarm. Do nothing for None, or for an alarm that has fired or was
+        cancelled."""
         if alarm is None or alarm.event is None:
             return
         alarm.event = None
@@ -91,7 +93,7 @@ class Deadlines:
         return alarms[0][0] if alarms else None
 
     def first_of_requests(self) -> float:
-        """Return an instant before which no open request has its deadline."""
+        """Return a lower bound for the earliest deadline of all open requests."""
         return self._requests[0][0] if self._requests else inf
 
     def _tidy(self) -> None:

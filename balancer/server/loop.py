@@ -52,7 +52,7 @@ _LINK_EVENTS = {WorkerConnected, WorkerReady, WorkerLost}
 
 
 class LauncherGone(Exception):
-    """The launcher has closed its end of the channel, so this process has no purpose any more."""
+    """Raised when the launcher has closed its channel. The balancer then exits."""
 
 
 class Server:
@@ -141,7 +141,8 @@ class Server:
             self._after_link_event(event)
 
     def _after_link_event(self, event: Event) -> None:
-        """Do what depends on the core's new state after an event of a worker link."""
+        """Update the links and the launcher after the core has handled an event of a worker's
+        link."""
         if isinstance(event, WorkerReady):
             self._on_worker_ready(event)
         elif isinstance(event, WorkerConnected):

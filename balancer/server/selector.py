@@ -10,9 +10,9 @@ from typing import Any
 
 
 class PrioritySelector(selectors.BaseSelector):
-    """Register all descriptors in one selector, with a callback as the key's data. High-priority
-    descriptors are also in a second selector. Waiting only for those therefore needs no system call
-    to remove the others."""
+    """A selector whose descriptors have a high or a low priority, and a callback as their data.
+    Those of high priority are also in a second selector, so waiting only for them needs no extra
+    system call."""
 
     def __init__(self) -> None:
         self._all = selectors.DefaultSelector()

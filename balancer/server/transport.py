@@ -57,8 +57,8 @@ reply."""
 
 
 class Transport:
-    """All sockets, used by one thread. Others may register in ``selector``, with a callback as the
-    key's data."""
+    """Owns all sockets of the balancer. Others may register a descriptor in ``selector``, with a
+    callback as its data. Not thread-safe."""
 
     def __init__(
         self,
@@ -134,8 +134,8 @@ class Transport:
             yield from self._take_emitted()
 
     def _settle(self) -> Iterator[Event]:
-        """Return what arrived during a pause of the balancer, until nothing more arrives or the
-        time is up."""
+        """Yield the events that piled up while the balancer was paused, until none is left or time
+        is up."""
         end = time.monotonic() + SETTLE_MAX_S
         while (now := time.monotonic()) < end:
             self.frontend.flush()
@@ -172,7 +172,8 @@ class Transport:
         return True
 
     def _read(self, *, requests_first: bool = False) -> Iterator[Event]:
-        """Return worker replies before client requests, because replies free workers.
+        """Read the ready sockets and yield their events. Replies come first, because they free
+        workers.
 
         With ``requests_first`` the order is reversed: requests were left unread for a while, and
         one of them may have a higher priority than the request the worker would get next. The first

@@ -1,4 +1,4 @@
-"""A task, and its fixed binary header for our own workers on this machine.
+"""``Task``, a request as a worker gets it, and its binary header for local workers.
 
 For a single task, ``struct`` unpacks this header together with the head of its message, in a
 quarter of the time that msgpack and a check of each field take. For a task in a batch it makes no

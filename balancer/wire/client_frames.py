@@ -32,7 +32,7 @@ class FrameTooLarge(WireError):
 
 
 def count_frames(sizes: Sequence[int]) -> int:
-    """Return how many of the frames with these sizes are the envelope, or 0 if none is empty.
+    """Return the length of a message's envelope, given the sizes of its frames; 0 if it has none.
 
     A proxy with a REQ socket puts an envelope of its own before that of its client. So the last
     empty frame counts that has a routing id before it and a body behind it.

@@ -97,7 +97,7 @@ _HEADER_KEYS = {"v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "pr
 
 
 def _is_surely_header(frame: Blob) -> bool:
-    """Return False if the frame may be a part of the payload, which must not be dropped."""
+    """Return True if the frame is certainly a header, and not a part of the payload."""
     try:
         return decode_map(frame).keys() <= _HEADER_KEYS
     except WireError:
@@ -105,7 +105,7 @@ def _is_surely_header(frame: Blob) -> bool:
 
 
 def _find_too_large(body: Sequence[Any]) -> Unreadable | None:
-    """Return None if the whole body was kept, else an error, with the request's id if it is
+    """Return the error for a message with an oversized frame, or None. It has the id if that is
     readable."""
     if not any(frame is TOO_LARGE for frame in body):
         return None
@@ -121,7 +121,8 @@ NO_HEADER = Header()
 
 
 class _LatestHeader:
-    """The last valid header. Many clients send the same one again and again."""
+    """A cache of the last decoded header, because many clients send the same one again and
+    again."""
 
     def __init__(self) -> None:
         self.frame: object = None

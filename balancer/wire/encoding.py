@@ -57,7 +57,7 @@ def _can_read(payload: Blob | memoryview) -> bool:
 
 
 def _decode_array_keys(payload: Blob | memoryview) -> Any:
-    """Decode more slowly, with a function call for each map."""
+    """Decode a payload whose maps have arrays as keys. This is slower than the usual way."""
     try:
         return unpack(payload, strict_map_key=False, object_pairs_hook=_to_map)
     except WireError:
@@ -122,8 +122,8 @@ def _bad_text_as_bytes(value: Any) -> Any:
 
 
 def decode_result(payload: memoryview) -> Any:
-    """Do what ``decode_payload`` does, but return strings that are not UTF-8 as bytes. Older
-    msgpack libraries pack bytes as strings, and the work for a result is already done."""
+    """Decode a worker's result like ``decode_payload``, but return strings that are not UTF-8 as
+    bytes. Older msgpack libraries pack bytes as strings."""
     try:
         return decode_payload(payload)
     except WireError as error:
@@ -141,8 +141,8 @@ def unpacker_of(packed: bytes | memoryview) -> Any:
 
 
 def decode_map_except(name: str, frame: bytes) -> dict[Any, Any]:
-    """Return the map in a frame. One field stays packed, as a memoryview. Raise WireError if the
-    rest is invalid."""
+    """Decode the map in a frame, but leave one field packed, as a memoryview. Raise WireError if
+    the rest is invalid."""
     unpacker = unpacker_of(frame)
     fields: dict[Any, Any] = {}
     try:

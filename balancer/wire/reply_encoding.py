@@ -71,12 +71,13 @@ def encode_answer(
 
 @lru_cache(maxsize=8192)
 def _around_body(worker: str, attempts: int, sticky: Sticky | None) -> tuple[bytes, bytes]:
-    """Return the part that is the same in all plain replies of a worker. It is packed once."""
+    """Return the cached bytes before and after the body in a successful reply of this worker."""
     return _split({"status": 200, "worker": worker, "attempts": attempts} | _sticky(sticky))
 
 
 def _split(fields: Mapping[str, Any]) -> tuple[bytes, bytes]:
-    """Return what precedes and follows a body that is inserted as the first pair."""
+    """Pack the fields as a map with one more pair, ``body``. Return the bytes before and after its
+    value."""
     packed = msgpack.packb(fields)
     # The first byte of a map with up to 15 pairs contains their number. Count one pair more.
     return bytes((packed[0] + 1,)) + _BODY_KEY, packed[1:]
@@ -122,7 +123,8 @@ def encode_unread(
 
 
 def shorten(answer: bytes) -> bytes:
-    """Return the error that replaces this reply if it cannot be kept."""
+    """Return the 507 error that replaces this encoded reply, because its client reads too
+    slowly."""
     unpacker = msgpack.Unpacker(max_buffer_size=len(answer), strict_map_key=False)
     unpacker.feed(answer)
     fields: dict[str, Any] = {}

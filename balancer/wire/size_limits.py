@@ -14,7 +14,7 @@ become too long."""
 
 
 def frame_bytes_max(max_body_bytes: int) -> int:
-    """Return the hard limit. A client that sends a larger frame is disconnected without a reply."""
+    """Return the size of the largest frame that a client may send without being disconnected."""
     return max(2 * max_body_bytes, FRAME_BYTES_MAX_LEAST)
 
 
@@ -24,6 +24,5 @@ def batch_header_bytes_max(count: int) -> int:
 
 
 def worker_frame_bytes_max(max_body_bytes: int) -> int:
-    """Return the hard limit between balancer and worker, where the header of a batch must fit,
-    too."""
+    """Return the size of the largest frame between balancer and worker. A batch header must fit."""
     return max(2 * max_body_bytes, batch_header_bytes_max(BATCH_MAX))

@@ -51,7 +51,7 @@ def frame_of(message: bytes) -> bytes | None:
 
 
 class Assembler:
-    """Assembles messages from the pieces in which they arrive. Almost always there is only one."""
+    """Assembles the messages of a byte stream from partial reads."""
 
     __slots__ = ("_frame_bytes_max", "_lengths", "_missing_bytes", "_pieces")
 

@@ -5,4 +5,5 @@ This module is not compiled, because mypyc cannot compile a class that inherits 
 
 
 class StreamedPayload(bytes):
-    """Differs from other payloads only by its type, so that other requests need no field for it."""
+    """A payload whose type marks it as the start of a stream, so other requests need no such
+    field."""

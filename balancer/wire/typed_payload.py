@@ -42,8 +42,8 @@ def split(payload: Blob) -> tuple[bytes | None, Blob]:
 
 
 def decode_task_header(header: Blob, bytes_max: int) -> dict[str, Any]:
-    """Return the map in a header, or raise WireError. One that begins with types may be above the
-    limit, because they were part of a payload."""
+    """Decode the header of a task, or raise WireError. It may exceed the size limit if it begins
+    with the types of a typed payload."""
     if len(header) > bytes_max and view_of(header)[1 : 1 + len(TYPES_KEY)] == TYPES_KEY:
         bytes_max = len(header)
     return decode_map(header, bytes_max)

@@ -9,7 +9,7 @@ NAME_CHARS_MAX = 30
 
 
 def at_place(steps: Sequence[Any], problem: str) -> str:
-    """Return the problem after the place that these keys and indexes lead to."""
+    """Return the text of a problem, preceded by the path that these keys and indexes form."""
     names = [_name(step) for step in steps]
     if len(names) > STEPS_MAX:
         names = [*names[: STEPS_MAX // 2], "…", *names[-STEPS_MAX // 2 :]]

@@ -229,8 +229,8 @@ def _task(
     declined: Any = 0,
     keeps_empty: bool = False,
 ) -> Task:
-    """Check and create a task. Checking all fields here is cheap; one call for each field would
-    cost more than the unpacking."""
+    """Create a Task from decoded header fields. All are checked inline, because a call for each
+    would cost more than the unpacking."""
     if type(id) is not str:
         raise WireError("id must be of type str")
     if type(attempt) is not int:  # not isinstance: True is an int
@@ -309,8 +309,7 @@ def encode_batch_reply(replies: Sequence[list[bytes]], took_s: float = 0.0) -> l
 
 
 def _shortened(entry: dict[str, Any]) -> dict[str, Any]:
-    """Return the entry with its error text cut to the share that each entry has if all texts are
-    long."""
+    """Return an entry of a batch reply with its error text cut, so that the whole header fits."""
     if "error" not in entry:
         return entry
     room_bytes = BATCH_ENTRY_BYTES_MAX - len(msgpack.packb(entry | {"error": ""})) - _STR_BYTES

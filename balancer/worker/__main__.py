@@ -64,7 +64,7 @@ class Launcher:
             self.report("worn", f"worn: {why}", why=why, **fields)
 
     def report_spoilt(self, why: str) -> None:
-        """Say that this process ends now, and needs a replacement."""
+        """Report that this process ends now at its handler's request, and needs a replacement."""
         # A supervisor and an engine log only the output of the worker.
         with contextlib.suppress(Exception):  # user code may have closed stderr
             print(f"the worker ends: {why}", file=sys.stderr, flush=True)
@@ -72,7 +72,8 @@ class Launcher:
             self.request_recycling(why, ends="now")
 
     def report_sigterm(self) -> None:
-        """Ask for another worker, if this one alone got the signal."""
+        """Report a SIGTERM to the launcher, which replaces this worker unless the whole cluster
+        stops."""
         self.request_recycling("it got SIGTERM", signal="SIGTERM")
 
 
@@ -126,7 +127,7 @@ def _become_supervisor(options: argparse.Namespace) -> None:
 
 
 def _freeze_what_is_loaded() -> None:
-    """Have the collector never look again at modules and models: they stay to the end."""
+    """Exclude all objects that exist now, such as modules and models, from garbage collection."""
     gc.collect()  # What is garbage by now would else stay, too.
     gc.freeze()
 
@@ -209,7 +210,8 @@ def _report_ready(
 
 
 def _prepare_for(handler: Handler) -> Poll | None:
-    """Have the signals that end the worker print its stack. Return the poll of an async handler."""
+    """Make the signals that end the worker print its stack. Return the poll object for an async
+    handler."""
     has_timer = handler.has_try_timeout and current_request.has_task_timer
     poll = _prepare_for_async(has_timer) if handler.uses_event_loop else None
     if has_timer:
@@ -234,8 +236,8 @@ def _recycle_limits(options: argparse.Namespace, launcher: Launcher) -> RecycleL
 
 
 def _look_first_in(folders: list[str]) -> None:
-    """Have the handler found there. The launcher starts us without them, because a folder that is
-    called ``balancer`` would be taken for this package; by now this package is imported."""
+    """Put these folders first on ``sys.path``, so that the handler is found. That must follow the
+    import of this package, because they may hold another one called ``balancer``."""
     install()
     sys.path[:] = [*folders, *(folder for folder in sys.path if folder not in folders)]
 

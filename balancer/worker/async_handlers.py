@@ -61,7 +61,7 @@ def process_loop() -> "EventLoop":
 
 
 class EventLoop:
-    """Runs one request to its end, and background tasks meanwhile."""
+    """An asyncio loop that runs one request at a time to its end, beside the background tasks."""
 
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()
@@ -140,7 +140,7 @@ async def _wait_for(awaitable: Awaitable[Any]) -> Any:
 
 
 async def _cancel_others() -> None:
-    """Do at the end what ``asyncio.run`` does."""
+    """Cancel all remaining tasks and wait for them, as ``asyncio.run`` does at its end."""
     others = asyncio.all_tasks() - {asyncio.current_task()}
     for task in others:
         task.cancel()
@@ -160,7 +160,7 @@ def _in_thread(call: Callable[[], Any]) -> Any:
 
 
 class LoopPoll:
-    """Takes the place of ``select.poll()``. The event loop runs while ``poll`` waits."""
+    """A replacement for ``select.poll()`` that runs the event loop while it waits."""
 
     def __init__(self) -> None:
         self._poll = poll()

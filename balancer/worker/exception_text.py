@@ -16,7 +16,7 @@ def describe(error: BaseException) -> str:
 
 
 def message_of(error: BaseException) -> str:
-    """Return the message without the type, limited in the same way. It may be empty."""
+    """Return the exception's message without its type, limited in length. It may be empty."""
     try:
         has_no_status = isinstance(error, SystemExit) and error.code is None
         return _bounded("sys.exit() was called without a status" if has_no_status else str(error))

@@ -54,7 +54,8 @@ class Current(NamedTuple):
 
 
 class CurrentRequest:
-    """The request that ``current()`` describes."""
+    """The process-wide state of the running request, which ``current()`` and ``replace_worker``
+    use."""
 
     __slots__ = ("has_task_timer", "make_current", "spoilt_because", "task_ends_at")
 
@@ -141,7 +142,8 @@ class Handler:
         """True in a worker with a key. Each balancer with a key knows all kinds of replies."""
 
     def for_route(self, route: str) -> "Handler":
-        """Return the handler of this route. Of ``img/resize`` the method is ``resize``."""
+        """Return the handler for this route: the method named by its last part, or else this
+        handler."""
         return self.methods.get(route.rpartition("/")[2], self)
 
     def handle(self, request: Any, make_current: Callable[[], Current]) -> Any:
@@ -233,7 +235,8 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
 
 
 def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: TaskLimits) -> None:
-    """Have the handler return a list of what ``run`` yields, or single pieces to a stream."""
+    """Set up a generator handler, so that an ordinary call gets a list and a stream gets single
+    pieces."""
     handler.call = _limited(collecting(run), limits)
     handler.begin_stream = run if limits.retries is None else _within_retries(run, limits.retries)
     if limits.try_timeout_s is not None:

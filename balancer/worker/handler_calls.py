@@ -87,7 +87,7 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
 
 
 def last_reply(reply: list[bytes], *, is_for_balancer: bool) -> list[bytes] | None:
-    """Return the reply as the last one of a process whose handler has called ``replace_worker``.
+    """Mark the reply as the last one of a process whose handler has called ``replace_worker``.
     Return None for a piece of a stream, because the stream is finished first."""
     if len(reply) > 1 and reply[0] == worker_messages.PIECE_HEADER:
         return None

@@ -14,8 +14,8 @@ recycled at once."""
 
 
 class RecycleLimits:
-    """Checks the limits after each message. Calls ``report`` once, with the reason as text. The
-    worker continues to serve until the launcher replaces it."""
+    """Checks ``max_requests`` and ``max_rss`` after each message, and calls ``report`` once with
+    the reason. The worker continues to serve until the launcher replaces it."""
 
     def __init__(
         self, max_requests: int | None, max_rss_bytes: int | None, report: Callable[[str], None]

@@ -24,7 +24,7 @@ from balancer.worker.handler import BadRequest, Current, Decline, Handler, Retry
 
 
 def current_for(task: Task, began_at: float) -> Current:
-    """Describe a task for ``current()``."""
+    """Return the description of this request that ``current()`` gives to the handler."""
     remaining_s = math.inf if task.remaining_s is None else task.remaining_s
     earlier_runs = task.attempt - 1 - task.declined
     return Current(task.id, task.attempt, began_at + remaining_s, earlier_runs)

@@ -32,7 +32,8 @@ class OpenStream:
     """A generator of the handler that has not ended."""
 
     def __init__(self, task: Task, pieces: Iterator[Any], take: Callable[[Any], Any]) -> None:
-        """Take the pieces with ``take``, which does what ``next`` does."""
+        """Wrap a generator. ``take`` gets its next piece like ``next``, within the task's time
+        limit."""
         self._task = task
         self._pieces = pieces
         self._take = take

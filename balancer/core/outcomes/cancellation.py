@@ -30,7 +30,8 @@ class Cancellation:
         self._actions = actions
 
     def on_cancelled(self, event: RequestCancelled, now: float) -> None:
-        """End the request without a reply. It may be over already."""
+        """End a cancelled request without a reply, and kill the workers that run only that
+        request."""
         request = self._requests.find(event.request)
         if request is None:
             return

@@ -89,9 +89,8 @@ class Failover:
             self._scheduler.schedule(request, now, is_joining=True)
 
     def answer_if_done(self, request: Request, pools: Set[str], now: float) -> bool:
-        """End the request, as its work is done, and return True. Return False if another handler is
-        busy with it or can still be asked. Other workers of these pools have the same work and are
-        not waited for."""
+        """Answer with nil, because a handler without a return value has done the work. Return False
+        instead if a handler outside ``pools`` has the request or can still be asked."""
         self._requests.recall_overdue(request, pools)
         self._suspects.restart_deferral(request, now)
         holder = self._pools.find(request.worker) if request.worker is not None else None
@@ -105,8 +104,8 @@ class Failover:
     def end_overdue(
         self, request: Request, worker: WorkerId, why: Why, now: float, *, is_alone: bool
     ) -> None:
-        """Record that an overdue worker will not answer this request any more. The caller then
-        reschedules all waiting requests, this one included."""
+        """Record that a worker whose attempt had timed out will not answer this request any more.
+        The caller must then reschedule all waiting requests."""
         request.record_overdue_ended(worker, why, is_alone=is_alone)
         is_strike = why is Why.DIED or request.overrun is not None
         is_queued = request.phase is Phase.QUEUED
@@ -117,7 +116,7 @@ class Failover:
 
 
 class LaterRetries:
-    """Requests that wait for their next attempt. They are in no queue and keep no worker busy."""
+    """Delays the requests whose handlers raised ``Retry``. They wait outside the queue."""
 
     def __init__(self, requests: Requests, scheduler: Scheduler) -> None:
         self._requests = requests
@@ -138,7 +137,7 @@ class LaterRetries:
             request.grace_alarm = self._requests.deadlines.set(due_at, RetryDue(request.id))
 
     def on_due(self, event: RetryDue, now: float) -> None:
-        """Schedule the request again."""
+        """Schedule the request again, because its delay is over."""
         request = self._requests.find(event.request)
         assert request is not None
         request.grace_alarm = None

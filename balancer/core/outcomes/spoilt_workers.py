@@ -21,7 +21,7 @@ PROBE_WAIT_FACTOR = 4
 
 
 class SpoiltWorkers:
-    """Judges workers by the replies of their handlers. Actions are appended to ``actions``."""
+    """Detects workers whose handlers raise more than their peers, and ejects or replaces them."""
 
     def __init__(self, pools: Pools, deadlines: Deadlines, actions: list[Action]) -> None:
         self._pools = pools
@@ -36,8 +36,8 @@ class SpoiltWorkers:
         limits: Limits,
         now: float,
     ) -> bool:
-        """Record the worker's replies to one attempt, of which ``request`` is the first. Return
-        True if another worker has entered the rotation."""
+        """Update the pool's error streaks with a worker's replies to one attempt. Return True if
+        that has readmitted an ejected worker. ``request`` is the first one of the attempt."""
         is_success = any(map(_is_success, replies))
         is_error = not is_success and any(map(_is_error, replies))
         if limits.ejection_s is None or member.state is State.DOWN or not (is_success or is_error):
@@ -62,7 +62,8 @@ class SpoiltWorkers:
         return has_readmitted
 
     def _doubt(self, member: Member, streak: ErrorStreak, limits: Limits, now: float) -> None:
-        """Let the other workers go first, and have this one replaced if it is spoilt."""
+        """Avoid a worker that has had errors in a row, and have it replaced once the evidence is
+        enough."""
         assert limits.ejection_s is not None
         if not streak.is_spoilt and streak.is_proof():
             streak.is_spoilt = True
@@ -84,7 +85,8 @@ class SpoiltWorkers:
         self._actions.append(eject(member, duration_s, self._pools, self._deadlines, now, True))
 
     def _probe(self, member: Member, streak: ErrorStreak) -> bool:
-        """Let the doubted worker take a request. Return True if it was ejected."""
+        """Let a worker with errors in a row take one request as a test. Return True if it was
+        ejected."""
         was_ejected = member.state is State.EJECTED and not member.bad_tries
         if was_ejected:
             streak.successes_since_ejection += 1
@@ -98,7 +100,7 @@ class SpoiltWorkers:
 
 
 def record_attempt(chosen: Member, pools: Pools) -> None:
-    """Count the request that this worker has got, for the probes of its pool."""
+    """Count a request that this worker has got in each error streak of its pool."""
     for member, streak in chosen.pool.streaks.items():
         if member.state is not State.EJECTED:
             streak.record_attempt(is_own=member is chosen)

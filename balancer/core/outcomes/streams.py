@@ -57,7 +57,7 @@ class Stream:
 
 
 class Streams:
-    """All streams. What to do for them is appended to ``actions``, in order."""
+    """Handles the events of streams: their pieces, their ends and their idle timeouts."""
 
     def __init__(
         self,
@@ -141,7 +141,8 @@ class Streams:
         self._requests.must_read_clients = self._requests.is_draining or self._alarms > 0
 
     def keep_to_workers(self) -> None:
-        """Let no pool serve the requests for further pieces, although the routes have changed."""
+        """Keep the requests for further pieces out of all pools after a change of routes. Only the
+        worker of their stream can answer them."""
         for stream in self._streams.values():
             for request in self._requests.open_of(stream.held):
                 request.pools = ()
@@ -188,7 +189,7 @@ class Streams:
         self._workers.on_reply(ReplyArrived(event.worker, event.reply), now)
 
     def _keep_worker(self, member: Member, held: Assignment, now: float) -> None:
-        """Let the worker wait without a timeout. It has answered, and its client is to ask next."""
+        """Reserve the worker for its stream and stop its timers, until the client asks for more."""
         self._deadlines.cancel(held.alarm)
         self._deadlines.cancel(member.try_alarm)
         held.alarm = member.try_alarm = None

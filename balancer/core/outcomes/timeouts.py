@@ -18,7 +18,7 @@ process may take its slot by now."""
 
 
 class Timeouts:
-    """Handle the timers of attempts. What to do is appended to ``actions``, in order."""
+    """Handles the timers of attempts: it fails them, and kills or replaces their workers."""
 
     def __init__(
         self,
@@ -67,8 +67,8 @@ class Timeouts:
             member.try_alarm = self._deadlines.set(due_at, event)
 
     def _end_task(self, member: Member, held: Assignment, now: float) -> None:
-        """Fail the attempt at the limit of its task, and kill the worker. One that is not ours has
-        a timer that ends it."""
+        """Fail the attempt at the ``try_timeout`` of its task, and kill the worker. A remote worker
+        has a timer that ends it."""
         for request in self._requests.open_of(held):
             request.overrun = Overrun(member.slot, held.task_timeout_s)
         if member.is_ours:
@@ -77,7 +77,8 @@ class Timeouts:
             self._end_try(member, held, now)
 
     def _end_try(self, member: Member, held: Assignment, now: float) -> None:
-        """Fail the attempt. The worker is killed soon after, unless it replies or may finish."""
+        """Fail the attempt as timed out. Set the timer that kills the worker if it still does not
+        reply."""
         self._pools.move(member, Signal.TIMED_OUT)
         member.bad_tries += held.had_full_timeout and not held.has_overtime
         if member.is_ours:
@@ -91,7 +92,7 @@ class Timeouts:
         self._scheduler.must_reschedule = True
 
     def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
-        """Kill the worker, unless a client still waits for what it is overdue with.
+        """Kill a worker whose attempt has timed out, unless a client still waits for its result.
 
         A long job and a hang look alike at this moment. So another process is requested for the
         slot, and the worker goes on beside it.
@@ -128,7 +129,8 @@ class Timeouts:
         held.is_replaced = True
 
     def _has_place_beside(self, pool: Pool) -> bool:
-        """Return True if another worker of the pool may finish beside its slot."""
+        """Return True if the pool has room for one more slow worker that finishes beside its
+        replacement."""
         return len(self._pools.replaced(pool)) < len(pool.members)
 
     def _is_second_run(self, member: Member) -> bool:
@@ -137,14 +139,15 @@ class Timeouts:
         return all(request.is_second_run(member.worker) for request in requests)
 
     def _give_up_run(self, member: Member, now: float) -> None:
-        """Kill a worker whose requests have an earlier run. They are not run twice again."""
+        """Kill a worker that repeats what an earlier worker still runs. Allow no second run
+        again."""
         assert member.held is not None
         for request in self._requests.open_of(member.held):
             request.runs_max = 1
         self._kill(member, Why.TIMEOUT, now)
 
     def _kill(self, member: Member, why: Why, now: float) -> None:
-        """Kill the worker, and fail what it held for this reason."""
+        """Kill the worker, and fail its attempts with the reason ``why``."""
         held = member.held
         requests = held.requests if held is not None else ()
         usual_s = member.pool.learned_timeout.longest_s

@@ -54,7 +54,7 @@ _FASTEST = Policy.FASTEST
 
 
 class Workers:
-    """Handle the events of workers. What to do is appended to ``actions``, in order."""
+    """Handles the events of workers: connections, replies, deaths and the end of an ejection."""
 
     def __init__(
         self,
@@ -166,7 +166,7 @@ class Workers:
         self._actions.append(Released(member.worker))
 
     def promote_successor(self, slot: str) -> None:
-        """Give the slot of a dead worker to its newest successor, if it has one."""
+        """Give the slot of a dead worker to the newest replacement that is starting, if any."""
         current = self._pools.current(slot)
         if current is not None and current.state is State.DOWN:
             newest = max(self._pools.successors(slot), key=lambda m: m.worker, default=None)
@@ -197,7 +197,7 @@ class Workers:
         self._finish(member, held, (reply,), is_late, now)
 
     def free(self, member: Member, now: float) -> None:
-        """Let a worker go on with other requests whose stream has ended, and whose client knows."""
+        """Make a worker available again after it has closed a stream that no client waits for."""
         assert member.held is not None
         held = member.held
         is_late = self._end_try(member, held, None, now)
@@ -225,7 +225,8 @@ class Workers:
         is_late: bool,
         now: float,
     ) -> None:
-        """Judge the worker by its replies, pass them on, and find it new work."""
+        """Check the worker's replies for errors in a row, send them to the clients, and give it new
+        work."""
         has_readmitted = False
         if replies[0].status != 200 or replies[0].outcome is not _ANSWER or member.pool.streaks:
             first = self._requests.find(held.requests[0])
@@ -234,7 +235,8 @@ class Workers:
         self._serve_next(member, held, is_late or has_readmitted, now)
 
     def _end_try(self, member: Member, held: Assignment, took_s: float | None, now: float) -> bool:
-        """Free the worker, and record how long it took. Return True if its time was over."""
+        """Mark the worker as idle, and record how long it took. Return True if the attempt had
+        timed out."""
         is_late = member.state is _OVERDUE
         if held.alarm is not None:
             self._deadlines.cancel(held.alarm)
@@ -253,7 +255,8 @@ class Workers:
         return is_late
 
     def _serve_next(self, member: Member, held: Assignment, has_changed: bool, now: float) -> None:
-        """Send waiting requests to the worker, or reschedule all if the rotation has changed."""
+        """Send waiting requests to the worker. Reschedule all if the set of usable workers has
+        changed."""
         load = member.pool.load
         may_shed = self._deadlines.first_of_requests() - now < load.longest_s
         if (may_shed or load.missed_timeout_s) and member.state is _IDLE:
@@ -269,7 +272,7 @@ class Workers:
     def _update_ejection(
         self, member: Member, outcomes: set[Outcome], is_late: bool, now: float
     ) -> None:
-        """Update the worker's record, and eject the worker if that is too bad."""
+        """Count the worker's invalid replies, and eject it after too many in a row."""
         update_record(member, outcomes, is_late=is_late)
         duration_s = ejection_s(member, self.limits)
         if duration_s is not None:
@@ -292,7 +295,8 @@ class Workers:
     def _apply_failed_reply(
         self, member: Member, held: Assignment, id: RequestId, reply: WorkerReply, now: float
     ) -> None:
-        """Handle a reply that is no answer, or that comes after the end of its request."""
+        """Handle a reply that is declined, invalid or expired, or that comes after its request has
+        ended."""
         request, worker = self._requests.find(id), member.worker
         if request is None:
             self._actions.append(ReplyDropped(worker, id, held.started_at))

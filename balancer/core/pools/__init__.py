@@ -1,1 +1,1 @@
-"""The pools: the states of their workers, their routes and what they have learned."""
+"""The pools: the states of their workers, their routes and their measured durations."""

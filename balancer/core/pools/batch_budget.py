@@ -46,9 +46,8 @@ class ServiceTime:
         self._turn = self._until_sample = 0
 
     def should_sample(self, budget_s: float) -> bool:
-        """Return True if the worker is to measure the request that is about to be sent alone. That
-        is so now and then, and always while batches do not seem worth it although the latest
-        request was quick."""
+        """Return True if the worker should measure the duration of the next single request. Samples
+        are rare, except while the latest request was quick and batches have not begun yet."""
         self._until_sample -= 1
         if self._until_sample > 0 and (2 * self._latest_s > budget_s or self.fit(budget_s) > 1):
             return False

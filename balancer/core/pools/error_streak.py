@@ -16,7 +16,8 @@ CHANCE_MAX = 1e-6
 
 
 class ErrorStreak:
-    """The evidence that a process fails requests that its peers would answer."""
+    """Counts a worker's errors in a row and its peers' results, to tell a broken worker from bad
+    requests."""
 
     __slots__ = (
         "_errors",
@@ -70,9 +71,9 @@ class ErrorStreak:
             self._passes_left -= 1
 
     def record_error(self, source: object) -> None:
-        """Record an error of this worker. It is no evidence if its source may send only bad
-        requests. Once others have failed too, only probes count: a worker that is asked last gets
-        the quick, bad requests while the others are busy with the good ones."""
+        """Record an error of this worker. Ignore it if its sender may send only bad requests. Once
+        others have failed too, count only test requests: a worker that is asked last gets the
+        quick, bad requests while the others are busy with the good ones."""
         self.length += 1
         is_early = self.length <= DOUBTED_FROM
         if self._others_errors and not (self._has_probe or is_early):
@@ -98,7 +99,7 @@ class ErrorStreak:
             self._unproven.remove(source)
 
     def is_proof(self) -> bool:
-        """Return True if the streak is too unlikely for a worker like the others, by Fisher's exact
+        """Return True if these errors are too unlikely for a healthy worker, by Fisher's exact
         test."""
         own, failed = self._errors, self._others_errors
         replies = failed + self._others_successes

@@ -1,4 +1,4 @@
-"""When the requests of a pool may be hedged: after which time, and how many of them."""
+"""The delay and the budget for hedging: sending a slow request to a second worker."""
 
 from collections import deque
 
@@ -19,7 +19,7 @@ _NEVER = float("inf")
 
 
 class HedgeRules:
-    """The hedging of one pool. Exists only while hedging is on."""
+    """The delay, the budget and the timer for the hedged requests of one pool."""
 
     __slots__ = ("_took_s", "_unspent", "_until_update", "after_s", "alarm", "tries_per_hedge")
 
@@ -36,13 +36,13 @@ class HedgeRules:
         """Due when the next attempt may have to be hedged, or earlier."""
 
     def begin_try(self, pool: str, now: float, deadlines: Deadlines) -> None:
-        """Count an attempt that is no hedge, and watch it."""
+        """Add an ordinary attempt to the hedge budget, and set the timer that may hedge it."""
         self._unspent = min(self._unspent + 1, BURST * self.tries_per_hedge)
         self.watch(now + self.after_s, pool, deadlines)
 
     def watch(self, due_at: float, pool: str, deadlines: Deadlines) -> None:
-        """Let the timer be due at this instant or earlier. One timer is enough for all workers:
-        most attempts end before it is due."""
+        """Set the pool's hedge timer to this instant, unless it is due earlier. One timer is enough
+        for all workers, because most attempts end before it is due."""
         if due_at < _NEVER and (self.alarm is None or self.alarm.when > due_at):
             deadlines.cancel(self.alarm)
             self.alarm = deadlines.set(due_at, HedgeDue(pool))

@@ -22,8 +22,8 @@ def by_preference(pool: Pool) -> Iterable[Member]:
 
 
 def assume_slowest(member: Member) -> None:
-    """Let the new process be asked last: the ones before it in this slot may have died one after
-    another."""
+    """Give a new worker the slowest average of its pool, so that it is asked last. The earlier
+    processes of its slot may have died one after another."""
     others = member.pool.members.values()
     member.mean_s = max([other.mean_s for other in others if other.state is not State.DOWN])
 
@@ -31,9 +31,8 @@ def assume_slowest(member: Member) -> None:
 def record_speed(
     member: Member, held: Assignment, replies: Iterable[WorkerReply], now: float
 ) -> None:
-    """Update the worker's average time for a request, of which the latest counts for a quarter.
-    After an error the worker counts as twice as slow as all others: one that always fails may be
-    very fast.
+    """Update the worker's moving average of the time for a request. After an error it counts as
+    twice as slow as all others, because a worker that always fails may be very fast.
 
     The averages of idle workers shrink by 1 % each time. So a worker that was slow is asked again
     now and then, and can show that it has become faster.

@@ -21,7 +21,7 @@ LONG_MEMORY_S = 3600.0
 
 
 class Member:
-    """A slot of a pool with its current process, if any; or another process beside that one."""
+    """The core's state of one worker: its slot, its process, and the requests that it holds."""
 
     __slots__ = (
         "alarm",
@@ -50,7 +50,7 @@ class Member:
         self.fill(WorkerId(slot, 0))
 
     def fill(self, worker: WorkerId) -> None:
-        """Put a new process into the slot. Its record is clean, whatever the one before it did."""
+        """Put a new process into the slot, and reset the counts of failures and ejections."""
         self.worker = worker
         self.host = ""
         self.has_supervisor = False
@@ -82,7 +82,7 @@ class Member:
 
 
 class OutOfRotation(NamedTuple):
-    """Workers of a pool that are not in rotation, but may come back."""
+    """The workers of a pool that get no requests now, but may come back."""
 
     down: tuple[Member, ...]
     unresponsive: tuple[Member, ...]
@@ -93,7 +93,7 @@ class OutOfRotation(NamedTuple):
 
 
 class LearnedTimeout:
-    """Remembers the longest recent request that was answered after the usual timeout."""
+    """Extends the timeout of a pool whose requests have lately succeeded after ``try_timeout``."""
 
     __slots__ = ("_longest_at", "longest_s")
 
@@ -101,7 +101,7 @@ class LearnedTimeout:
         self.longest_s = self._longest_at = 0.0
 
     def record(self, elapsed_s: float, now: float) -> None:
-        """Record that a request was answered only after this time."""
+        """Record the duration of a request that was answered after the usual timeout."""
         if now > self._longest_at + LONG_MEMORY_S:
             self.longest_s = 0.0
         if elapsed_s * LONG_FACTOR >= self.longest_s:
@@ -144,7 +144,8 @@ class Pool:
         self._unavailable: OutOfRotation | None = None
 
     def unavailable(self) -> OutOfRotation:
-        """Return the workers that are not in rotation, from a cache until one comes or goes."""
+        """Return the workers that get no requests now. The result is cached until one comes or
+        goes."""
         if self._unavailable is None:
             self._unavailable = OutOfRotation(
                 self._in_state(State.DOWN),
@@ -158,7 +159,7 @@ class Pool:
         return tuple(member for member in self.members.values() if member.state in states)
 
     def invalidate_unavailable(self) -> None:
-        """Clear the cache, because a worker has entered or left the rotation or the pool."""
+        """Clear the cache of ``unavailable``, because the state of a worker has changed."""
         self._unavailable = None
 
 
@@ -169,7 +170,7 @@ _DOWN, _IDLE, _BUSY, _REPLIED = State.DOWN, State.IDLE, State.BUSY, Signal.REPLI
 
 
 class Pools:
-    """All pools. Only this class changes the state of a worker."""
+    """All pools and their workers. Only this class changes the state of a worker."""
 
     def __init__(
         self, names: Iterable[str], settings: Mapping[str, PoolSettings] = NO_SETTINGS
@@ -207,8 +208,8 @@ class Pools:
         return sum(pool.serving for pool in self)
 
     def arrange(self, names: Iterable[str], settings: Mapping[str, PoolSettings]) -> None:
-        """Ask the pools in this order and with these settings from now on. Pools that are not named
-        stay at the end, with the settings that they had, as long as they have slots."""
+        """Set the order and the settings of the pools. A pool that is not named stays at the end,
+        with its old settings, as long as it has slots."""
         known, wanted = self._pools, dict.fromkeys(names)
         order = dict.fromkeys([*wanted, *known])
         self._pools = {name: known.get(name) or Pool(name) for name in order}
@@ -221,8 +222,8 @@ class Pools:
         self.have_overflow = any(pool.overflow is not None for pool in self.order)
 
     def update_order(self, leaving: str = "") -> bool:
-        """Leave out the pools that are no longer configured and have no slot but the leaving one.
-        Return True if that changes which pools are asked."""
+        """Drop the pools that are no longer configured and have no slot, not counting the slot
+        ``leaving``. Return True if the list of pools has changed."""
         before = self.order
         self.order = tuple(
             pool
@@ -240,7 +241,7 @@ class Pools:
             pool.invalidate_unavailable()
 
     def remove(self, slot: str) -> list[Member]:
-        """Remove the slot, and return its member and successors. The caller must end them."""
+        """Remove the slot, and return its worker and any replacements. The caller must end them."""
         member = self._members.pop(slot, None)
         if member is None:
             return []
@@ -256,7 +257,8 @@ class Pools:
         return self._members.get(slot)
 
     def find_slot_for(self, worker: WorkerId) -> Member | None:
-        """Return the slot's member if this incarnation is newer than all before, else None."""
+        """Return the slot for a new worker process. Return None if the slot has seen a newer
+        process."""
         member = self._members.get(worker.slot)
         if member is None or worker.incarnation <= self._newest.get(worker.slot, 0):
             return None
@@ -281,13 +283,13 @@ class Pools:
         return member
 
     def fill(self, member: Member, worker: WorkerId) -> None:
-        """Put this new process into the member."""
+        """Assign a new worker process to this member, and remember it as the newest of its slot."""
         member.fill(worker)
         self._newest[worker.slot] = worker.incarnation
 
     def take_over_slot(self, successor: Member) -> Member | None:
-        """Put the successor into its slot, and return the older member for the caller to end.
-        Return None if the successor is in its slot already, or the slot is gone."""
+        """Put a replacement into its slot, and return the older worker for the caller to end.
+        Return None if it has the slot already, or the slot is gone."""
         if self._aside.get(successor.worker) is not successor:
             return None
         older = self._members[successor.slot]
@@ -301,13 +303,15 @@ class Pools:
         self._aside[member.worker] = member
 
     def replaced(self, pool: Pool) -> list[Member]:
-        """Return the pool's workers that finish what they hold while they are being replaced."""
+        """Return the pool's slow workers that are finishing their requests beside their
+        replacements."""
         members = [*pool.members.values(), *self._aside.values()]
         busy = [one for one in members if one.pool is pool and one.held is not None]
         return [one for one in busy if one.held is not None and one.held.is_replaced]
 
     def move(self, member: Member, signal: Signal) -> None:
-        """Change the worker's state by the table. Forget a process that is down beside a slot."""
+        """Change the worker's state as WORKER_TRANSITIONS says, and update the pool's idle list and
+        counts."""
         before, idle = member.state, member.pool.idle
         member.state = state = WORKER_TRANSITIONS[before, signal]
         if before is _IDLE:
@@ -323,7 +327,8 @@ class Pools:
         self._update_counts(member, before, state)
 
     def put_in_line(self, member: Member, *, is_first: bool) -> None:
-        """Let the idle worker be asked first or last. Workers that take turns keep them."""
+        """Move an idle worker to the front or the back of the idle list, unless the policy is round
+        robin."""
         pool = member.pool
         if pool.settings.policy is not Policy.ROUND_ROBIN:
             others = {slot: one for slot, one in pool.idle.items() if one is not member}
@@ -331,7 +336,8 @@ class Pools:
             pool.idle = others | own if is_first else own | others
 
     def _update_counts(self, member: Member, before: State, state: State) -> None:
-        """Update the pool after any change but those between idle and busy."""
+        """Update the counts of serving and ejected workers, and the index of live ones. A change
+        between idle and busy does not need this."""
         pool = member.pool
         pool.invalidate_unavailable()
         pool.serving += (state in _SERVING) - (before in _SERVING)

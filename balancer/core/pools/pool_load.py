@@ -17,7 +17,7 @@ refused request would prolong it for ever."""
 
 
 class Estimates:
-    """What the recent durations say about the time that a waiting request needs."""
+    """The expected durations of a pool's requests, from recent samples."""
 
     def __init__(self, recent: deque[tuple[float, str | None]], samples_min: int) -> None:
         self._sorted_s = sorted([took_s for took_s, _ in recent])
@@ -38,7 +38,7 @@ class Estimates:
 
 
 class PoolLoad:
-    """The recent durations of a pool, from dispatch to reply, and its overload."""
+    """The recent durations of a pool's requests, and whether the pool counts as overloaded."""
 
     __slots__ = (
         "_missed_at",
@@ -66,13 +66,13 @@ class PoolLoad:
             self.longest_s = took_s
 
     def estimate(self, workers: int) -> Estimates:
-        """Return the estimates. The first requests of a process are often slow, so a route needs
-        more than two samples for each worker."""
+        """Return the expected durations of the pool's requests. The first requests of a process are
+        often slow, so a route needs more than two samples for each worker."""
         self.longest_s = max([took_s for took_s, _ in self._recent], default=0.0)
         return Estimates(self._recent, 2 * workers + 1)
 
     def record_miss(self, timeout_s: float, now: float) -> None:
-        """Record that a request with this timeout had to wait for too long."""
+        """Mark the pool as overloaded, because a request with this timeout waited for too long."""
         self.end_if_over(now)
         if SIMILAR * timeout_s >= self.missed_timeout_s:
             self.missed_timeout_s = max(timeout_s, self.missed_timeout_s)

@@ -24,7 +24,7 @@ class Match(NamedTuple):
 
 
 class Routes:
-    """Which pools serve which route.
+    """Maps each route to the pools that serve it.
 
     A pattern is a whole route, or has one ``*`` for any text, ``/`` included. A request without a
     route goes to the pools without patterns. While no pool has patterns, routes are ignored.
@@ -32,7 +32,7 @@ class Routes:
 
     def __init__(self, pools: tuple[Pool, ...]) -> None:
         self._found: dict[str | None, Match] = {}
-        self._turns = RoundRobin()
+        self._turns = WeightedRoundRobin()
         self.update(pools)
 
     def update(self, pools: tuple[Pool, ...]) -> None:
@@ -63,8 +63,8 @@ class Routes:
     def reassign(
         self, route: str | None, affinity: Affinity | None, pools: tuple[Pool, ...]
     ) -> tuple[Pool, ...]:
-        """Return the pools that serve an open request from now on. It keeps its turn, unless its
-        pool does not take part any more, or it has a key and that belongs to another pool now."""
+        """Return the pools that serve an open request after a change of the configuration. The
+        request keeps its first pool, unless that no longer serves its route or its key."""
         match = self._match(route)
         if affinity is None and pools and pools[0] in match.sharing:
             return _starting_with(pools[0], match)
@@ -110,8 +110,7 @@ def _find_match(route: str | None, pools: Sequence[Pool]) -> Match:
 
 
 def closeness(patterns: Sequence[str], route: str | None) -> int:
-    """Return how closely the best of these patterns fits the route; 0 if the pool with them does
-    not serve it."""
+    """Return a score for how well the best of these patterns matches the route; 0 if none does."""
     if route is None:
         return int(not patterns or NO_ROUTE in patterns)
     if not patterns:
@@ -128,8 +127,8 @@ def _closeness(pattern: str, route: str) -> int:
     return len(start) + 1 if is_match else 0
 
 
-class RoundRobin:
-    """Whose turn it is among pools with weights.
+class WeightedRoundRobin:
+    """Weighted round robin among the pools that serve a route.
 
     This is the smooth weighted round robin of NGINX (``ngx_http_upstream_round_robin.c``): with the
     weights 3 and 1 the turns are a, a, b, a. So no pool gets a burst of requests.

@@ -21,7 +21,7 @@ _IN_ROTATION = {State.IDLE, State.BUSY}
 
 
 class Affinity:
-    """How one request keeps to the worker that its key prefers."""
+    """The key of a request, and the state of its wait for the worker that the key prefers."""
 
     __slots__ = ("alarm", "awaited_slot", "key_hash", "may_wait")
 
@@ -31,7 +31,7 @@ class Affinity:
         self.reset(may_wait=may_wait)
 
     def reset(self, *, may_wait: bool) -> None:
-        """End any wait. Let the request wait for the preferred worker from now on, or not."""
+        """End the wait for the preferred worker. ``may_wait`` says whether a new wait may begin."""
         self.may_wait = may_wait
         """True until the request has waited long enough for the preferred worker."""
         self.awaited_slot: str | None = None
@@ -65,8 +65,8 @@ def idle_by_key(affinity: Affinity, pool: Pool) -> list[Member]:
 
 
 def await_preferred(affinity: Affinity, pool: Pool) -> None:
-    """Let only the preferred worker take the request that is queued for this pool, if it may still
-    wait for that one."""
+    """Reserve a queued request for the worker that its key prefers, if it may still wait for that
+    one."""
     if affinity.may_wait:
         members = _in_rotation(affinity, pool)
         affinity.awaited_slot = members[0].slot if members else None
@@ -81,8 +81,9 @@ def _in_rotation(affinity: Affinity, pool: Pool) -> list[Member]:
 def rate_answer(
     affinity: Affinity, slot: str, pools: Iterable[Pool], declined_by: Set[str]
 ) -> Sticky:
-    """Return whether the worker in this slot is the key's home in the first of the request's pools
-    that has not declined it. If that pool was full or down, its home may have the session."""
+    """Return HIT if the answering worker is the one that the key prefers, else MOVED. The preferred
+    worker is that of the first pool that has not declined the request, even if that pool was
+    down."""
     for pool in pools:
         if slot in pool.members:
             is_home = own_order(affinity.key_hash, tuple(pool.members))[0] == slot
@@ -94,7 +95,7 @@ def rate_answer(
 
 @lru_cache(maxsize=1024)
 def own_order(key_hash: bytes, slots: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the slots in the order in which requests with this key ask them."""
+    """Return the slots in this key's order of preference, by rendezvous hashing."""
     return tuple(sorted(slots, key=lambda slot: _hash(key_hash + slot.encode())))
 
 

@@ -15,7 +15,7 @@ _EJECTIONS_COUNTED_MAX = 16
 
 
 def update_record(member: Member, outcomes: set[Outcome], *, is_late: bool) -> None:
-    """Count an invalid reply against the worker. A good one clears its record."""
+    """Count an invalid reply against the worker. A valid reply resets the count."""
     if Outcome.GARBLED in outcomes and not is_late:
         member.bad_tries += 1
     elif outcomes & _GOOD and not is_late:

@@ -41,8 +41,8 @@ class PoolQueue:
             part.clear()
 
     def all_for(self, slot: str | None) -> Iterator[Request]:
-        """Yield the requests that the worker in this slot may have, in the order in which it would
-        take them together. None stands for a worker that may have all."""
+        """Yield the waiting requests that the worker in this slot may take, in order. With None,
+        yield all."""
         for part in self.order:
             if part.clients:
                 yield from part.all_for(slot)
@@ -83,8 +83,8 @@ class RoundRobin:
         self._further.clear()
 
     def all_for(self, slot: str | None) -> Iterator[Request]:
-        """Yield the requests that the worker in this slot may have, in the order in which it would
-        take them. None stands for a worker that may have all."""
+        """Yield the waiting requests that the worker in this slot may take, in order. With None,
+        yield all."""
         if len(self.clients) == 1 and not self._further:  # quick: batches ask for this all the time
             [senders] = self.clients.values()
             requests = senders.values()
@@ -95,7 +95,8 @@ class RoundRobin:
         )
 
     def _line(self, first: Request, slot: str | None) -> Iterator[Request]:
-        """Yield the requests of the sender whose next one this is."""
+        """Yield ``first`` and the other waiting requests of its sender, if this slot may take
+        them."""
         own = chain((first,), self._further.get((first.client, first.sender), ()))
         return own if slot is None else _allowed(own, slot)
 
@@ -108,7 +109,7 @@ class RoundRobin:
             self._further.setdefault((request.client, request.sender), []).append(request)
 
     def remove_served(self, requests: Sequence[Request]) -> None:
-        """Remove requests that are served together."""
+        """Remove the requests of a batch, and move their clients behind the others."""
         if len(self.clients) > 1 or self._further:
             for request in requests:
                 self.remove(request, True)
@@ -141,7 +142,7 @@ class RoundRobin:
 
 
 def _allowed(requests: Iterable[Request], slot: str) -> Iterator[Request]:
-    """Yield those that the worker in this slot may have."""
+    """Yield the requests that the worker in this slot may take."""
     for request in requests:
         # The first two conditions are enough for almost all requests, and save them a call.
         if (not request.excluded and request.affinity is None) or request.may_go_to(slot):
@@ -149,7 +150,8 @@ def _allowed(requests: Iterable[Request], slot: str) -> Iterator[Request]:
 
 
 def _in_turns(lines: Iterable[Iterator[Request]]) -> Iterator[Request]:
-    """Yield the first request of each line, then the second of each, and so on."""
+    """Interleave the iterators: yield the first request of each, then the second of each, and so
+    on."""
     while lines:
         longer = []
         for line in lines:

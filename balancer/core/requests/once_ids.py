@@ -8,8 +8,7 @@ from balancer.core.requests.request_lifecycle import Request
 
 
 class OnceIds:
-    """The latest ids, each with its request. The id of a request that certainly did not run is
-    removed.
+    """The ids of the latest ``once`` requests that are open or may have run.
 
     The launcher keeps a copy of these ids for the next balancer process. It is not told when an id
     is forgotten here. The worst result is that the next process refuses a request that this one

@@ -30,7 +30,8 @@ class Queue:
         return request in self.places
 
     def add(self, request: Request, pool: Pool | None) -> None:
-        """Queue the request for the pool's next idle worker. None: until a worker comes back."""
+        """Queue the request for ``pool``. If that is None, hold it until a worker becomes available
+        again."""
         self.add_all((request,), pool)
 
     def add_all(self, requests: Sequence[Request], pool: Pool | None) -> None:
@@ -50,7 +51,7 @@ class Queue:
         self.size_bytes = size_bytes
 
     def remove(self, request: Request) -> None:
-        """Remove a request that no worker gets now. This costs its client no turn."""
+        """Remove a request without serving it. Its client keeps its place in the round robin."""
         part = self.places.pop(request.id)
         part.remove(request, False)
         self._holder(part).length -= 1
@@ -79,13 +80,14 @@ class Queue:
         queue.order = next(queue.orders)
 
     def pass_turn(self, pool: Pool) -> None:
-        """Count a turn of this pool: a worker got a request that ``take_all`` had removed."""
+        """Advance the pool's rotation of priorities, as ``take`` does, for a request that was not
+        queued."""
         queue = self._queues.get(pool.name)
         if queue is not None:
             queue.order = next(queue.orders)
 
     def reorder(self, request: Request) -> None:
-        """Move the request because its urgency has changed. It is the last of its new urgency."""
+        """Move a request whose priority rank has changed to the end of its new rank."""
         part = self.places[request.id]
         part.remove(request, False)
         self.places[request.id] = part = self._holder(part).by_urgency[urgency(request)]
@@ -134,13 +136,14 @@ class Queue:
         return queue.all_for(member.slot) if queue is not None else iter(())
 
     def all_in(self, pool: Pool | None) -> Iterator[Request]:
-        """Yield all requests that wait for the pool's next idle worker, in order. None: those that
-        wait for a worker to come back."""
+        """Yield the requests that wait for this pool, in order. With None, yield those that wait
+        for any worker to become available again."""
         queue = self._queues.get(pool.name if pool is not None else None)
         return queue.all_for(None) if queue is not None else iter(())
 
     def count_in(self, pool: Pool | None) -> int:
-        """Return how many requests ``all_in`` yields."""
+        """Return how many requests wait for this pool, or with None, for any worker to come
+        back."""
         queue = self._queues.get(pool.name if pool is not None else None)
         return queue.length if queue is not None else 0
 

@@ -64,14 +64,14 @@ RUNS_MAX = 2
 
 
 class Try(NamedTuple):
-    """An attempt that goes on while another worker has the request, too."""
+    """One of the two simultaneous attempts of a hedged request."""
 
     worker: WorkerId
     started_at: float
 
 
 class Done(NamedTuple):
-    """The finished work of a handler that never returns a value."""
+    """Where and when a handler without a return value did the work of a request."""
 
     worker: WorkerId
     started_at: float
@@ -242,38 +242,37 @@ class Request:
 
     @property
     def may_be_hedged(self) -> bool:
-        """Return True if a second worker may get the request while its first one goes on. That
-        happens once, and not to a request that has taken down a worker: it might take down two.
-        One with a key, or for the next piece of a stream, is for the worker that knows more."""
+        """Return True if the request may go to a second worker while its first one goes on. It must
+        not have been hedged before, have failed a worker, be ``once``, have a key or continue a
+        stream."""
         is_first = not self.overdue and all(one.why is not Why.HEDGED for one in self.tried)
         is_harmless = not (self.strikes or self.has_hung or self.once)
         return is_first and is_harmless and self.affinity is None and len(self.pools) > 0
 
     def note_slow(self, worker: WorkerId, slow_s: float) -> None:
-        """Let the attempt of this worker go on beside the next one."""
+        """Record that this worker's attempt is being hedged, and goes on beside the next one."""
         self.beside = Try(worker, self.tried_at)
         self.tried = (*self.tried, FailedTry(worker.slot, Why.HEDGED, slow_s))
 
     def is_tried_by(self, worker: WorkerId) -> bool:
-        """Return True if the worker has the request and is not overdue."""
+        """Return True if the worker has an attempt of this request that has not timed out."""
         return worker == self.worker or (self.beside is not None and worker == self.beside.worker)
 
     def select_try(self, worker: WorkerId) -> None:
-        """Of two attempts at the same time, let the one of this worker be the current one."""
+        """Make this worker's attempt the current one, if the request is hedged and has two."""
         if self.beside is not None and self.beside.worker == worker and self.worker is not None:
             other = Try(self.worker, self.tried_at)
             (self.worker, self.tried_at), self.beside = self.beside, other
 
     @property
     def last_chance_at(self) -> float:
-        """Return the latest start of an attempt that still has its full timeout. While a worker is
-        overdue with the request, another attempt is not the last chance, and the deadline is
-        returned."""
+        """Return the latest instant at which an attempt can start and still get its full timeout.
+        Return the deadline if a worker may still answer late."""
         return self.deadline if self.overdue else self.deadline - self.try_timeout_s
 
     def wait_ends_at(self, since: float, wait_s: float) -> float:
-        """Return the end of a wait that the request could do without: for other requests or for a
-        certain worker. It takes at most half of the time until the deadline or queue timeout."""
+        """Return when an optional wait ends, such as for a batch or a preferred worker. The wait
+        takes at most half of the time until the deadline or queue timeout."""
         ends_at = self.deadline
         if self.queue_alarm is not None:
             ends_at = min(ends_at, self.queue_alarm.when)
@@ -281,11 +280,13 @@ class Request:
 
     @property
     def awaits_overdue(self) -> bool:
-        """Return True if the request must wait for a worker that is overdue with it."""
+        """Return True if no further worker may get the request until one that has timed out
+        ends."""
         return bool(self.overdue) and (self.is_final or len(self.overdue) >= self.runs_max)
 
     def is_second_run(self, worker: WorkerId) -> bool:
-        """Return True if this overdue worker got the request while another one went on with it."""
+        """Return True if this worker got the request while an earlier, timed-out worker still ran
+        it."""
         return len(self.overdue) > 1 and self.overdue[-1] == worker
 
     def record_failed_try(
@@ -297,9 +298,9 @@ class Request:
         is_overdue: bool = False,
         is_silent: bool = False,
     ) -> None:
-        """Record how the current attempt ended. The caller changes the phase. With ``is_overdue``
-        the worker may still answer, so its timeout is no strike. Neither is the loss of a host,
-        which ``is_silent`` stands for."""
+        """Record a failed attempt, and update the strikes and the excluded slots. The caller
+        changes the phase. Two failures are no strike: a timeout of a worker that may still answer
+        (``is_overdue``), and the loss of a host (``is_silent``)."""
         self.tried = (*_without_hedge(self.tried, worker.slot), FailedTry(worker.slot, why, took_s))
         self.may_have_run = self.may_have_run or why in MAY_HAVE_RUN
         if is_overdue:
@@ -332,9 +333,8 @@ class Request:
             self.excluded_pools |= pools
 
     def record_overdue_ended(self, worker: WorkerId, why: Why, *, is_alone: bool) -> None:
-        """Record that an overdue worker will not answer this request any more. A death is a strike
-        only if the worker had no other request, which ``is_alone`` says. A timeout means that the
-        worker was killed while another one was busy with the request, too."""
+        """Record that a worker whose attempt had timed out has ended without an answer. Its death
+        is a strike only if it had no other request (``is_alone``)."""
         self.overdue = tuple([other for other in self.overdue if other != worker])
         if why not in STRIKES:
             return
@@ -346,11 +346,11 @@ class Request:
 
 
 def _without_hedge(tried: tuple[FailedTry, ...], slot: str) -> list[FailedTry]:
-    """Return the attempts without the note that this slot was slow: its attempt has an end now."""
+    """Return the failed attempts without this slot's ``hedged`` entry."""
     return [one for one in tried if one.why is not Why.HEDGED or one.worker != slot]
 
 
 def _died(tried: FailedTry, slot: str) -> FailedTry:
-    """Return the failed attempt with its true end, a death, if it was a timeout of this slot."""
+    """Return the failed attempt as a death if it is a timeout of this slot, else unchanged."""
     is_its_own = tried.worker == slot and tried.why is Why.TIMEOUT
     return FailedTry(slot, Why.DIED, tried.took_s) if is_its_own else tried

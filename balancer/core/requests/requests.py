@@ -45,7 +45,8 @@ def explain_empty_result(worker: str) -> str:
 
 
 class Requests:
-    """The open requests. What to do for them is appended to ``actions``, in order."""
+    """All open requests and their queue. Admits new ones, and ends each with an answer or an
+    error."""
 
     def __init__(self, limits: Limits, pools: Pools, actions: list[Action]) -> None:
         self.queue = Queue()
@@ -93,7 +94,8 @@ class Requests:
         return [request for request in requests if request is not None]
 
     def tried_by(self, worker: WorkerId, held: Assignment) -> list[Request]:
-        """Return the open requests that are still in this attempt, not in a later one."""
+        """Return the open requests of this assignment for which the worker's attempt has not timed
+        out."""
         return [request for request in self.open_of(held) if request.is_tried_by(worker)]
 
     # --- how a request begins -----------------------------------------------------------------
@@ -179,7 +181,8 @@ class Requests:
         )
 
     def give_up(self, request: Request, now: float) -> None:
-        """End the request, as no worker is left to ask. If its work is done, the answer is nil."""
+        """End a request for which no worker is left: with a 503, or with nil if its work was
+        done."""
         if request.done is not None:
             self.answer(request, request.done.worker, _NIL, request.done.started_at)
             return
@@ -266,8 +269,8 @@ class Requests:
             del self._clients[request.client]
 
     def recall_overdue(self, request: Request, pools: Set[str] | None = None) -> None:
-        """Stop waiting for workers that are overdue with the request, or for those of these pools.
-        No client needs their result any more, so they are killed as early as any that hangs."""
+        """Stop waiting for late answers to this request, from all workers or from those of
+        ``pools``. These workers are then killed like any that hang."""
         left: list[WorkerId] = []
         for worker in request.overdue:
             member = self._pools.find(worker)

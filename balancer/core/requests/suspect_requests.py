@@ -1,4 +1,4 @@
-"""Defer suspects: requests that may be the cause of what happens to their workers.
+"""Defer suspects: requests that may have killed or hung their workers.
 
 A suspect has hung one worker or killed two. Other retries are served ahead of untried requests. If
 suspects were, too, a few could hold a whole pool, because each takes one worker after another.
@@ -23,9 +23,9 @@ _IN_ROTATION = {State.IDLE, State.EJECTED, *_BUSY}
 
 
 def first_for_last_worker(requests: Iterable[Request], pool: Pool, now: float) -> Request | None:
-    """Return the request that gets the only worker in rotation. One that killed its own worker
-    could kill this one, too. So it comes after all others while another worker is starting, and
-    else after the requests that were waiting at that time. At its last chance it waits no more."""
+    """Choose the request for a pool's last usable worker. A request that has killed a worker could
+    kill this one, too. So it comes after all others while another worker is starting, and else
+    after those that were waiting at the time. Near its deadline it waits no more."""
     waiting = [request for request in requests if not request.is_deferred]
     since = min([one.arrived_at for one in waiting if not one.killed_at], default=float("inf"))
     if since < float("inf") and any(member.is_ours for member in pool.unavailable().down):
@@ -36,7 +36,7 @@ def first_for_last_worker(requests: Iterable[Request], pool: Pool, now: float) -
 
 
 class Deferral:
-    """How long a suspect lets other requests go first."""
+    """The time for which a suspect request lets other requests go first."""
 
     __slots__ = ("alarm", "deferred_until", "request", "spares_last_worker_until")
 
@@ -50,7 +50,7 @@ class Deferral:
 
 
 class Troubles(NamedTuple):
-    """How many of a pool's workers are busy with something that may never end."""
+    """The counts of a pool's workers that are unavailable or busy with suspect requests."""
 
     suspects: int
     unusual: int
@@ -58,7 +58,7 @@ class Troubles(NamedTuple):
 
 
 class Suspects:
-    """Decide how long suspects wait. Needs to be told of failures, and of requests that end."""
+    """Decides how long requests that may kill or hang workers must let others go first."""
 
     def __init__(self, limits: Limits, deadlines: Deadlines) -> None:
         self.limits = limits
@@ -70,7 +70,7 @@ class Suspects:
         """A cache for each pool, cleared when its workers' requests change."""
 
     def add(self, request: Request, now: float) -> None:
-        """Defer the suspect, as long as it has time left for a full attempt."""
+        """Defer a suspect request, as long as it has time left for a full attempt."""
         if request.last_chance_at > now:
             deferral = Deferral(request, now + self.limits.hang_kill_after_s / 2)
             self.waiting[request.id] = deferral
@@ -78,8 +78,8 @@ class Suspects:
             self._begin_deferral(deferral, now)
 
     def record_failure(self, request: Request, now: float) -> list[Request]:
-        """Record that this suspect has cost one more worker, and start the deferral of all suspects
-        again. Return those that lose their better place in the queue by that."""
+        """Record that this suspect has killed or hung one more worker, and restart the deferral of
+        all suspects. Return those that must move back in the queue."""
         self._open.add(request.id)
         self.clear_troubles()
         overtaken = [one.request for one in self.waiting.values() if not one.request.waits_last]
@@ -96,7 +96,8 @@ class Suspects:
         deferral.alarm = self._deadlines.set(deferral.deferred_until, DeferralEnded(request.id))
 
     def on_deferral_ended(self, request: Request, now: float) -> None:
-        """Stop waiting for unavailable workers, or at the last chance for other suspects, too."""
+        """Relax a suspect's deferral: it stops waiting for unavailable workers, and near its
+        deadline for other suspects, too."""
         request.waits_last = False
         if now < request.last_chance_at:
             deferral = self.waiting[request.id]
@@ -105,7 +106,7 @@ class Suspects:
             self.stop_deferring(request)
 
     def stop_deferring(self, request: Request) -> None:
-        """Treat the request like any other until its next failure: it is sent, or waited enough."""
+        """Treat a suspect like any other request until its next failure."""
         request.is_deferred = request.waits_last = False
         self.clear_troubles()
         deferral = self.waiting.pop(request.id, None)
@@ -113,13 +114,14 @@ class Suspects:
             self._deadlines.cancel(deferral.alarm)
 
     def restart_deferral(self, request: Request, now: float) -> None:
-        """Renew the request's deferral, if any: the end of an overdue worker may change it."""
+        """Compute the request's deferral again, if it has one, after a timed-out worker has
+        ended."""
         if request.is_deferred:
             self.stop_deferring(request)
             self.add(request, now)
 
     def forget(self, request: Request) -> None:
-        """Remove a request that is over."""
+        """Remove a request that has ended from the suspects."""
         self._open.discard(request.id)
         self.stop_deferring(request)
 
@@ -151,7 +153,7 @@ class Suspects:
         return troubled >= max(1, len(pool.members) // SHARE)
 
     def clear_troubles(self) -> None:
-        """Clear the cache, because the pools may have changed."""
+        """Clear the cached counts of unavailable workers, because the pools may have changed."""
         self._troubles.clear()
 
     def _troubles_of(self, pool: Pool, now: float) -> Troubles:
@@ -171,8 +173,8 @@ class Suspects:
 
 
 def _overdue_with_others(request: Request, pool: Pool) -> int:
-    """Return how many workers keep their slots although they are overdue, because they may finish.
-    They may do so for as long as their clients wait."""
+    """Return how many workers keep their slots in overtime. They may do so for as long as their
+    clients wait."""
     members = [member for member in pool.members.values() if member.state is State.OVERDUE]
     held = [member.held for member in members if member.is_ours]  # others may hang for ever
     return sum(
@@ -181,7 +183,8 @@ def _overdue_with_others(request: Request, pool: Pool) -> int:
 
 
 def _own_victims_unavailable(request: Request, pool: Pool) -> int:
-    """Return how many unavailable workers this request has tried, if it has cost just one."""
+    """Return how many of the unavailable workers this request has tried, if it has failed only
+    one."""
     if request.strikes + len(request.overdue) != 1:
         return 0
     members = (pool.members.get(slot) for slot in request.excluded)

@@ -35,7 +35,7 @@ _WITHOUT_WORK = {Why.UNDELIVERED, Why.EMPTY, Why.RETRY}
 
 
 class Attempts:
-    """Start attempts. What to do for them is appended to ``actions``, in order."""
+    """Starts attempts: creates the action that sends requests to a worker, and sets their timer."""
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class Attempts:
             member.pool.hedge_rules.begin_try(member.pool.name, now, self._deadlines)
 
     def hedge(self, request: Request, slow: Member, member: Member, now: float) -> None:
-        """Send the request to this worker, too, while the slow one goes on."""
+        """Send the request to a second worker, while the attempt of the ``slow`` one goes on."""
         slow_s = now - request.tried_at
         request.note_slow(slow.worker, slow_s)
         [forward] = self._begin_tries((request,), member, now)
@@ -190,8 +190,8 @@ class Attempts:
 
 
 def _count_declined(request: Request, pool: Pool) -> int:
-    """Return how many earlier attempts did no work. One that ended with None did, if the handler is
-    that of this pool."""
+    """Return how many earlier attempts did no work. An attempt that returned None counts as work if
+    its worker belongs to this pool."""
     ran = [slot for slot in request.returned_nothing if slot in pool.members]
     return sum(
         one.why in _WITHOUT_WORK and not (one.why is Why.EMPTY and one.worker in ran)

@@ -19,7 +19,7 @@ _BUSY = {State.BUSY, State.LAST_RESORT}
 
 
 class Hedging:
-    """Watch the attempts of all pools, if hedging is on."""
+    """Finds slow attempts in all pools, and sends their requests to a second worker."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class Hedging:
         self.reconfigure(limits, 0.0)
 
     def reconfigure(self, limits: Limits, now: float) -> None:
-        """Use these limits from now on, for attempts that have begun already, too."""
+        """Apply new hedging limits, also to the attempts that are running."""
         for pool in self._pools:
             if pool.hedge_rules is not None:
                 self._deadlines.cancel(pool.hedge_rules.alarm)
@@ -72,7 +72,7 @@ class Hedging:
             rules.watch(due_at, pool.name, self._deadlines)
 
     def _hedgeable(self, member: Member) -> Request | None:
-        """Return the request that this worker is busy with, if it may get a second one."""
+        """Return the request that this worker is busy with, if it may go to a second worker."""
         held = member.held
         if held is None or len(held.requests) > 1:
             return None

@@ -25,7 +25,8 @@ about a tenth of that."""
 
 
 class Overload:
-    """Refuses waiting requests whenever a worker has replied, before it takes the next one."""
+    """Sheds load: after each reply, it refuses the waiting requests that would miss their
+    deadlines."""
 
     def __init__(self, requests: Requests) -> None:
         self._requests = requests
@@ -41,8 +42,8 @@ class Overload:
                 pool.load.record_miss(timeout_s, now)
 
     def shed(self, member: Member, now: float) -> None:
-        """Refuse what waits for this idle worker in vain. Refuse nothing if no request would be
-        left, because an estimate may be wrong."""
+        """Refuse the requests that wait for this idle worker but would miss their deadlines. Always
+        leave at least one, because an estimate may be wrong."""
         load = member.pool.load
         load.end_if_over(now)
         load.is_drained = not (self._queue.count_in(member.pool) or self._queue.count_in(None))
@@ -69,8 +70,8 @@ class Overload:
                 self._refuse(late, line, member.pool, now)
 
     def _line_of(self, member: Member, now: float) -> list[Request]:
-        """Return the requests that the worker could take, in their order. If it was overdue, some
-        wait for any worker to come back."""
+        """Return the waiting requests that the worker could take, in order. After a timeout, that
+        includes those that wait for any worker to come back."""
         pool = member.pool
         parked = [
             one
@@ -84,7 +85,7 @@ class Overload:
     def _refuse(
         self, refused: list[Request], line: list[Request], pool: Pool, now: float
     ) -> list[Request]:
-        """Refuse these requests of the line, and return the others."""
+        """Refuse the given waiting requests because of overload, and return those that remain."""
         retry_s = max(RETRY_MIN_S, (len(line) - len(refused)) * _each_s(pool))
         for request in refused:
             self._requests.refuse(request, Reason.QUEUE_FULL, now, OVERLOADED, retry_s)
@@ -96,7 +97,7 @@ def _estimates(pool: Pool) -> Estimates:
 
 
 def _each_s(pool: Pool) -> float:
-    """Return how much longer each waiting request makes the wait."""
+    """Return the seconds that each waiting request adds to the wait of those behind it."""
     return pool.service.mean_s / max(1, len(pool.members) - len(pool.unavailable().down))
 
 
@@ -106,7 +107,7 @@ def _is_hopeless(request: Request, estimates: Estimates, now: float) -> bool:
 
 
 def _late_ones(line: list[Request], pool: Pool, estimates: Estimates, now: float) -> list[Request]:
-    """Return the requests that an overloaded pool does without.
+    """Return the waiting requests that an overloaded pool should refuse.
 
     While the line is too long, these are the ones that would begin with less than half of their
     time. That reserve is for requests that take longer than any recent one.

@@ -88,7 +88,7 @@ class Scheduler:
             self._schedule_new(list(group), now)
 
     def _schedule_new(self, left: list[Request], now: float) -> None:
-        """Schedule new requests that the same pools serve. One with a key comes alone."""
+        """Schedule a group of new requests that the same pools serve."""
         while left:
             choice = choose(left[0], left[0].pools)  # the same for all new requests
             pool = self._shared_queue_for(left, choice)
@@ -167,7 +167,7 @@ class Scheduler:
                 break  # what waits is for none of the idle workers
 
     def _serve_behind_deferred(self, pool: Pool, now: float) -> None:
-        """Schedule waiting requests that may run now that an attempt has ended.
+        """Give the pool's idle workers the requests that are queued behind deferred suspects.
 
         An idle worker that a deferred suspect may not have yet is for the requests behind it. No
         request changes its pool by that.
@@ -218,7 +218,7 @@ class Scheduler:
     def apply_choice(
         self, choice: Choice, request: Request, now: float, *, is_joining: bool
     ) -> None:
-        """Do the same as ``schedule`` with a choice that is made already."""
+        """Act on the result of ``choose``: send the request to that worker, queue it or end it."""
         if isinstance(choice, Member):
             if request.is_deferred or self.limits.batch_wait_s:
                 self._wait_or_forward(request, choice, now, is_joining=is_joining)
@@ -243,8 +243,8 @@ class Scheduler:
             self._alarms.set(request, now, is_alive=is_alive)
 
     def _move_or_refuse(self, choice: Choice, request: Request, now: float) -> None:
-        """Refuse the request, as the queue is full. If it would only wait for a full pool that
-        overflows or for the worker of its key, another worker may take it at once."""
+        """Handle a request for which the queue is full: refuse it, unless an overflow worker or a
+        worker other than that of its key can take it at once."""
         affinity = request.affinity
         member = idle_elsewhere(request, choice) if isinstance(choice, Pool) else None
         if member is not None:
@@ -258,7 +258,8 @@ class Scheduler:
     def _wait_or_forward(
         self, request: Request, member: Member, now: float, *, is_joining: bool
     ) -> None:
-        """Send the request to this idle worker, unless there are reason and room to queue it."""
+        """Send the request to this idle worker, unless it should wait for a batch or as a
+        suspect."""
         if is_joining and not self._queue.has_room_for(request, self.limits, self._pools):
             self._attempts.start(request, member, now)
         elif self._suspects.should_defer(request, member.pool, now):
@@ -284,7 +285,7 @@ class Scheduler:
             self.schedule(request, now)
 
     def end_sticky_wait(self, request: Request, now: float) -> None:
-        """Let any worker take the request. It has waited long enough for the one of its key."""
+        """Let any worker take a request that has waited long enough for the worker of its key."""
         assert request.affinity is not None
         request.affinity.reset(may_wait=False)
         choice = choose(request, request.pools)
@@ -297,7 +298,7 @@ class Scheduler:
             self._attempts.start(request, choice, now)
 
     def enqueue(self, pool: Pool, requests: Sequence[Request], now: float) -> None:
-        """Queue the requests for this pool, which has a worker in rotation."""
+        """Queue the requests for a pool whose workers are busy, and set their timers."""
         self._queue.add_all(requests, pool)
         has_timeout = self.limits.queue_timeout_s is not None
         if len(requests) > 1 and not has_timeout:
@@ -321,8 +322,8 @@ class WaitAlarms:
         self._deadlines = requests.deadlines
 
     def set(self, request: Request, now: float, *, is_alive: bool) -> None:
-        """Set the timers that refuse the request, and the one that lets any worker take it. While a
-        worker is alive for it, only the queue timeout refuses it."""
+        """Set the timers of a waiting request: queue timeout, sticky wait and, unless a worker
+        ``is_alive`` for it, the grace period for one to come back."""
         limits = self._requests.limits
         if is_alive:
             if request.grace_alarm is not None:

@@ -21,7 +21,7 @@ from balancer.core.requests.request_lifecycle import Request
 
 @record
 class AwaitWorker:
-    """No worker can be asked now, but one that was not asked yet may come back."""
+    """A result of ``choose``: wait, because a worker that was not asked yet may come back."""
 
     is_alive: bool
     """True if such a worker is alive: overdue or still connecting. It will reply or be killed."""
@@ -31,7 +31,7 @@ class AwaitWorker:
 
 @record
 class GiveUp:
-    """No worker is left to ask, and none will come back."""
+    """A result of ``choose``: end the request, because no worker is left to ask."""
 
 
 Choice = Member | Pool | AwaitWorker | GiveUp
@@ -90,7 +90,7 @@ def choose(request: Request, pools: Iterable[Pool]) -> Choice:
 
 
 def other_hosts_first(members: Iterable[Member], request: Request) -> list[Member]:
-    """Return the workers in their order, but last those whose hosts have lost the request."""
+    """Sort the workers so that those come last whose hosts have lost a worker with this request."""
     return sorted(members, key=lambda member: member.host in request.lost_hosts)
 
 
@@ -107,8 +107,7 @@ def _has_untried_busy(pool: Pool, excluded: Set[str]) -> bool:
 
 
 def has_unasked_pool(request: Request, pools: Iterable[Pool]) -> bool:
-    """Return True if a handler may still have a result for a request whose work is done. Other
-    workers of a handler that has declined it do not count."""
+    """Return True if the request has a pool left whose handler has not seen it yet."""
     tried = {one.worker for one in request.tried}
     return any(
         pool.members and pool.name not in request.excluded_pools and not tried & {*pool.members}
@@ -117,8 +116,8 @@ def has_unasked_pool(request: Request, pools: Iterable[Pool]) -> bool:
 
 
 def pools_with_same_work(pool: Pool, pools: Collection[Pool]) -> frozenset[str]:
-    """Return this pool and those of the request's pools that would only repeat its work: pools with
-    a weight share the requests, and a pool helps out the one that overflows into it."""
+    """Return the names of this pool and of the request's pools that would only repeat its work:
+    those that share requests with it by weight or by overflow."""
     same = {pool, *[one for one in pools if one.overflow is pool or pool.overflow is one]}
     if any(one.settings.weight is not None for one in same):
         same.update([one for one in pools if one.settings.weight is not None])

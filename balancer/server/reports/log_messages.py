@@ -133,7 +133,7 @@ def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> Lo
 
 
 def reason_of(status: int) -> str:
-    """Return the reason word for the status of a worker's reply, or an empty string for success."""
+    """Return the ``reason`` that belongs to the status of a worker's reply; empty for a success."""
     return "" if status < 300 else {500: HANDLER_ERROR}.get(status, Reason.MALFORMED.value)
 
 

@@ -130,7 +130,7 @@ class Monitoring:
                 self._counters.add(slot, pool)
 
     def _count(self) -> None:
-        """Count the successful requests stored so far."""
+        """Add the stored successful requests to the counters and the traces."""
         if self._uncounted:
             self._counters.count_answers(self._uncounted)
             self._traces.keep_answers(self._uncounted)
@@ -223,7 +223,7 @@ class Monitoring:
         return log_messages.answered(name, action, took_s, is_logged=is_logged)
 
     def _record_reply(self, now: float, action: Answer) -> None:
-        """Record a reply that followed failed attempts, that reports an error, or to a request with
+        """Record a reply that is not a plain success: an error, a reply after failures, or one for
         a key."""
         self._count()
         self._counters.count_answer(action, now)
@@ -242,7 +242,8 @@ class Monitoring:
         return self._failed.pop(request, ())
 
     def _record_failed_try(self, now: float, action: TryFailed) -> bool:
-        """Return True if the same failure has been recorded for another request of the batch."""
+        """Record a failed attempt. Return True if it repeats that of another request of the
+        batch."""
         failure = action.worker, action.why, now
         is_follower = failure == self._last_failure and action.why in _OF_WHOLE_BATCH
         self._last_failure = failure
@@ -314,8 +315,8 @@ class Monitoring:
         return {"state": state}
 
     def names(self, requests: Sequence[RequestId]) -> str | None:
-        """List a worker's requests by id. Of a batch, list the first few and the number of the
-        others."""
+        """Return the ids of a worker's requests as text. Of a batch, name the first few and count
+        the rest."""
         names = [self._request_name(self._streams.id_of(one)) for one in requests[:NAMES_MAX]]
         if len(requests) > NAMES_MAX:
             names.append(f"{len(requests) - NAMES_MAX} more")
@@ -361,5 +362,5 @@ class Monitoring:
 
 
 def _as_repeat(message: LogMessage) -> LogMessage:
-    """Mark a message that says of one more request of a batch what was said of the first."""
+    """Mark a log message as a repetition of the one for the first request of the same batch."""
     return replace(message, fields={**message.fields, "is_repeat": True})

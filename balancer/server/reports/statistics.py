@@ -79,7 +79,8 @@ class WorkerCounters:
 
 
 class Counters:
-    """All counters. A removed slot keeps its counters, because totals must never decrease."""
+    """The counters of all workers and pools. A removed slot keeps its own, so totals never
+    decrease."""
 
     def __init__(self) -> None:
         self.requests = self.first_tries = 0
@@ -155,7 +156,7 @@ class Counters:
         self._settle_if_many(1)
 
     def count_hedge(self, hedge: Hedge, now: float) -> None:
-        """Count a request that another worker got, too, because this one was slow."""
+        """Count a request that was sent to a second worker, because this one was slow."""
         self.totals["hedged"] += 1
         worker, started_at = self.worker(hedge.slow_worker.slot), now - hedge.slow_s
         worker.failures[Why.HEDGED.value] += 1
@@ -173,7 +174,7 @@ class Counters:
         self._settle_if_many(1)
 
     def _settle_if_many(self, more: int) -> None:
-        """Settle the histograms now and then. It is not done each time, because it visits every
+        """Move the pending durations into the histograms once there are many. That visits every
         worker."""
         self._unsettled += more
         if self._unsettled < UNSETTLED_MAX:

@@ -1,4 +1,4 @@
-"""Show each stream to the monitoring as one request.
+"""Report each stream as one request in logs, traces and metrics.
 
 For the core each piece is a request of its own. For users a stream is one request: it has the id of
 the first one, and it ends when the stream does.
@@ -36,7 +36,7 @@ _COMPLETE = WorkerReply(Outcome.ANSWER, 200)
 
 
 class OpenStream:
-    """A stream with at least one piece."""
+    """What the reports keep about a stream between its first piece and its end."""
 
     def __init__(self, first: Answer) -> None:
         self.first = first
@@ -63,10 +63,10 @@ class OpenStream:
 
 
 class StreamRequests:
-    """The open streams, as they follow from the core's events and actions."""
+    """Tracks the open streams from the core's events and actions."""
 
     def __init__(self, find_worker: Callable[[WorkerId], object]) -> None:
-        """``find_worker`` returns None for a worker that the core has lost."""
+        """Track no stream yet. ``find_worker`` returns None for a worker that the core has lost."""
         self._find_worker = find_worker
         self.by_worker: dict[WorkerId, OpenStream] = {}
         self._by_latest: dict[RequestId, OpenStream] = {}
@@ -77,7 +77,7 @@ class StreamRequests:
         return request if stream is None else stream.first.request
 
     def count_awaiting_clients(self) -> int:
-        """Return how many streams have no open request in the core."""
+        """Return how many open streams wait for their client to ask for the next piece."""
         return sum(stream.awaits_client for stream in self.by_worker.values())
 
     def join(self, now: float, event: Event | None, actions: Sequence[Action]) -> list[Action]:

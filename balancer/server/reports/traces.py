@@ -32,8 +32,8 @@ class AttemptTrace(NamedTuple):
 
 
 def continued(earlier: Sequence[AttemptTrace], ended: AttemptTrace) -> tuple[AttemptTrace, ...]:
-    """Return the attempts with this one at the end, which has its own number instead of the latest.
-    They differ if the worker was traced as slow or late before, and another one was asked, too."""
+    """Return a trace's attempts with the final one appended under its own number. That is not the
+    highest number if a slow worker answered after another one was asked."""
     for one in earlier:
         if one.worker == ended.worker and abs(one.started_at - ended.started_at) < CLOSE_S:
             ended = ended._replace(attempt=one.attempt)

@@ -24,7 +24,7 @@ _NO_DESCRIPTOR = -1
 
 
 class Poll(Protocol):
-    """What the inbox needs of ``select.poll()``."""
+    """The part of the interface of ``select.poll()`` that the inbox uses."""
 
     def register(self, source: Any, events: int, /) -> None: ...
     def unregister(self, descriptor: int, /) -> None: ...
@@ -103,7 +103,8 @@ class Inbox:
             sender.send(reply)
 
     def assemble(self, piece: bytes) -> Sequence[Blob] | None:
-        """Return the frames of a complete message, or None if ``receive`` must read the rest."""
+        """Return the frames of a message that begins with these bytes, or None if it is
+        incomplete."""
         return self._stream.assemble(piece) if self._stream is not None else None
 
     def _receive_from_ready(self, ready: dict[int, int]) -> Sequence[Blob] | None:

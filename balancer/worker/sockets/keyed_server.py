@@ -64,7 +64,8 @@ class KeyedServer:
             one.has_key = True
 
     def listen(self, key_path: str) -> None:
-        """Test the protection, and bind. Raise KeyFileError, Unprotected or ZMQError."""
+        """Check that CURVE works, then bind the sockets. Raise KeyFileError, Unprotected or
+        ZMQError."""
         self._keys = KeyFile(key_path)
         self._secrets = self._keys.secrets()
         prove_protection(self._context, self._authenticator, self._secrets[0])
