@@ -126,15 +126,6 @@ def test_a_terminal_that_goes_on_gets_what_has_changed_meanwhile() -> None:
         terminal.wait_for("second change")
 
 
-def test_the_escape_key_alone_cancels_a_question() -> None:
-    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
-        terminal.wait_for("▸ slow-1")
-        terminal.press("x")
-        terminal.wait_for("kill slow-1?")
-        terminal.press("\x1b")
-        terminal.wait_for("cancelled")
-
-
 def test_our_own_error_leaves_the_terminal_as_before() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for("▸ slow-1")

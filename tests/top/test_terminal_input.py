@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.cli.top.terminal_input import PENDING_MAX, KeyDecoder
+from balancer.cli.top.terminal import PENDING_MAX, KeyDecoder
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,7 @@ from rich.console import Console, ConsoleDimensions
 
 from balancer.cli.top.layout import render
 from balancer.cli.top.model import EVENTS_MAX, Model
-from balancer.cli.top.terminal import Terminal
-from balancer.cli.top.terminal_input import KeyDecoder
+from balancer.cli.top.terminal import KeyDecoder, Terminal
 from balancer.control.channel import Channel, Message
 from balancer.control.queries import NotRunning, connect
 from balancer.process.event_loop import Alarm, Loop
