@@ -9,6 +9,7 @@ asks for a new process. ``task`` marks functions that clients call by their name
 A failed call of a client raises a subclass of ``ClusterError``.
 """
 
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -60,6 +61,16 @@ __all__ = [
     "replace_worker",
     "task",
 ]
+_MODULES = {
+    "client": ("AsyncClient", "Client"),
+    "embedded.cluster": ("Cluster",),
+    "executor.call_future": ("CallTimedOut", "WorkerDied"),
+    "executor.executor": ("Executor",),
+    "values.registry": ("register_type",),
+    "worker.handler": ("BadRequest", "Current", "Decline", "Retry", "current", "replace_worker"),
+    "worker.task": ("task",),
+}
+"""The module of each public name. The names that are missing here are in ``errors``."""
 
 
 def __dir__() -> list[str]:
@@ -72,32 +83,7 @@ def __getattr__(name: str) -> Any:
     # to start.
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    if name in ("AsyncClient", "Client"):
-        from balancer import client
-
-        return getattr(client, name)
-    if name == "Cluster":
-        from balancer.embedded.cluster import Cluster
-
-        return Cluster
-    if name in ("CallTimedOut", "Executor", "WorkerDied"):
-        from balancer.executor import call_future, executor
-
-        return getattr(executor if name == "Executor" else call_future, name)
-    if name == "register_type":
-        from balancer.values.registry import register_type
-
-        return register_type
-    if name == "task":
-        from balancer.worker.task import task
-
-        return task
-    if name not in ("BadRequest", "Current", "Decline", "Retry", "current", "replace_worker"):
-        from balancer import errors
-
-        return getattr(errors, name)
-    from balancer.worker import handler
-
+    module = next((module for module, names in _MODULES.items() if name in names), "errors")
     # The next use finds it without this function: ``current`` is called for every request.
-    found = globals()[name] = getattr(handler, name)
+    found = globals()[name] = getattr(import_module(f"balancer.{module}"), name)
     return found

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, NoReturn
 from balancer.cli import compiled_check
 from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, USAGE, describe, with_operands
 from balancer.config.checked_values import ConfigError
-from balancer.config.cluster import load_name_and_directory
+from balancer.config.file_and_environment import read_settings
 from balancer.config.options import GROUPS, OPTIONS, Option
 from balancer.config.pools import POOL_KEYS
 from balancer.config.value_types import SWITCH
@@ -21,7 +21,7 @@ VERSION = "0.1.0"
 OK, FAILED, BAD_CONFIGURATION, INTERRUPTED = 0, 1, 2, 130
 
 
-class Cluster(NamedTuple):
+class ClusterArguments(NamedTuple):
     """The arguments that describe a cluster, as texts."""
 
     flags: dict[str, str]
@@ -30,7 +30,7 @@ class Cluster(NamedTuple):
     print_config: bool
 
 
-def parse_cluster(argv: Sequence[str], command: str = "") -> Cluster:
+def parse_cluster(argv: Sequence[str], command: str = "") -> ClusterArguments:
     """Parse the arguments that run a cluster, or those of a ``command`` that takes the same ones.
 
     Raise ConfigError if they are wrong, and Done if they only asked for help or the version.
@@ -41,7 +41,10 @@ def parse_cluster(argv: Sequence[str], command: str = "") -> Cluster:
     _refuse_unknown(unknown)
     for word in handlers:
         _refuse_stray_word(word)
-    return Cluster(flags, handlers, print_config)
+    texts = {
+        name: str(one).lower() if isinstance(one, bool) else one for name, one in flags.items()
+    }
+    return ClusterArguments(texts, handlers, print_config)
 
 
 def parse_command(
@@ -89,9 +92,9 @@ def ways_to_install(packages: str) -> str:
 def select_cluster(flags: Mapping[str, str], environ: Mapping[str, str]) -> str:
     """Return the name of the cluster that a command talks to. Later connections look for it in its
     ``runtime_dir`` first."""
-    name, runtime_dir = load_name_and_directory(flags, environ)
-    look_first_in(runtime_dir)
-    return name
+    settings = read_settings(flags, environ)
+    look_first_in(settings.get("runtime_dir"))
+    return str(settings.get("name", "default"))
 
 
 def add_last(parser: argparse.ArgumentParser, default: int, maximum: int) -> None:
@@ -140,29 +143,10 @@ def _cluster_parser(command: str) -> argparse.ArgumentParser:
 def _add_option(group: argparse._ArgumentGroup, option: Option) -> None:
     help = f"{option.help} (default: {option.shown_default})".replace("%", "%%")
     if option.kind is SWITCH:
-        negative = f"--no-{option.flag.removeprefix('--')}"
-        group.add_argument(option.flag, negative, action=_Switch, dest=option.name, help=help)
+        group.add_argument(option.flag, action=argparse.BooleanOptionalAction, help=help)
     else:
         names = [option.short_flag, option.flag] if option.short_flag else [option.flag]
         group.add_argument(*names, metavar=option.kind.metavar, dest=option.name, help=help)
-
-
-class _Switch(argparse.Action):
-    """A flag and its ``--no-`` form, stored as the text that the environment variable would
-    have."""
-
-    def __init__(self, option_strings: Sequence[str], dest: str, **rest: Any) -> None:
-        super().__init__(option_strings, dest, nargs=0, **rest)
-
-    def __call__(
-        self,
-        parser: argparse.ArgumentParser,
-        namespace: argparse.Namespace,
-        values: object,
-        option_string: str | None = None,
-    ) -> None:
-        is_off = option_string is not None and option_string.startswith("--no-")
-        setattr(namespace, self.dest, "false" if is_off else "true")
 
 
 class _ShowVersion(argparse.Action):

@@ -78,7 +78,7 @@ def show_status(name: str, as_json: bool, ask: Ask, *, must_check: bool = False)
     status = ask(name, "status")
     if as_json:
         del status["op"]
-        print(json.dumps(status, indent=2), flush=True)
+        print_json(status)
     else:
         print(render(status), end="", flush=True)
     return FAILED if must_check and why_not_ready(status) else OK

@@ -10,7 +10,6 @@ from importlib.machinery import EXTENSION_SUFFIXES
 from importlib.util import find_spec
 
 _ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
-_PACKAGES = ("balancer",)
 _WHAT_TO_DO = (
     "compile again (see balancer/docs/performance.md), or find balancer -name '*.so' -delete"
 )
@@ -44,12 +43,11 @@ def _compiled_sources() -> Iterator[tuple[str, str]]:
     installed package, because its sources do not change."""
     if not os.path.exists(os.path.join(_ROOT, "pyproject.toml")):
         return
-    for package in _PACKAGES:
-        for directory, _, names in os.walk(os.path.join(_ROOT, package)):
-            for name in names:
-                module = _module(name)
-                if module and not module.endswith(_SHARED):
-                    yield os.path.join(directory, f"{module}.py"), os.path.join(directory, name)
+    for directory, _, names in os.walk(os.path.join(_ROOT, "balancer")):
+        for name in names:
+            module = _module(name)
+            if module and not module.endswith(_SHARED):
+                yield os.path.join(directory, f"{module}.py"), os.path.join(directory, name)
 
 
 def _module(name: str) -> str | None:

@@ -19,7 +19,8 @@ def read_address(text: str) -> str:
         _check_ipc_path(text, rest)
     else:
         host, _, port = rest.rpartition(":")
-        _check_port(text, port)
+        if not _is_port(port):
+            raise ValueError(f"{text!r} needs a port from 1 to 65535, like tcp://127.0.0.1:5555")
         if not re.fullmatch(r"\*|[\w.-]{1,253}|\[[\w:.%]+\]", host, re.ASCII):
             raise ValueError(f"{text!r} names no host; write it like tcp://127.0.0.1:{port}")
     return text
@@ -34,7 +35,7 @@ def read_endpoint(text: str) -> str:
     if not is_dns_name(text):
         return read_address(text)
     found = re.fullmatch(r"dns://[\w.-]{1,254}:([0-9]{1,5})", text, re.ASCII)
-    if not found or not 1 <= int(found[1]) <= 65535:
+    if not found or not _is_port(found[1]):
         raise ValueError(f"{text!r} needs a name and a port; write it like dns://workers:6001")
     return text
 
@@ -42,7 +43,7 @@ def read_endpoint(text: str) -> str:
 def read_engine(text: str) -> str:
     """Accept the address of a Dask scheduler."""
     found = re.fullmatch(r"dask(?:\+tls)?://(?:[\w.-]+|\[[\w:.]+\]):([0-9]{1,5})", text, re.ASCII)
-    if not found or not 1 <= int(found[1]) <= 65535:
+    if not found or not _is_port(found[1]):
         raise ValueError(f"{text!r} is not an engine; write dask://HOST:8786, dask+tls://HOST:8786")
     return text
 
@@ -76,15 +77,14 @@ def is_loopback(host: str) -> bool:
     return is_in_127 or host in ("localhost", "[::1]")
 
 
-def _check_port(text: str, port: str) -> None:
-    if not re.fullmatch(r"[0-9]{1,5}", port) or not 1 <= int(port) <= 65535:
-        raise ValueError(f"{text!r} needs a port from 1 to 65535, like tcp://127.0.0.1:5555")
+def _is_port(text: str) -> bool:
+    return re.fullmatch(r"[0-9]{1,5}", text) is not None and 1 <= int(text) <= 65535
 
 
 def read_web_address(text: str) -> str:
     """Accept a HOST:PORT."""
     host, _, port = text.rpartition(":")
-    if not re.fullmatch(r"[0-9]{1,5}", port) or not 1 <= int(port) <= 65535:
+    if not _is_port(port):
         raise ValueError(f"{text!r} is not an address; write it like 127.0.0.1:8080")
     if not host:
         raise ValueError(f"{text!r} names no host; write 127.0.0.1:{port}")

@@ -204,16 +204,7 @@ def _build(
     return config
 
 
-def load_name_and_directory(
-    flags: Mapping[str, str], environ: Mapping[str, str]
-) -> tuple[str, str | None]:
-    """Return the name and runtime_dir of the cluster that a command talks to, from the same
-    sources as ``load``."""
-    settings = {**read_file(flags, environ).settings, **read_texts(flags, environ)}
-    return str(settings.get("name", "default")), settings.get("runtime_dir")
-
-
-# --- what follows from them -------------------------------------------------------------------
+# --- derived values and checks ------------------------------------------------------------------
 
 
 def _chosen(settings: Mapping[str, Any], owner: type[Config] | type[Limits]) -> dict[str, Any]:

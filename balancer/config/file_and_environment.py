@@ -27,6 +27,11 @@ class File(NamedTuple):
     """The settings of each pool: those fields of ``Pool`` that were given."""
 
 
+def read_settings(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, Any]:
+    """Return the options that any source sets. Flags override variables, and both the file."""
+    return {**read_file(flags, environ).settings, **read_texts(flags, environ)}
+
+
 def read_texts(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, Any]:
     _check_variables(environ)
     settings = {}

@@ -63,34 +63,22 @@ def or_off(some: ValueType) -> ValueType:
 
 def or_none(word: str, some: ValueType) -> ValueType:
     """Return a type with the same values, and this word for None."""
-
-    def read(text: str) -> Any:
-        return None if text == word else _read_or_name(some, text, word)
-
-    def write(value: Any) -> str:
-        return word if value is None else some.write(value)
-
-    return ValueType(some.metavar, read, write)
+    return _or_special(some, word, None, some.metavar)
 
 
 def or_word(some: ValueType, word: str) -> ValueType:
-    """Return a type with the same values, and this word for itself."""
+    """Return a type that accepts the values of ``some``, and this word."""
+    return _or_special(some, word, word, f"{some.metavar}|{word}")
 
+
+def _or_special(some: ValueType, word: str, special: object, metavar: str) -> ValueType:
     def read(text: str) -> Any:
-        return word if text == word else _read_or_name(some, text, word)
+        try:
+            return special if text == word else some.read(text)
+        except ValueError as error:
+            raise ValueError(f"{error}, or {word!r}") from error
 
-    def write(value: Any) -> str:
-        return word if value == word else some.write(value)
-
-    return ValueType(f"{some.metavar}|{word}", read, write)
-
-
-def _read_or_name(some: ValueType, text: str, word: str) -> Any:
-    """Parse the text. If that fails, the error also names the word that is possible instead."""
-    try:
-        return some.read(text)
-    except ValueError as error:
-        raise ValueError(f"{error}, or {word!r}") from error
+    return ValueType(metavar, read, lambda value: word if value == special else some.write(value))
 
 
 def _count(maximum: int = COUNT_MAX, minimum: int = 1) -> ValueType:
@@ -169,12 +157,6 @@ def choice(values: dict[str, Any]) -> ValueType:
 
 _SWITCH_TEXTS = {"true": True, "false": False, "1": True, "0": False, "yes": True, "no": False}
 
-
-def _switch() -> ValueType:
-    texts = choice(_SWITCH_TEXTS | {"on": True, "off": False})
-    return ValueType("", texts.read, texts.write, is_bare=True)
-
-
 NAME = ValueType("NAME", _read_name, str)
 ADDRESS = ValueType("ADDRESS", read_address, str)
 ENDPOINT = ValueType("ADDRESS", read_endpoint, str)
@@ -192,6 +174,6 @@ COUNT = _count()
 BATCH = _count(BATCH_MAX)
 WORKERS = _count(WORKERS_MAX)
 WEIGHT = _count(WEIGHT_MAX, minimum=0)
-SWITCH = _switch()
+SWITCH = choice(_SWITCH_TEXTS | {"on": True, "off": False})._replace(metavar="", is_bare=True)
 FILE = ValueType("FILE", str, str)
 KEY_FILE = ValueType("FILE", lambda text: os.path.abspath(os.path.expanduser(text)), str)

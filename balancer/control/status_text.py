@@ -76,8 +76,7 @@ def pool_lines(pools: Sequence[Mapping[str, Any]]) -> list[str]:
         settings = [pool[key] for key in shown]
         rows.append([_cell(text) for text in (pool["name"], *figures, *settings)])
         rows[-1].append(printable_line(" ".join(pool["routes"])) or "-")
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return [_aligned(row, widths, {0, len(row) - 1}) for row in rows]
+    return _aligned(rows, {0, len(titles) - 1})
 
 
 def _ms(duration_ms: float | None) -> str | None:
@@ -91,9 +90,7 @@ def _worker_lines(workers: Sequence[Mapping[str, Any]]) -> list[str]:
     columns = [(key, title) for key, title in _COLUMNS if key != "endpoint" or has_addresses]
     rows = [[title for _, title in columns]]
     rows += [[_field(worker, key) for key, _ in columns] for worker in workers]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    texts = {place for place, (key, _) in enumerate(columns) if key in _TEXTS}
-    return [_aligned(row, widths, texts) for row in rows]
+    return _aligned(rows, {place for place, (key, _) in enumerate(columns) if key in _TEXTS})
 
 
 def _tcp_address(worker: Mapping[str, Any]) -> str | None:
@@ -125,13 +122,11 @@ def _shortened(text: str) -> str:
     return text if len(text) <= WHY_CHARACTERS_MAX else text[: WHY_CHARACTERS_MAX - 3] + "..."
 
 
-def _aligned(row: Sequence[str], widths: Sequence[int], texts: Set[int]) -> str:
-    """Join the cells of a row. Those in the columns ``texts`` are aligned left, numbers right."""
-    cells = [
-        cell.ljust(width) if place in texts else cell.rjust(width)
-        for place, (cell, width) in enumerate(zip(row, widths, strict=True))
-    ]
-    return "  ".join(cells).rstrip()
+def _aligned(rows: Sequence[Sequence[str]], texts: Set[int]) -> list[str]:
+    """Return the lines of a table. The columns in ``texts`` are aligned left, numbers right."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    cells = [f"{{:{'<' if place in texts else '>'}{width}}}" for place, width in enumerate(widths)]
+    return ["  ".join(cells).format(*row).rstrip() for row in rows]
 
 
 def _totals_lines(queue: Mapping[str, Any], totals: Mapping[str, Any]) -> list[str]:

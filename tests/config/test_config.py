@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from balancer.cli.arguments import select_cluster
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import (
     Config,
     from_json,
     load,
-    load_name_and_directory,
     to_json,
     to_toml,
 )
@@ -253,12 +253,10 @@ def test_pools_of_equal_attributes_get_names_of_their_own() -> None:
 
 def test_a_command_finds_the_name_where_the_cluster_found_it(tmp_path: Path) -> None:
     path = written(tmp_path, 'name = "blue"')
-    assert load_name_and_directory({}, {})[0] == "default"
-    assert load_name_and_directory({}, {"CLUSTER_CONFIG": path})[0] == "blue"
-    assert (
-        load_name_and_directory({}, {"CLUSTER_CONFIG": path, "CLUSTER_NAME": "green"})[0] == "green"
-    )
-    assert load_name_and_directory({"name": "red"}, {"CLUSTER_NAME": "green"})[0] == "red"
+    assert select_cluster({}, {}) == "default"
+    assert select_cluster({}, {"CLUSTER_CONFIG": path}) == "blue"
+    assert select_cluster({}, {"CLUSTER_CONFIG": path, "CLUSTER_NAME": "green"}) == "green"
+    assert select_cluster({"name": "red"}, {"CLUSTER_NAME": "green"}) == "red"
 
 
 # --- what follows from others ------------------------------------------------------------------

@@ -43,8 +43,9 @@ def parse_bench(argv: Sequence[str]) -> BenchArguments:
     for one, other in (("rate", "concurrency"), ("request", "payload")):
         if one in flags and other in flags:
             raise ConfigError(f"--{one} and --{other} exclude each other: leave one of them out")
+    request = _value(flags, "request", _from_json, encode_payload(REQUEST_DEFAULT))
     plan = Plan(
-        payload=_payload(flags),
+        payload=_value(flags, "payload", _from_file_or_size, request),
         duration_s=_value(flags, "duration", DURATION.read, DURATION_DEFAULT_S),
         timeout_s=_value(flags, "timeout", DURATION.read, TIMEOUT_DEFAULT_S),
         concurrency=_value(flags, "concurrency", COUNT.read, CONCURRENCY_DEFAULT),
@@ -96,14 +97,6 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
 
 
-def _payload(flags: Mapping[str, Any]) -> bytes:
-    if "payload" in flags:
-        return _value(flags, "payload", from_file_or_size, b"")
-    if "request" in flags:
-        return _value(flags, "request", from_json, b"")
-    return default_payload()
-
-
 def _value(flags: Mapping[str, Any], name: str, read: Callable[[str], T], default: T) -> T:
     if name not in flags:
         return default
@@ -126,7 +119,7 @@ def _read_rate(text: str) -> float:
     return rate_per_s
 
 
-def from_json(text: str) -> bytes:
+def _from_json(text: str) -> bytes:
     """Return the packed value of ``--request``. The text of a ValueError names the fix."""
     try:
         value = json.loads(text)
@@ -136,7 +129,7 @@ def from_json(text: str) -> bytes:
     return _packed(value, text)
 
 
-def from_file_or_size(text: str) -> bytes:
+def _from_file_or_size(text: str) -> bytes:
     """Return the packed value of ``--payload``. The text of a ValueError names the fix."""
     if _is_size(text):
         return _packed(bytes(SIZE.read(text)), text)
@@ -152,10 +145,6 @@ def from_file_or_size(text: str) -> bytes:
         return _packed(json.loads(content), text)
     except (ValueError, RecursionError) as error:
         raise ValueError(f"the content of {text} is not JSON: {error}") from error
-
-
-def default_payload() -> bytes:
-    return _packed(REQUEST_DEFAULT, REQUEST_DEFAULT)
 
 
 def _read(path: str) -> bytes:

@@ -19,7 +19,7 @@ from balancer.cli.bench.schedule import Plan, schedule_of
 from balancer.cli.bench.worker_killer import WorkerKiller
 from balancer.cli.cluster_commands import fail_without_cluster
 from balancer.config.checked_values import ConfigError
-from balancer.config.file_and_environment import read_file, read_texts
+from balancer.config.file_and_environment import read_settings
 from balancer.control.queries import NotRunning, ask
 from balancer.net.keys.key_file import KeyFile, KeyFileError
 from balancer.text.command_name import TO_TYPE
@@ -44,7 +44,11 @@ def bench(argv: Sequence[str], environ: Mapping[str, str]) -> int:
         return INTERRUPTED
     if isinstance(found, str):
         return fail(found, FAILED)
-    _print(found, arguments.as_json)
+    print(
+        json.dumps(found, indent=2) + "\n" if arguments.as_json else render(found),
+        end="",
+        flush=True,
+    )
     if found["interrupted"]:
         return INTERRUPTED
     return OK if found["sent"] == found["ok"] > 0 else FAILED
@@ -67,10 +71,7 @@ def _find(arguments: BenchArguments, name: str) -> tuple[str, str | None]:
 def _key_file(arguments: BenchArguments, environ: Mapping[str, str]) -> str | None:
     """Return the key file, from the same sources as for a cluster. Raise ConfigError if it cannot
     be used."""
-    flags = arguments.cluster
-    key: str | None = {**read_file(flags, environ).settings, **read_texts(flags, environ)}.get(
-        "key"
-    )
+    key: str | None = read_settings(arguments.cluster, environ).get("key")
     try:
         return key and KeyFile(key).path
     except KeyFileError as error:
@@ -95,7 +96,8 @@ def _measure(plan: Plan, address: str, cluster: str | None, key: str | None) -> 
     if killer is not None:
         killer.record_kills(stats)
     if load.is_unreachable and not interrupts:
-        return _nothing_there(address)
+        start = f"{TO_TYPE} --bind {address}"
+        return f"nothing answers at {address}; start a cluster there with: {start}"
     if load.refusal:
         return load.refusal
     run = Run(cluster, address, wall_time, took_s, bool(interrupts))
@@ -130,17 +132,6 @@ def _killing(plan: Plan, cluster: str | None, started_at: float) -> Iterator[Wor
         yield killer
     finally:
         killer.stop()
-
-
-def _print(found: Result, as_json: bool) -> None:
-    text = json.dumps(found, indent=2) + "\n" if as_json else render(found)
-    sys.stdout.write(text)
-    sys.stdout.flush()
-
-
-def _nothing_there(address: str) -> str:
-    start = f"{TO_TYPE} --bind {address}"
-    return f"nothing answers at {address}; start a cluster there with: {start}"
 
 
 class Progress:

@@ -223,6 +223,11 @@ def result(run: Run, plan: Plan, schedule: Schedule, stats: RunStats) -> Result:
     """
     # The time until the last answer counts. Waiting for requests that were never answered does not.
     measured_s = max(min(run.took_s, plan.duration_s), stats.last_answer_at_s)
+    by_status, by_reason = Counter[str](), Counter[str]()
+    for (status, reason), count in sorted(stats.answers.items()):
+        by_status[str(status)] += count
+        by_reason[reason] += count
+    del by_reason[""]  # successful answers have no reason
     return {
         "cluster": run.cluster,
         "address": run.address,
@@ -236,8 +241,8 @@ def result(run: Run, plan: Plan, schedule: Schedule, stats: RunStats) -> Result:
         "ok": stats.ok.count,
         "failed": stats.failed.count,
         "answered_per_s": round(stats.answered / measured_s, 3) if measured_s else 0.0,
-        "by_status": _by_status(stats),
-        "by_reason": _by_reason(stats),
+        "by_status": dict(by_status),
+        "by_reason": dict(by_reason),
         "unanswered_by_reason": dict(stats.unanswered),
         "first_errors": dict(stats.first_errors),
         "failovers": stats.failovers,
@@ -261,21 +266,6 @@ def _load(plan: Plan) -> dict[str, Any]:
         "payload_bytes": len(plan.payload),
         "kill_every_s": plan.kill_every_s,
     }
-
-
-def _by_status(stats: RunStats) -> dict[str, int]:
-    counts: dict[str, int] = {}
-    for (status, _), count in sorted(stats.answers.items()):
-        counts[str(status)] = counts.get(str(status), 0) + count
-    return counts
-
-
-def _by_reason(stats: RunStats) -> dict[str, int]:
-    counts: dict[str, int] = {}
-    for (_, reason), count in sorted(stats.answers.items()):
-        if reason:
-            counts[reason] = counts.get(reason, 0) + count
-    return counts
 
 
 def _latency_ms(latencies: Latencies) -> dict[str, float] | None:

@@ -8,7 +8,6 @@ is.
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Protocol
 
 CONCURRENCY_DEFAULT = 8
 
@@ -38,26 +37,6 @@ OVERTIME_S = 0.25
 """Extra time after the end for sending requests that are still due. The rest is not sent."""
 
 
-class Schedule(Protocol):
-    def due(self, now_s: float, open_now: int) -> Sequence[float]:
-        """Return the due times of the requests to send now, and count them as sent."""
-        ...
-
-    def next_due_s(self) -> float:
-        """Return when the next request is due, or infinity if another one has to end first."""
-        ...
-
-    def is_over(self, now_s: float) -> bool:
-        """Return True if no more requests will be due."""
-        ...
-
-
-def schedule_of(plan: Plan) -> "ClosedLoop | OpenLoop":
-    if plan.rate_per_s is None:
-        return ClosedLoop(plan.concurrency, plan.duration_s)
-    return OpenLoop(plan.rate_per_s, plan.duration_s)
-
-
 class ClosedLoop:
     """Keeps a fixed number of requests open: whenever one ends, another one is due."""
 
@@ -71,7 +50,7 @@ class ClosedLoop:
         return (now_s,) * (self._concurrency - open_now)
 
     def next_due_s(self) -> float:
-        return math.inf
+        return math.inf  # another request has to end first
 
     def is_over(self, now_s: float) -> bool:
         return now_s >= self._duration_s
@@ -90,18 +69,16 @@ class OpenLoop:
         self._ends_at_s = duration_s + OVERTIME_S
 
     def due(self, now_s: float, open_now: int) -> Sequence[float]:
+        """Return the due times of the requests to send now, and count them as sent."""
         if self.is_over(now_s):
             return ()
         end = min(int(now_s * self._rate_per_s) + 1, self.sent + BURST_MAX, self.planned)
         dates = [number / self._rate_per_s for number in range(self.sent, end)]
         for date_s in dates:
-            self._record_delay(now_s - date_s)
+            self.behind_max_s = max(self.behind_max_s, now_s - date_s)
+            self.late += now_s - date_s > LATE_S
         self.sent += len(dates)
         return dates
-
-    def _record_delay(self, delay_s: float) -> None:
-        self.behind_max_s = max(self.behind_max_s, delay_s)
-        self.late += delay_s > LATE_S
 
     def next_due_s(self) -> float:
         return self.sent / self._rate_per_s if self.sent < self.planned else math.inf
@@ -113,3 +90,12 @@ class OpenLoop:
         """Return how many requests are still not sent although they were due LATE_S ago."""
         expected = math.ceil((now_s - LATE_S) * self._rate_per_s)
         return max(0, min(expected, self.planned) - self.sent)
+
+
+Schedule = ClosedLoop | OpenLoop
+
+
+def schedule_of(plan: Plan) -> Schedule:
+    if plan.rate_per_s is None:
+        return ClosedLoop(plan.concurrency, plan.duration_s)
+    return OpenLoop(plan.rate_per_s, plan.duration_s)

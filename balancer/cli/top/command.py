@@ -40,10 +40,9 @@ def _add_interval(parser: argparse.ArgumentParser) -> None:
 
 def _interval_s(text: str) -> float:
     try:
-        interval_s: float = duration(INTERVAL_MIN_S).read(text)
+        return float(duration(INTERVAL_MIN_S).read(text))
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
-    return interval_s
 
 
 def _refuse_without_terminal(environ: Mapping[str, str]) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from rich.cells import cell_len
 from rich.text import Text
 
-from balancer.cli.top.model import Message, Model
+from balancer.cli.top.model import Model
 from balancer.cli.top.styled_text import (
     GAP,
     MARGIN,
@@ -20,6 +20,7 @@ from balancer.cli.top.styled_text import (
     wrapped,
 )
 from balancer.cli.top.worker_table import STYLES
+from balancer.control.channel import Message
 
 NOTICE_LINES_MAX = 3
 _LEVELS = {"warning": WARNING, "error": "red"}

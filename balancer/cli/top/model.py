@@ -5,9 +5,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from balancer.control.channel import Message
 from balancer.control.chart_points import ChartPoints
-
-Message = dict[str, Any]
 
 EVENTS_MAX = 100
 SILENCE_S = 2.5
