@@ -9,8 +9,8 @@ from msgpack import packb, unpackb
 
 from balancer.server.clients.connections import ClientHeartbeats
 from balancer.wire.zmtp.zmtp_client import encode_message
+from balancer.wire.zmtp.zmtp_frames import encode_command
 from balancer.wire.zmtp.zmtp_handshake import Peer
-from balancer.wire.zmtp.zmtp_heads import encode_command
 from tests.server.dealer import GREETING, READY
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster

@@ -12,7 +12,7 @@ from zmq.utils.monitor import recv_monitor_message
 from balancer.net.keys.curve import new_secret, protect_client, public_key
 from balancer.wire.zmtp.curve_handshake import GREETING
 from balancer.wire.zmtp.zmtp_client import OPENING, encode_message
-from balancer.wire.zmtp.zmtp_heads import COMMAND, FRAMING, MORE
+from balancer.wire.zmtp.zmtp_frames import COMMAND, FRAMING, MORE
 from tests.fuzz import samples
 from tests.fuzz.damage import cut, damage_bytes, damage_message
 from tests.fuzz.jobs import FORBIDDEN

@@ -8,8 +8,8 @@ from balancer.wire.client_request import FRAMES_MAX, decode_request
 from balancer.wire.encoding import LARGE_BYTES, WireError
 from balancer.wire.zmtp.curve_handshake import check_opening, command_names
 from balancer.wire.zmtp.worker_handshake import examine
+from balancer.wire.zmtp.zmtp_frames import FRAMING, MORE
 from balancer.wire.zmtp.zmtp_handshake import Peer
-from balancer.wire.zmtp.zmtp_heads import FRAMING, MORE
 from tests.fuzz import samples
 from tests.fuzz.damage import cut, damage_bytes, damage_message
 

@@ -9,7 +9,7 @@ from balancer.wire import worker_messages
 from balancer.wire.client_request import encode_header
 from balancer.wire.zmtp import curve_handshake, zmtp_handshake
 from balancer.wire.zmtp.zmtp_client import encode_opening
-from balancer.wire.zmtp.zmtp_heads import FRAMING, OLD_FRAMING, encode_command
+from balancer.wire.zmtp.zmtp_frames import FRAMING, OLD_FRAMING, encode_command
 
 SIGNATURE = zmtp_handshake.GREETING[:10]
 PING = encode_command(b"PING", b"\x00\x10context")

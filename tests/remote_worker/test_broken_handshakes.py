@@ -12,7 +12,7 @@ from balancer.remote.supervisor import connections
 from balancer.remote.supervisor.connections import Connections
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import GREETING, INVALID, OPENING_BYTES, WRONG_KEY
-from balancer.wire.zmtp.zmtp_heads import encode_command
+from balancer.wire.zmtp.zmtp_frames import encode_command
 from tests.support.waiting import PATIENCE_S
 
 OPENING = (GREETING + b"\x04\xc8\x05HELLO").ljust(OPENING_BYTES, b"\0")

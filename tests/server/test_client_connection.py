@@ -18,9 +18,8 @@ from balancer.server.clients.client_connection import (
     ClientConnection,
 )
 from balancer.wire.encoding import LARGE_BYTES
-from balancer.wire.zmtp.zmtp_frames import Message
+from balancer.wire.zmtp.zmtp_frames import FRAMING, Message, encode_command
 from balancer.wire.zmtp.zmtp_handshake import Peer
-from balancer.wire.zmtp.zmtp_heads import FRAMING, encode_command
 from tests.server.dealer import GREETING, READY
 from tests.support.compiled import needs_plain_python
 from tests.support.waiting import wait_until

@@ -41,8 +41,7 @@ from balancer.server.clients.open_requests import once_id_digest
 from balancer.server.selector import PrioritySelector
 from balancer.wire import size_limits
 from balancer.wire.client_frames import CLAIM_BYTES_MAX
-from balancer.wire.zmtp.zmtp_frames import Decoder
-from balancer.wire.zmtp.zmtp_heads import OLD_FRAMING, encode_command
+from balancer.wire.zmtp.zmtp_frames import OLD_FRAMING, Decoder, encode_command
 from tests.server.arrivals import one_by_one
 from tests.server.dealer import GREETING, READY
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

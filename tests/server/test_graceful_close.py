@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from balancer.core.events import ClientId
 from balancer.server.clients.client_connection import ClientConnection
 from balancer.server.clients.connections import drain_connections
+from balancer.wire.zmtp.zmtp_frames import FRAMING
 from balancer.wire.zmtp.zmtp_handshake import Peer
-from balancer.wire.zmtp.zmtp_heads import FRAMING
 from tests.server.dealer import GREETING, READY
 from tests.support.waiting import PATIENCE_S, wait_until
 

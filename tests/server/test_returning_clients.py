@@ -15,8 +15,7 @@ import zmq
 from balancer.core.events import ClientGone, Reason, Refuse, RequestArrived
 from balancer.core.limits import Limits
 from balancer.server.clients import returning_clients
-from balancer.wire.zmtp.zmtp_frames import Decoder
-from balancer.wire.zmtp.zmtp_heads import FRAMING, OLD_FRAMING, encode_command
+from balancer.wire.zmtp.zmtp_frames import FRAMING, OLD_FRAMING, Decoder, encode_command
 from tests.server.dealer import GREETING
 from tests.server.test_frontend import Loop, answer_to
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

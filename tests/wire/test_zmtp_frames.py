@@ -14,8 +14,15 @@ from balancer.wire.client_frames import (
     count_frames,
 )
 from balancer.wire.encoding import LARGE_BYTES, WireError
-from balancer.wire.zmtp.zmtp_frames import FRAMES_PER_MESSAGE, Decoder, Message
-from balancer.wire.zmtp.zmtp_heads import FRAMING, OLD_FRAMING, Framing, encode_command
+from balancer.wire.zmtp.zmtp_frames import (
+    FRAMES_PER_MESSAGE,
+    FRAMING,
+    OLD_FRAMING,
+    Decoder,
+    Framing,
+    Message,
+    encode_command,
+)
 
 SIZES = (0, 1, 2, 254, 255, 256, 65_535, 65_536, 300_000)
 FRAMES_MAX = 11

@@ -10,9 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp.zmtp_frames import Message
+from balancer.wire.zmtp.zmtp_frames import FRAMING, OLD_FRAMING, Message, encode_command
 from balancer.wire.zmtp.zmtp_handshake import Peer
-from balancer.wire.zmtp.zmtp_heads import FRAMING, OLD_FRAMING, encode_command
 from tests.support.waiting import PATIENCE_S
 from tests.wire.strategies import damaged, pieces
 

@@ -21,7 +21,7 @@ from balancer.wire.zmtp.curve_handshake import (
     CurveHandshake,
 )
 from balancer.wire.zmtp.zmtp_client import OPENING
-from balancer.wire.zmtp.zmtp_heads import encode_command
+from balancer.wire.zmtp.zmtp_frames import encode_command
 
 HANDSHAKES_MAX = 256
 CHECK_INTERVAL_S = 0.25

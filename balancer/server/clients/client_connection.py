@@ -12,9 +12,8 @@ import time
 from balancer.core.events import ClientId
 from balancer.wire.client_frames import FrameTooLarge
 from balancer.wire.encoding import LARGE_BYTES, WireError
-from balancer.wire.zmtp.zmtp_frames import Message
+from balancer.wire.zmtp.zmtp_frames import SMALL_BYTES, Framing, Head, Message
 from balancer.wire.zmtp.zmtp_handshake import Peer
-from balancer.wire.zmtp.zmtp_heads import SMALL_BYTES, Framing, Head
 
 READ_BYTES = 64 * 1024
 READ_LARGE_BYTES = 1024 * 1024

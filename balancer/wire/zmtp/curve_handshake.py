@@ -5,7 +5,7 @@ the TCP connection, and pass the handshake on to one libzmq socket for each secr
 """
 
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp.zmtp_heads import FRAMING, encode_command
+from balancer.wire.zmtp.zmtp_frames import FRAMING, encode_command
 
 _SIGNATURE = b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f"
 _VERSION_AT, _MECHANISM_AT = 10, 12

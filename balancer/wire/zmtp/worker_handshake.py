@@ -11,8 +11,8 @@ from typing import NamedTuple
 from balancer.text.printable_text import printable_line
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp import curve_handshake
+from balancer.wire.zmtp.zmtp_frames import COMMAND, FRAMING, encode_command
 from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
-from balancer.wire.zmtp.zmtp_heads import COMMAND, FRAMING, encode_command
 
 TIMEOUT_S = 1.0
 OPTIONAL_TIMEOUT_S = 0.25

@@ -5,9 +5,8 @@ Parts of this package use it in place of libzmq, which wakes threads of its own 
 
 from collections.abc import Sequence
 
-from balancer.wire.zmtp.zmtp_frames import Decoder
+from balancer.wire.zmtp.zmtp_frames import FRAMING, MORE, SMALL_BYTES, Decoder
 from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
-from balancer.wire.zmtp.zmtp_heads import FRAMING, MORE, SMALL_BYTES
 
 _REPLY_BYTES_MAX = 1024 * 1024 * 1024
 _REPLY_FRAMES = 3

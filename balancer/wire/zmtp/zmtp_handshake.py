@@ -9,8 +9,14 @@ from collections.abc import Callable
 
 from balancer.text.printable_text import printable_line
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp.zmtp_frames import Decoder, Message
-from balancer.wire.zmtp.zmtp_heads import FRAMING, OLD_FRAMING, Framing, encode_command
+from balancer.wire.zmtp.zmtp_frames import (
+    FRAMING,
+    OLD_FRAMING,
+    Decoder,
+    Framing,
+    Message,
+    encode_command,
+)
 
 _SIGNATURE = b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f"
 """A peer of version 1.0 reads this as an empty routing id."""

@@ -1,10 +1,15 @@
 """The worker's REP socket, which accepts requests from any ZeroMQ REQ client."""
 
 import os
+import sys
 from collections.abc import Callable
+from contextlib import suppress
+from time import monotonic
 
 import zmq
 
+from balancer.net.admission import LogThrottle
+from balancer.net.zmq_socket import Monitor
 from balancer.wire.encoding import LARGE_BYTES, Blob
 from balancer.wire.size_limits import worker_frame_bytes_max
 
@@ -42,9 +47,7 @@ class RepSocket:
         configure(self._socket)
         self.refusals = None
         if address.startswith("tcp:"):  # only tcp has keys, and most workers use ipc
-            from balancer.worker.sockets.refusal_log import RefusalLog
-
-            self.refusals = RefusalLog(self._socket)
+            self.refusals = KeyedPeerLog(self._socket)
         # Set the umask first: if the mode of an ipc path is changed after the bind, another user
         # may already be connected.
         umask = os.umask(0o177)
@@ -140,3 +143,28 @@ class RouterSocket(RepSocket):
 
     def send(self, reply: list[bytes]) -> None:
         super().send(self._envelope + reply)
+
+
+_KEYED_PEER = (
+    "a peer was refused: it uses a key or PLAIN: "
+    "start this worker with --key and the key file of the cluster"
+)
+
+
+class KeyedPeerLog(Monitor):
+    """Logs the peers that a socket refuses for their security mechanism. Call ``write`` whenever
+    the descriptor is readable."""
+
+    def __init__(self, watched: zmq.Socket[bytes]) -> None:
+        super().__init__(watched.context, watched, zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL)
+        self._pair.rcvhwm = 0  # a full queue would block libzmq during a long request
+        self._throttle = LogThrottle()
+        self.write()  # the descriptor signals only after an empty read
+
+    def write(self) -> None:
+        """Log the refusals since the last call, in at most one line a minute."""
+        for _, detail in self.read():
+            is_mismatch = detail == zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH
+            if is_mismatch and self._throttle.allows(_KEYED_PEER, monotonic()):
+                with suppress(OSError, ValueError):  # stderr may be closed
+                    print(_KEYED_PEER, file=sys.stderr, flush=True)
