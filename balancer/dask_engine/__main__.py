@@ -14,7 +14,7 @@ from balancer.process.parent_death import attach_to_launcher
 
 async def _run(connection: socket.socket) -> None:
     launcher = await LauncherLink.open(connection)
-    await Engine(launcher, await launcher.receive()).run()
+    await Engine(launcher, await launcher.read_settings()).run()
     await launcher.close()
     os._exit(0)  # Dask would wait for a scheduler that may be gone
 

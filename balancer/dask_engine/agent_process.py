@@ -1,11 +1,8 @@
 """One worker process that an agent has started. It ends with the Dask worker."""
 
-import contextlib
-import json
 import math
 import os
 import selectors
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
@@ -13,11 +10,8 @@ from pathlib import Path
 
 from balancer.control.channel import Message
 from balancer.launcher.workers.worker_arguments import STOP_SIGNAL
-from balancer.launcher.workers.worker_process import ABORT_GRACE_S
-from balancer.process.child_process import Process
-from balancer.process.release_link import Release
-
-READ_BYTES = 1 << 20
+from balancer.process.child_process import ABORT_GRACE_S, Process, python
+from balancer.process.worker_reports import Report, ReportReader
 
 
 class AgentProcess:
@@ -37,17 +31,15 @@ class AgentProcess:
         # A killed worker cannot remove its sockets. Their paths would be too long in Dask's folder.
         self._temporary = tempfile.TemporaryDirectory(prefix="fc-", ignore_cleanup_errors=True)
         self._process = Process(
-            "balancer.worker",
-            arguments,
+            [*python("balancer.worker"), *arguments],
             selector,
             lambda line: report({"event": "output", "text": line}),
             environment={**os.environ, "TMPDIR": self._temporary.name, **command["variables"]},
-            release=Release(str(folder), sys.executable),
+            directory=str(folder),
         )
-        self._process.connection.setblocking(False)
+        self._reports = ReportReader(self._process.connection, selector, self._on_report)
         self._report = report
         self._stop_grace_s = command["stop_grace_s"]
-        self._partial = b""
         self._kill_at = math.inf
         self._reason = ""
 
@@ -71,17 +63,12 @@ class AgentProcess:
         if time.monotonic() >= self._kill_at:
             self._process.kill_group()
         has_ended = self._process.reap()
-        self._read_reports()
         if has_ended:
-            self._process.connection.close()
+            self._reports.finish()
             self._temporary.cleanup()
             self._report({"event": "exited", "cause": self._reason or self._process.exit_cause})
         return not has_ended
 
-    def _read_reports(self) -> None:
-        with contextlib.suppress(OSError):  # nothing to read
-            self._partial += self._process.connection.recv(READ_BYTES)
-        *lines, self._partial = self._partial.split(b"\n")
-        for line in lines:
-            with contextlib.suppress(ValueError, TypeError):  # user code can write there, too
-                self._report({**json.loads(line), "pid": self._process.pid})
+    def _on_report(self, report: Report | None) -> None:
+        if report is not None:
+            self._report({**report, "pid": self._process.pid})

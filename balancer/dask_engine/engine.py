@@ -41,6 +41,7 @@ class Engine:
     async def run(self) -> None:
         """Run until the launcher says stop, and the hosts have removed what they had."""
         await self._load(self._settings)
+        self._launcher.listen()
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(self._watch.run()), group.create_task(self._run_rounds())]
             while (command := await self._launcher.receive())["op"] != "stop":
@@ -141,6 +142,7 @@ class Engine:
 
 def _change(worker: PlacedWorker, command: Message) -> None:
     """Do to one worker what a user or the balancer asks for."""
+    worker.is_blameless = True
     match command:
         case {"op": "replace" | "recycle"}:
             worker.needs_successor = True

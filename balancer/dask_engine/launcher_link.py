@@ -1,7 +1,9 @@
 """Exchange messages with the launcher, on an event loop of asyncio."""
 
 import asyncio
+import json
 import socket
+from contextlib import suppress
 from typing import Any, Self
 
 from balancer.control.channel import (
@@ -19,14 +21,33 @@ class LauncherLink:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
+        self._commands: asyncio.Queue[Message] = asyncio.Queue()
 
     @classmethod
     async def open(cls, connection: socket.socket) -> Self:
         return cls(*await asyncio.open_unix_connection(sock=connection, limit=LINE_BYTES_MAX))
 
+    async def read_settings(self) -> Message:
+        """Return the launcher's first message. Call this before ``listen``."""
+        return dict(json.loads(await self._reader.readline()))
+
+    def listen(self) -> None:
+        """Begin to read commands and to answer pings. For the launcher, this ends the start."""
+        self._reading = asyncio.create_task(self._read())
+
     async def receive(self) -> Message:
-        """Return the next message, or ``stop`` if the launcher is gone."""
-        return decode_message(await self._reader.readline()) or {"op": "stop"}
+        """Return the next command, or ``stop`` if the launcher is gone."""
+        return await self._commands.get()
+
+    async def _read(self) -> None:
+        """Queue the commands, and answer pings at once: a command may take long."""
+        with suppress(OSError):
+            while message := decode_message(await self._reader.readline()):
+                if message["op"] == "pulse":
+                    self.send("pulse")
+                else:
+                    self._commands.put_nowait(message)
+        self._commands.put_nowait({"op": "stop"})
 
     def send(self, op: str, **fields: Any) -> None:
         self._writer.write(encode_message({"op": op, **fields}))

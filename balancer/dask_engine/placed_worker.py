@@ -26,6 +26,9 @@ class PlacedWorker:
     started_at: float = field(default_factory=time.monotonic)
     seen_at: float = field(default_factory=time.monotonic)
     """When it was started, got ready, or was last in use by the balancer."""
+    ready_at: float = 0.0
+    is_blameless: bool = False
+    """True if it ends because of a request or a command. Its replacement needs no backoff."""
     is_in_use: bool = False
     needs_successor: bool = False
     listed_in_round: int = 0

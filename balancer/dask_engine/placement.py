@@ -1,7 +1,8 @@
 """Decide for one pool which workers start on which hosts, and when workers stop."""
 
+import random
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Container
 
 from balancer.control.channel import Message
@@ -10,6 +11,7 @@ from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.placed_worker import PlacedWorker
 from balancer.dask_engine.project_code import Version
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
+from balancer.process.restart_policy import REMOTE_DELAY_MAX_S, RestartPolicy, describe_delay
 
 RETRY_S = 5.0
 """A host on which a worker could not start gets no other for this long."""
@@ -47,6 +49,11 @@ class Placement:
         self._proven = version if had_workers else None
         """The latest version with which a worker got ready."""
         self._failed_at: dict[Host, float] = {}
+        self._policies: dict[int, RestartPolicy] = defaultdict(
+            lambda: RestartPolicy(REMOTE_DELAY_MAX_S)
+        )
+        self._restart_at: dict[int, float] = {}
+        """By slot number: the end of the backoff after its worker's death."""
         self._logged_errors: set[str] = set()
 
     def use(self, version: Version) -> None:
@@ -75,7 +82,8 @@ class Placement:
         """Fill the empty slots. If there are none, begin the next replacement."""
         self._vacate_slots()
         for number in range(1, self.size + 1):
-            if number not in self.current and number not in self._starting:
+            is_empty = number not in self.current and number not in self._starting
+            if is_empty and time.monotonic() >= self._restart_at.get(number, 0.0):
                 self._start(number)
         if not self._starting and (worker := self._next_to_replace()):
             self._start(worker.number)
@@ -157,7 +165,9 @@ class Placement:
             case {"event": "ready"} if self._starting.get(worker.number) is worker:
                 self._on_ready(worker, report)
             case {"event": "worn"}:
-                worker.needs_successor = True
+                worker.needs_successor = worker.is_blameless = True
+            case {"event": "interrupted"}:
+                worker.is_blameless = True
             case {"event": "boot_error" | "unknown_handler" as event, "error": error}:
                 worker.error, worker.has_unknown_handler = error, event == "unknown_handler"
                 self._log_once(worker, str(report.get("traceback", error)).rstrip())
@@ -168,7 +178,7 @@ class Placement:
         now = time.monotonic()
         took_ms = (now - worker.seen_at) * 1000
         self.current[worker.number] = self._starting.pop(worker.number)
-        worker.address, worker.seen_at = report["endpoint"], now
+        worker.address, worker.seen_at, worker.ready_at = report["endpoint"], now, now
         self._failed_at.pop(worker.host, None)
         if self._proven is not self._version:
             self._proven = worker.version
@@ -181,7 +191,15 @@ class Placement:
         if not self._vacate(worker) or worker.is_stopping:
             return
         if worker.address:
-            self._log(worker, f"{cause}; restarting", "warning", "died")
+            now = time.monotonic()
+            delay_s = self._policies[worker.number].delay_s(
+                now,
+                ready_for_s=now - worker.ready_at,
+                held_request=worker.is_blameless,
+                jitter=random.uniform(-1, 1),
+            )
+            self._restart_at[worker.number] = now + (delay_s or 0.0)
+            self._log(worker, f"{cause}; restarting {describe_delay(delay_s)}", "warning", "died")
         elif worker.version is self._version and worker.host in self._hosts:
             if not worker.error:
                 self._log_once(worker, cause)

@@ -13,6 +13,8 @@ from balancer.process.release_link import Release, ReleaseLink
 
 POOL_FAILED, BAD_CONFIGURATION, CANNOT_BIND = 1, 2, 3
 """Exit codes of a cluster that has failed."""
+Fail = Callable[[str, int], None]
+"""A function that ends the cluster with an error text and an exit code."""
 
 
 @dataclass(slots=True)

@@ -21,7 +21,6 @@ from balancer.launcher.commands.worker_commands import CommandRefused, Operation
 from balancer.launcher.context import (
     BAD_CONFIGURATION,
     CANNOT_BIND,
-    POOL_FAILED,
     LauncherContext,
 )
 from balancer.launcher.log import Console, as_json
@@ -93,15 +92,15 @@ class Launcher:
         self._terminal = Terminal()
         # nohup(1) starts a program with SIGHUP ignored.
         self._must_outlive_terminal = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+        self._context = LauncherContext(
+            self._loop, self._console, config, directory, self._send_to_balancer, import_path
+        )
         self._balancer = BalancerProcess(
-            self._loop,
-            self._console,
+            self._context,
             self._config_for_balancer,
             self._on_balancer_message,
             self._on_balancer_started,
-        )
-        self._context = LauncherContext(
-            self._loop, self._console, config, directory, self._send_to_balancer, import_path
+            self._fail,
         )
         self._supervisor = WorkerSupervisor(self._context, self._fail)
         self._announcements = Announcements(self._context)
@@ -118,17 +117,18 @@ class Launcher:
             self.shutdown,
             self._announcements,
         )
-        self._curve = CurveProcess(
-            self._context, lambda: self._announcements.on_ready("gateway"), self._fail
-        )
         self._http = HttpProcess(self._context, self._supervisor, self._fail)
-        dashboard = DashboardProcess(self._context, self._fail)
-        self._helpers = (self._curve, dashboard, self._http, self._dns, self._dask)
+        self._auxiliary = (
+            CurveProcess(
+                self._context, lambda: self._announcements.on_ready("gateway"), self._fail
+            ),
+            DashboardProcess(self._context, self._fail),
+            self._http,
+            self._dns,
+            self._dask,
+            self._reload.watcher,
+        )
         self._console.feed.on_watched = self._send_watch_state
-
-    @property
-    def _config(self) -> Config:
-        return self._context.config
 
     def run(self) -> int:
         """Start the cluster, run the event loop until all processes have ended, and return the exit
@@ -143,18 +143,17 @@ class Launcher:
         self._announcements.start()
         self._balancer.start()
         self._supervisor.start()
-        for helper in self._helpers:
+        for process in self._auxiliary:
             if not self.shutdown.has_begun:
-                helper.start()
-        self._reload.start_watching()
+                process.start()
         while not (self.shutdown.has_reached_workers and self._is_empty()):
             self._loop.turn()
             self._supervisor.follow_loading_pools()
             if self.shutdown.has_begun:
                 self._http.drain()
-        for helper in self._helpers:
-            helper.stop()
-        while any(helper.pid is not None for helper in self._helpers):
+        for process in self._auxiliary:
+            process.stop()
+        while any(process.pid is not None for process in self._auxiliary):
             self._loop.turn()
         if not self.shutdown.failure:
             self._log("stopped")
@@ -203,7 +202,7 @@ class Launcher:
     def _send_to_balancer(self, message: Message) -> None:
         self._balancer.send(message)
         if message["op"] == "reconfigure":
-            self._dns.start()
+            self._dns.update()
             self._http.update()
 
     def _on_balancer_started(self) -> None:
@@ -219,15 +218,10 @@ class Launcher:
         """Handle SIGCHLD. One signal may stand for several processes, so ask all of them."""
         self._supervisor.reap()
         self._reload.reap()
-        for helper in self._helpers:
-            helper.reap()
-        process = self._balancer.process
-        if process is not None and process.reap():
-            trouble = self._balancer.on_exit()
-            if trouble:
-                self._fail(trouble, POOL_FAILED)
-            if self.shutdown.has_begun:
-                self.shutdown.stop_workers()
+        for process in (*self._auxiliary, self._balancer):
+            process.reap()
+        if self.shutdown.has_begun and self._balancer.process is None:
+            self.shutdown.stop_workers()
         if os.getpid() == 1:
             self._reap_orphans()
 
@@ -235,7 +229,7 @@ class Launcher:
         """Reap orphaned processes, which PID 1 of a container inherits. Stop at a process of our
         own: it has ended just now, and its owner reaps it after the next SIGCHLD."""
         ours = {*self._supervisor.pids, *self._reload.pids}
-        ours |= {self._balancer.pid or 0, *(helper.pid or 0 for helper in self._helpers)}
+        ours |= {process.pid or 0 for process in (*self._auxiliary, self._balancer)}
         with contextlib.suppress(ChildProcessError):  # no child is left, at the end
             while (
                 dead := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)

@@ -5,7 +5,6 @@ from balancer.launcher.context import LauncherContext
 from balancer.launcher.reload.config_reload import Reload
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
-from balancer.process.event_loop import Alarm
 
 SECOND_STOP_S = 3.0
 """Time that requests get after a second Ctrl-C. The third one kills everything."""
@@ -33,7 +32,6 @@ class Shutdown:
         self._supervisor = supervisor
         self._reload = reload
         self._stop_signals = 0
-        self._kill_alarm = Alarm(context.loop)
 
     @property
     def has_begun(self) -> bool:
@@ -87,14 +85,12 @@ class Shutdown:
     def _drain(self, timeout_s: float) -> None:
         """Let the balancer answer every accepted request. The workers are stopped when it has
         ended."""
-        self._balancer.is_wanted = False
+        drain = {"op": "drain", "timeout_s": timeout_s}
+        self._balancer.ask_to_stop(drain, timeout_s + DRAIN_MARGIN_S)
         self._supervisor.stop_replacing()
         self._reload.stop()
         if self._balancer.process is None:
             self.stop_workers()
-            return
-        self._balancer.drain(timeout_s)
-        self._kill_alarm.set(timeout_s + DRAIN_MARGIN_S, self._balancer.kill)
 
     def _kill_all(self) -> None:
         self.has_reached_workers = True

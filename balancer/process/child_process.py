@@ -12,8 +12,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from balancer.process.process_state import exit_cause, is_frozen
-from balancer.process.release_link import Release
 
+ABORT_GRACE_S = 0.5
+"""Time that a hanging worker gets to write its stack after ``abort``, before it is killed."""
 OUTPUT_LINE_BYTES_MAX = 8192
 OUTPUT_READ_BYTES = 1 << 16
 """Size of one read. A pipe holds no more (pipe(7)), so one read gets all that a dead process has
@@ -26,80 +27,62 @@ class NoProcess(Exception):
 
 
 class Process:
-    """A fresh interpreter in a session of its own, with a socket to the launcher and a pipe for its
-    output.
+    """A child process in a session of its own, with a socket to it and a pipe for its output.
 
     Start it in the main thread only, because its parent-death signal comes when the thread that
-    started it ends (prctl(2)). Call ``reap`` on every SIGCHLD to notice the end of the process.
+    started it ends (prctl(2)). Call ``reap`` on every SIGCHLD, or at intervals, to notice its end.
     """
 
     def __init__(
         self,
-        module: str,
-        arguments: Sequence[str],
+        command: Sequence[str],
         selector: selectors.BaseSelector,
-        on_output: Callable[[str], None],
+        on_output: Callable[[str], None] | None,
         *,
         outlives_sigterm: bool = False,
         environment: Mapping[str, str] | None = None,
-        release: Release | None = None,
+        directory: str | None = None,
     ) -> None:
-        """Start ``module`` as a program. Raise NoProcess if the system refuses that.
+        """Run the command with ``--launcher-fd`` and ``--launcher-pid`` added. Raise NoProcess if
+        the system refuses that.
 
         With ``outlives_sigterm`` the process starts with SIGTERM blocked, until it unblocks the
         signal itself. A service manager sends SIGTERM to all processes at once, but only the
         launcher knows which of them are still needed.
 
-        Without ``environment`` and ``release`` it has those of the launcher.
+        Without ``on_output``, ``environment`` and ``directory`` it has our standard streams, our
+        environment and our working directory.
         """
         self.exit_cause: str | None = None
         """Exit code or signal by which the process ended, as text; None while it runs."""
-        self._selector = selector
-        self._on_output = on_output
-        self._partial = b""
+        self._output: _OutputReader | None = None
         try:
-            self._start(
-                module,
-                arguments,
-                [signal.SIGTERM] if outlives_sigterm else [],
-                environment,
-                release,
-            )
+            with contextlib.ExitStack() as on_failure, contextlib.ExitStack() as their_ends:
+                ours, theirs = socket.socketpair()
+                self.connection = on_failure.enter_context(ours)
+                inherited, output = [their_ends.enter_context(theirs).fileno()], None
+                if on_output is not None:
+                    reading_end, output = os.pipe()
+                    their_ends.callback(os.close, output)
+                    self._output = _OutputReader(reading_end, selector, on_output)
+                    on_failure.callback(self._output.close)
+                    # If the launcher is killed, a handler that prints before it is killed, too,
+                    # must not fail with a broken pipe.
+                    inherited.append(reading_end)
+                with _blocking([signal.SIGTERM] if outlives_sigterm else []):
+                    self._popen = subprocess.Popen(
+                        [*command, *_launcher_arguments(theirs.fileno())],
+                        stdin=None if output is None else subprocess.DEVNULL,
+                        stdout=output,
+                        stderr=output,
+                        pass_fds=inherited,
+                        start_new_session=True,
+                        env=environment,
+                        cwd=directory,
+                    )
+                on_failure.pop_all()
         except OSError as error:
             raise NoProcess(f"no process for it ({error.strerror})") from error
-        selector.register(self._output, selectors.EVENT_READ, self._read_output)
-
-    def _start(
-        self,
-        module: str,
-        arguments: Sequence[str],
-        blocked: Sequence[int],
-        environment: Mapping[str, str] | None,
-        release: Release | None,
-    ) -> None:
-        command = python(module, release.executable if release else None)
-        self.connection, theirs = socket.socketpair()
-        reading_end, writing_end = os.pipe()
-        self._output = os.fdopen(reading_end, "rb", buffering=0)
-        with theirs, os.fdopen(writing_end, "wb") as their_output, _blocking(blocked):
-            try:
-                self._popen = subprocess.Popen(
-                    [*command, *arguments, *_launcher_arguments(theirs.fileno())],
-                    stdin=subprocess.DEVNULL,
-                    stdout=their_output,
-                    stderr=subprocess.STDOUT,
-                    # The process also gets the reading end. If the launcher is killed, a handler
-                    # that prints before it is killed, too, must not fail with a broken pipe.
-                    pass_fds=(theirs.fileno(), reading_end),
-                    start_new_session=True,
-                    env=environment,
-                    cwd=release.directory if release else None,
-                )
-            except OSError:
-                self.connection.close()
-                self._output.close()
-                raise
-        os.set_blocking(reading_end, False)
 
     @property
     def pid(self) -> int:
@@ -147,6 +130,7 @@ class Process:
         if not hasattr(os, "waitid"):  # macOS before Python 3.13
             pid, status = os.waitpid(self.pid, os.WNOHANG)
             if pid:
+                self.kill_group()
                 self._settle(status)
             return bool(pid)
         # Look first, reap later: while the zombie exists, no other group can get its number.
@@ -160,36 +144,43 @@ class Process:
     def _settle(self, status: int) -> None:
         self._popen.returncode = os.waitstatus_to_exitcode(status)
         self.exit_cause = exit_cause(self._popen.returncode)
-        self._read_output()
-        self._close_output()
+        if self._output is not None:
+            self._output.read()
+            self._output.close()
 
-    def _read_output(self) -> None:
+
+class _OutputReader:
+    """Read the pipe of a process on a selector's loop, and pass each line to ``on_line``."""
+
+    def __init__(
+        self, descriptor: int, selector: selectors.BaseSelector, on_line: Callable[[str], None]
+    ) -> None:
+        os.set_blocking(descriptor, False)
+        self._pipe = os.fdopen(descriptor, "rb", buffering=0)
+        self._selector = selector
+        self._on_line = on_line
+        self._partial = b""
+        selector.register(self._pipe, selectors.EVENT_READ, self.read)
+
+    def read(self) -> None:
         """Read once, so that a process that never stops printing does not block the launcher."""
-        if self._output.closed:
+        if self._pipe.closed or (data := self._pipe.read(OUTPUT_READ_BYTES)) is None:
             return
-        try:
-            data = os.read(self._output.fileno(), OUTPUT_READ_BYTES)
-        except BlockingIOError:
-            return
-        if data:
-            self._split(data)
-        else:
-            self._close_output()
-
-    def _split(self, data: bytes) -> None:
         *lines, self._partial = (self._partial + data).split(b"\n")
         if len(self._partial) > OUTPUT_LINE_BYTES_MAX:
             lines.append(self._partial)
             self._partial = b""
         for line in lines:
-            self._on_output(_as_shown(line))
+            self._on_line(_as_shown(line))
+        if not data:
+            self.close()
 
-    def _close_output(self) -> None:
-        if not self._output.closed:
-            self._selector.unregister(self._output)
-            self._output.close()
+    def close(self) -> None:
+        if not self._pipe.closed:
+            self._selector.unregister(self._pipe)
+            self._pipe.close()
             if self._partial:
-                self._on_output(_as_shown(self._partial))
+                self._on_line(_as_shown(self._partial))
 
 
 def _as_shown(line: bytes) -> str:

@@ -9,6 +9,8 @@ from enum import StrEnum
 READY_LONG_ENOUGH_S = 1.0
 FIRST_DELAY_S = 0.1
 DELAY_MAX_S = 30.0
+REMOTE_DELAY_MAX_S = 5.0
+"""The limit for a worker on another machine."""
 JITTER = 0.2
 FAILED_STARTS_MAX = 5
 FAILED_STARTS_WINDOW_S = 60.0
@@ -22,6 +24,7 @@ class RestartPolicy:
     the slot.
     """
 
+    delay_max_s: float = DELAY_MAX_S
     quick_deaths: int = 0
     failed_starts: list[float] = field(default_factory=list)
 
@@ -43,7 +46,12 @@ class RestartPolicy:
             return 0.0
         delay_s: float = FIRST_DELAY_S * 2 ** min(self.quick_deaths, 10)
         self.quick_deaths += 1
-        return min(DELAY_MAX_S, delay_s) * (1 + JITTER * jitter)
+        return min(self.delay_max_s, delay_s) * (1 + JITTER * jitter)
+
+
+def describe_delay(delay_s: float | None) -> str:
+    """Return the words that follow "restarting" in the log."""
+    return f"in {delay_s:.1f} s" if delay_s else "at once"
 
 
 class RestartCause(StrEnum):

@@ -6,13 +6,15 @@ death, the kernel queues new connections.
 
 import argparse
 import asyncio
+import contextlib
 import json
+import os
 import signal
 import socket
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any
 
-from balancer.control.channel import Message, encode_message
+from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
 from balancer.process.parent_death import attach_to_launcher
 from balancer.text.command_name import how_to_install
 from balancer.web.access import Access
@@ -20,9 +22,11 @@ from balancer.web.address import Address, known_hosts, receive_listener
 
 EXIT_CANNOT_SERVE = 3
 
-Serve = Callable[[Message, Access, socket.socket, socket.socket], Coroutine[Any, Any, None]]
-"""Serves requests. It takes the configuration, the rules for access, the listening socket and
-the launcher's socket."""
+Commands = AsyncIterator[Message]
+"""The launcher's messages. The server must keep reading them, because that answers the pings."""
+Serve = Callable[[Message, Access, socket.socket, Commands], Coroutine[Any, Any, None]]
+"""A function that serves requests. It takes the configuration, the rules for access, the
+listening socket and the launcher's commands."""
 
 
 def run(module: str, flag: str, load: Callable[[], Serve]) -> int:
@@ -45,11 +49,22 @@ def run(module: str, flag: str, load: Callable[[], Serve]) -> int:
     except ValueError as error:
         text = str(error)
     else:
-        launcher.sendall(encode_message({"op": "serving"}))
-        asyncio.run(serve(configuration, access, listener, launcher))
+        asyncio.run(serve(configuration, access, listener, _commands(launcher)))
         return 0
     launcher.sendall(encode_message({"op": "cannot_serve", "error": text}))
     return EXIT_CANNOT_SERVE
+
+
+async def _commands(launcher: socket.socket) -> Commands:
+    """Yield the launcher's commands and answer its pings. End the process when it is gone."""
+    reader, writer = await asyncio.open_unix_connection(sock=launcher, limit=LINE_BYTES_MAX)
+    with contextlib.suppress(OSError):
+        while message := decode_message(await reader.readline()):
+            if message["op"] == "pulse":
+                writer.write(encode_message(message))
+            else:
+                yield message
+    os._exit(1)
 
 
 def _first_line(launcher: socket.socket) -> bytes:

@@ -46,7 +46,8 @@ class Dashboard(HttpClient):
 
     def __enter__(self):
         self.start()
-        assert self.next_message() == {"op": "serving"}
+        self.connection.sendall(b'{"op": "pulse"}\n')
+        assert self.next_message() == {"op": "pulse"}
         return self
 
     def __exit__(self, *_):

@@ -1,6 +1,7 @@
 """``--on`` with a real Dask scheduler and one Dask worker, on loopback."""
 
 import os
+import re
 import shutil
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -12,6 +13,7 @@ from balancer.dask_engine.project_code import CODE_BYTES_MAX
 from balancer.net.keys.key_file import create_key_file, read_secrets
 from tests.cluster import jobs
 from tests.engines.dask_commands import runs_handler, scheduler_command, worker_command
+from tests.remote_worker import jobs as keyed_jobs
 from tests.support.clients import Record, asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.load import Load, plain_sender
@@ -174,10 +176,29 @@ def test_the_own_key_stays_here_and_a_killed_launcher_leaves_nothing(dask, proje
         [secret] = read_secrets(shipped)
         assert secret not in read_secrets(project / "key")
         assert secret.decode() not in cluster.log() + (dask.folder / "log").read_text()
-        sockets = Path(Path(f"/proc/{pid}/cmdline").read_text().rpartition("=")[2].strip("\0"))
+        command = Path(f"/proc/{pid}/cmdline").read_text()
+        sockets = Path(command.partition("--private-dir=")[2].partition("\0")[0])
         assert sockets.exists()
         cluster.launcher.kill()
         wait_until(lambda: not leftovers(dask) and not is_alive(pid) and not sockets.exists())
+
+
+def test_a_worker_that_dies_just_after_its_start_gets_backoff_unless_a_request_kills_it(
+    dask, project
+):
+    with Cluster("jobs:work", "--on", dask.on, "-w", "1", cwd=project) as cluster:
+        with asker(cluster.address) as client:
+            for _ in range(3):
+                cluster.wait_for_workers(1)
+                assert client.ask({"do": "crash"}, once=True).status == 503
+        wait_until(lambda: cluster.log().count("; restarting at once") == 3)
+    shutil.copy(keyed_jobs.__file__, project / "keyed.py")
+    cluster = Cluster("keyed:ShortLived", "--on", dask.on, "-w", "1", cwd=project)
+    cluster.start()
+    try:
+        wait_until(lambda: re.search(r"exited with code 7; restarting in 0\.[3-9]", cluster.log()))
+    finally:
+        cluster.close()
 
 
 def test_a_failing_import_ends_the_start_with_its_traceback(dask, project):

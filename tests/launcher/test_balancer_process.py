@@ -1,21 +1,20 @@
 """The balancer as its launcher has it: what one of them told in time, the next one knows."""
 
-import os
 import signal
 from collections.abc import Iterator
+from unittest.mock import Mock
 
 import pytest
 
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
 from balancer.core.limits import Limits
-from balancer.launcher.log import Console
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.process.event_loop import Loop
 from tests.server.peers import Peer, peer
 from tests.support.clients import asker
 from tests.support.ports import free_address
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -41,17 +40,13 @@ def config(worker: Peer) -> Config:
 
 @pytest.fixture
 def balancer(loop: Loop, config: Config) -> Iterator[BalancerProcess]:
-    sink = os.open(os.devnull, os.O_WRONLY)
-    console = Console("text", sink)
-    balancer = BalancerProcess(loop, console, lambda: config, lambda message: None, lambda: None)
+    context, fail = Mock(loop=loop, config=config), Mock()
+    balancer = BalancerProcess(context, lambda: config, lambda message: None, lambda: None, fail)
     balancer.start()
     yield balancer
     balancer.kill()
-    wait_until(lambda: balancer.process is None or balancer.process.reap())
-    if balancer.process is not None:
-        balancer.on_exit()
-    console.close(timeout_s=PATIENCE_S)
-    os.close(sink)
+    wait_until(lambda: balancer.reap() or balancer.process is None)
+    fail.assert_not_called()
 
 
 def test_the_next_balancer_has_the_same_life_and_knows_a_name_that_nobody_had_read(
@@ -63,9 +58,8 @@ def test_the_next_balancer_has_the_same_life_and_knows_a_name_that_nobody_had_re
         worker.receive()
     assert len(life) == 16
     balancer.process.signal(signal.SIGKILL)
-    wait_until(balancer.process.reap)
     # The launcher's loop has not turned since: what it was told lies unread.
-    assert balancer.on_exit() is None
+    wait_until(lambda: balancer.reap() or balancer.process is None)
     worker.reply(b"")
     wait_until(lambda: balancer.process, step=loop.turn)
     with asker(config.bind) as client:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.process.child_process import OUTPUT_LINE_BYTES_MAX, OUTPUT_READ_BYTES, Process
+from balancer.process.child_process import OUTPUT_LINE_BYTES_MAX, OUTPUT_READ_BYTES, Process, python
 from tests.support.processes import PROJECT, is_alive, running
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.worker.worker_process import wait_until_gone
@@ -27,8 +27,9 @@ class Parent:
     def start(self, code: str, *arguments: str, outlives_sigterm: bool = False) -> Process:
         name = f"child_{len(self.processes)}"
         (self.directory / f"{name}.py").write_text(code)
+        command = [*python(name), *arguments]
         process = Process(
-            name, arguments, self.selector, self.lines.append, outlives_sigterm=outlives_sigterm
+            command, self.selector, self.lines.append, outlives_sigterm=outlives_sigterm
         )
         self.processes.append(process)
         return process
@@ -59,8 +60,8 @@ def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Parent]:
 
 LAUNCHER = """
 import selectors, signal, sys
-from balancer.process.child_process import Process
-Process("orphan", sys.argv[1:], selectors.DefaultSelector(), print)
+from balancer.process.child_process import Process, python
+Process([*python("orphan"), *sys.argv[1:]], selectors.DefaultSelector(), print)
 signal.pause()
 """
 ORPHAN = """

@@ -1,22 +1,24 @@
 """A web server that cannot be started is tried again, however often it fails."""
 
-from contextlib import closing
 from unittest.mock import Mock
 
 from balancer.config.cluster import Config
-from balancer.launcher.services import helper_process
+from balancer.launcher import supervised_process
 from balancer.launcher.services.web_process import WebProcess
 from balancer.process.child_process import NoProcess
+from balancer.process.event_loop import Timer
 from balancer.process.restart_policy import DELAY_MAX_S, FAILED_STARTS_MAX
 
 
 def test_a_web_server_is_never_given_up(monkeypatch):
-    monkeypatch.setattr(helper_process, "Process", Mock(side_effect=NoProcess("no memory")))
-    monkeypatch.setattr(helper_process, "time", Mock(monotonic=lambda: 0.0))
+    monkeypatch.setattr(supervised_process, "Process", Mock(side_effect=NoProcess("no memory")))
+    monkeypatch.setattr(supervised_process, "time", Mock(monotonic=lambda: 0.0))
     context, fail = Mock(config=Config()), Mock()
-    with closing(WebProcess(context, "127.0.0.1:0", fail)) as server:
-        for _ in range(FAILED_STARTS_MAX):
-            server.start()
+    context.loop.after.side_effect = lambda delay_s, callback: Timer(0.0, None)  # over at once
+    server = WebProcess(context, "127.0.0.1:0", fail)
+    for _ in range(FAILED_STARTS_MAX):
+        server.start()
+    server.stop()
     assert server.restarts == FAILED_STARTS_MAX
     delays_s = [call.args[0] for call in context.loop.after.call_args_list]
     assert (len(delays_s), delays_s[-1]) == (FAILED_STARTS_MAX, DELAY_MAX_S)

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import re
+import sys
 import time
 from pathlib import Path
 
@@ -39,6 +40,20 @@ class Jobs:
     def append(self, path):
         with open(path, "a") as file:
             file.write("x")
+
+
+class ShortLived:
+    """Its worker dies as soon as it has reported that it is ready."""
+
+    def __init__(self):
+        def exit_in_serve(frame, event, argument):
+            if frame.f_code.co_name == "serve":
+                os._exit(7)
+
+        sys.setprofile(exit_in_serve)
+
+    def __call__(self, request):
+        return request
 
 
 class BatchSizes:

@@ -1,6 +1,7 @@
 """The supervisor ends a worker that hangs, restarts it, and stops it gracefully."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -70,6 +71,13 @@ def test_a_worker_that_is_stopping_is_not_suspected_of_another_key(tmp_path):
         (tmp_path / "go").touch()
         assert "stopping" in line
         assert "key" not in line
+
+
+def test_a_worker_that_dies_just_after_its_start_gets_backoff(tmp_path):
+    with Worker(tmp_path, "tests.remote_worker.jobs:ShortLived") as worker:
+        worker.wait_for_log("exited with code 7; restarting in", times=4)
+        delays_s = [float(text) for text in re.findall(r"restarting in (\S+) s", worker.log())]
+    assert delays_s[-1] >= 0.6
 
 
 def test_the_worker_ends_with_its_supervisor(tmp_path):

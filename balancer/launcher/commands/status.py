@@ -27,7 +27,7 @@ def assemble(
     answer."""
     workers, now = counted.get("workers", {}), time.monotonic()
     queue = counted.get("queue", {"length": 0, "bytes": 0})
-    pulse_s = balancer.pulse_s
+    ping_s = balancer.ping_s
     return {
         "cluster": {
             "name": config.name,
@@ -35,7 +35,7 @@ def assemble(
             "launcher_pid": os.getpid(),
             "balancer_pid": balancer.pid,
             "balancer_restarts": balancer.restarts,
-            "balancer_pulse_ms": None if pulse_s is None else round(pulse_s * 1000, 3),
+            "balancer_pulse_ms": None if ping_s is None else round(ping_s * 1000, 3),
             "started_at": started_at.isoformat(timespec="milliseconds"),
             "uptime_s": round((datetime.now(UTC) - started_at).total_seconds(), 1),
             "draining": counted.get("draining", False),

@@ -36,23 +36,17 @@ class Reload:
         self._must_start_again = False
         self._must_read = False
         """True if the next reload also reads the configuration."""
-        self._watcher = SourceWatcher(context, self._begin)
+        self.watcher = SourceWatcher(context, self._begin)
 
     @property
     def pids(self) -> set[int]:
-        """Pids of processes that may not have been reaped."""
-        watcher = {self._watcher.pid} if self._watcher.pid is not None else set()
-        return watcher | (self._check.pids if self._check is not None else set())
+        """Pids of the check's processes that may not have been reaped."""
+        return self._check.pids if self._check is not None else set()
 
     @property
     def is_over(self) -> bool:
-        """True if neither a process of the check nor the watcher is left."""
-        return self._watcher.pid is None and (self._check is None or self._check.is_over)
-
-    def start_watching(self) -> None:
-        """Reload the handlers whenever their code is saved, if the configuration says so."""
-        if self._context.config.reload:
-            self._watcher.start()
+        """True if no process of the check is left."""
+        return self._check is None or self._check.is_over
 
     def request(self) -> None:
         """Start a reload of the configuration and the handlers."""
@@ -93,13 +87,12 @@ class Reload:
         self._check.start()
 
     def reap(self) -> None:
-        self._watcher.reap()
         if self._check is not None:
             self._check.reap()
 
     def stop(self) -> None:
         """Cancel the reload, and start no other."""
-        self._watcher.stop()
+        self.watcher.stop()
         self._must_start_again = False
         if self._check is not None:
             self._check.kill()

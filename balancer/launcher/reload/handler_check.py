@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from balancer.config.cluster import Config
 from balancer.launcher.workers.worker_environment import environments_by_handler
-from balancer.process.child_process import NoProcess, Process
+from balancer.process.child_process import NoProcess, Process, python
 from balancer.process.event_loop import Loop
 from balancer.process.release_link import Release
 from balancer.process.worker_reports import Report, ReportReader
@@ -152,14 +152,14 @@ class _Import:
     def start(self) -> None:
         arguments, selector = [self._handler, "--check"], self._loop.selector
         arguments += [f"--import-path={folder}" for folder in self._settings.import_path]
+        directory, executable = self._settings.release or (None, None)
         try:
             self.process = Process(
-                "balancer.worker",
-                arguments,
+                [*python("balancer.worker", executable), *arguments],
                 selector,
                 self._pass_on_output,
                 environment=self._settings.environments.get(self._handler),
-                release=self._settings.release,
+                directory=directory,
             )
         except NoProcess as error:
             self._conclude(str(error))

@@ -6,6 +6,7 @@ The launcher cannot watch files itself: ``watchfiles`` blocks its caller and loa
 import argparse
 import contextlib
 import os
+import selectors
 import socket
 import sys
 import sysconfig
@@ -15,7 +16,7 @@ from pathlib import Path
 
 from watchfiles import PythonFilter, watch
 
-from balancer.control.channel import Message, encode_message
+from balancer.control.channel import Channel, Message
 from balancer.process import parent_death
 
 QUIET_MS = 50
@@ -45,8 +46,9 @@ def source_folders(import_path: Sequence[str]) -> list[Path]:
     return sorted(folder for folder in own if own.isdisjoint(folder.parents))
 
 
-def reports(folders: Sequence[Path]) -> Iterator[Message]:
-    """Yield a message when the watch has begun, and then one for each group of saved files."""
+def reports(folders: Sequence[Path]) -> Iterator[Message | None]:
+    """Yield a message when the watch has begun, and then one for each group of saved files. Yield
+    None several times a second in between."""
     has_begun = False
     for changes in watch(
         *folders,
@@ -64,6 +66,7 @@ def reports(folders: Sequence[Path]) -> Iterator[Message]:
             paths = {path for _, path in changes}
             forget_bytecode(paths)
             yield {"op": "saved", "files": sorted(map(shown, paths))}
+        yield None
 
 
 def forget_bytecode(paths: Iterable[str]) -> None:
@@ -85,14 +88,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m balancer.launcher.reload.saved_files")
     parser.add_argument("--import-path", action="append", default=[])
     arguments = parent_death.attach_to_launcher(parser)
-    parent_death.watch(arguments.launcher_fd)
-    launcher = socket.socket(fileno=arguments.launcher_fd)
+    selector = selectors.DefaultSelector()
+    connection = socket.socket(fileno=arguments.launcher_fd)
+    # The launcher sends nothing but pings.
+    launcher: Channel = Channel(connection, selector, lambda ping: launcher.send(ping), sys.exit)
     try:
         for message in reports(source_folders(arguments.import_path or sys.path)):
-            launcher.sendall(encode_message(message))
+            if message is not None:
+                launcher.send(message)
+            for key, _ in selector.select(0):
+                key.data()
     # watchfiles raises either, for example at the system's limit for watched folders.
     except (OSError, RuntimeError) as error:
-        launcher.sendall(encode_message({"op": "cannot_watch", "error": str(error)}))
+        launcher.send({"op": "cannot_watch", "error": str(error)})
 
 
 if __name__ == "__main__":

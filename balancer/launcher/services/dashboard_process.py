@@ -1,9 +1,7 @@
 """What the launcher tells the dashboard: the name of the cluster, and the token of its buttons."""
 
-from collections.abc import Callable
-
 from balancer.control.channel import Message
-from balancer.launcher.context import LauncherContext
+from balancer.launcher.context import Fail, LauncherContext
 from balancer.launcher.services.web_process import WebProcess
 
 TOKEN_FILE = "dashboard.token"
@@ -16,7 +14,7 @@ class DashboardProcess(WebProcess):
     module = "balancer.web.dashboard"
     flag = "--dashboard"
 
-    def __init__(self, context: LauncherContext, fail: Callable[[str, int], None]) -> None:
+    def __init__(self, context: LauncherContext, fail: Fail) -> None:
         config = context.config
         super().__init__(context, config.dashboard, fail)
         self._token: str | None = None

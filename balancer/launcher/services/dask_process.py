@@ -1,54 +1,33 @@
 """Supervise the process that runs the workers on Dask, and connect it with the balancer."""
 
 import os
-import time
-from collections.abc import Callable
 
 from balancer.config.cluster import Config, to_json
 from balancer.control.channel import Message
-from balancer.launcher.context import POOL_FAILED, LauncherContext
-from balancer.launcher.services.helper_process import HelperProcess
+from balancer.launcher.context import POOL_FAILED, Fail, LauncherContext
+from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.net.keys.key_file import create_key_file
-from balancer.process.event_loop import Alarm
-from balancer.process.restart_policy import DELAY_MAX_S
 
 STOP_MARGIN_S = 2.0
-SILENCE_MAX_S = 30.0
-"""The process reports several times a second. After this time it is frozen, and is killed."""
 
 
-class DaskProcess(HelperProcess):
-    """Runs only with the option ``on``. The workers end with this process."""
+class DaskProcess(SupervisedProcess):
+    """The supervised Dask engine, which runs with the option ``on``. The workers end with it."""
 
     name = "dask"
     module = "balancer.dask_engine"
+    effect_of_restart = "with new workers"
 
-    def __init__(
-        self,
-        context: LauncherContext,
-        supervisor: WorkerSupervisor,
-        fail: Callable[[str, int], None],
-    ) -> None:
-        """``fail`` ends the cluster with an error and an exit code."""
-        super().__init__(context)
-        self._is_wanted = context.config.on is not None
+    def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor, fail: Fail) -> None:
+        super().__init__(context, is_wanted=context.config.on is not None)
         self._supervisor = supervisor
         self._fail = fail
         self._had_workers = False
         self._restart_errors: dict[float, str | None] = {}
         """The result for each command that waits for a restart; None while it is under way."""
-        self._kill_alarm = Alarm(context.loop)
-        if self._is_wanted:
+        if self.is_wanted:
             create_key_file(str(context.worker_key))
-
-    def start(self) -> None:
-        """Start the process if the cluster needs it."""
-        if self._is_wanted:
-            super().start()
-            self._kill_alarm.cancel()
-            self._restart_errors.clear()  # the new process is asked again
-            self._send_config("start")
 
     def scale(self, config: Config) -> None:
         """Apply a configuration in which only the numbers of workers have changed."""
@@ -77,16 +56,13 @@ class DaskProcess(HelperProcess):
             self.restart(worker, waiter)
         return None if self._restart_errors[waiter] is None else self._restart_errors.pop(waiter)
 
-    def send(self, message: Message) -> None:
-        """Send a message to the process, or drop it if there is none."""
-        if self._channel is not None:
-            self._channel.send(message)
-
     def stop(self) -> None:
         """Let the process stop the workers and end, or kill it if that takes too long."""
-        self.close()
-        self.send({"op": "stop"})
-        self._kill_alarm.set(self._context.config.stop_grace_s + STOP_MARGIN_S, super().stop)
+        self.ask_to_stop({"op": "stop"}, self._context.config.stop_grace_s + STOP_MARGIN_S)
+
+    def _on_started(self) -> None:
+        self._restart_errors.clear()  # the new process is asked again
+        self._send_config("start")
 
     def _send_config(self, op: str, waiter: float | None = None) -> None:
         release = self._context.release()
@@ -101,11 +77,9 @@ class DaskProcess(HelperProcess):
             }
         )
 
-    def _receive(self, message: Message) -> None:
+    def _on_message(self, message: Message) -> None:
         match message:
-            case {"op": "placed", "addresses": addresses, "round": number} if self._is_wanted:
-                self._ready_since = self._ready_since or time.monotonic()
-                self._kill_alarm.set(SILENCE_MAX_S, self._kill_frozen)
+            case {"op": "placed", "addresses": addresses, "round": number} if self.is_wanted:
                 if addresses != self._context.endpoints.placed:
                     self._context.endpoints.placed = addresses
                     self._had_workers |= any(map(any, addresses.values()))
@@ -118,19 +92,12 @@ class DaskProcess(HelperProcess):
             case {"op": "log", "source": source, "text": text, "level": level}:
                 self._context.console.write(source, text, level, **message["fields"])
             case {"op": "failed", "error": error, "exit_code": exit_code}:
-                self.close()
+                self.is_wanted = False
                 if exit_code == POOL_FAILED:
                     self._context.console.release()
                 self._fail(error, exit_code)
 
-    def _kill_frozen(self) -> None:
-        if self._process is not None:
-            self._log(f"does not respond (pid {self.pid}): killing it", "warning")
-            self._process.kill_group()
-
-    def _delay_restart(self, trouble: str, delay_s: float | None) -> float | None:
-        if delay_s is None and not self._had_workers:
-            self._fail(f"the process for Dask {trouble} again and again", POOL_FAILED)
-            return None
-        self._log(f"{trouble}; restarting, with new workers", "warning")
-        return DELAY_MAX_S if delay_s is None else delay_s
+    def _on_failing(self, cause: str) -> None:
+        if not self._had_workers:
+            self.is_wanted = False
+            self._fail(f"the process for Dask {cause} again and again", POOL_FAILED)

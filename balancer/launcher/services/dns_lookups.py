@@ -55,7 +55,10 @@ def serve(launcher: socket.socket) -> None:
             launcher.sendall(encode_message(message))
 
     for line in launcher.makefile("rb"):
-        names = json.loads(line)["names"]
+        if (message := json.loads(line))["op"] == "pulse":
+            report(message)
+            continue
+        names = message["names"]
         for name in stops.keys() - names:
             stops.pop(name).set()
         for name in names.keys() - stops.keys():

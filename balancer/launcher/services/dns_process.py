@@ -1,37 +1,42 @@
 """Supervise the process that looks up the names of ``dns://`` endpoints."""
 
-import time
 from collections.abc import Callable
 
 from balancer.config.addresses import check_is_local
 from balancer.control.channel import Message
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.services.helper_process import HelperProcess
-from balancer.process.restart_policy import DELAY_MAX_S
+from balancer.launcher.supervised_process import SupervisedProcess
 
 
-class DnsProcess(HelperProcess):
-    """Call ``on_change`` when a name has new addresses. The process starts with the first name."""
+class DnsProcess(SupervisedProcess):
+    """The supervised process for DNS look-ups. It starts with the first ``dns://`` endpoint."""
 
     name = "dns"
     module = "balancer.launcher.services.dns_lookups"
+    effect_of_restart = "and the endpoints stay as they are"
 
     def __init__(self, context: LauncherContext, on_change: Callable[[], None]) -> None:
+        """``on_change`` is called when a name has new addresses."""
         super().__init__(context)
         self._lists = context.endpoints
         self._on_change = on_change
 
-    def start(self) -> None:
-        """Tell the process which names there are now. Start it first if it is needed."""
-        is_absent = self.pid is None and self._restart_alarm.due_at is None
-        if is_absent and self._is_wanted and self._lists.dns_names:
-            super().start()
-        if self._channel is not None:
-            names = {name: self._lists.found.get(name, []) for name in self._lists.dns_names}
-            self._channel.send({"op": "follow", "names": names})
+    def update(self) -> None:
+        """Tell the process which names there are now. Start it if it is needed."""
+        if self.process is None:
+            self.start()
+        else:
+            self._on_started()
 
-    def _receive(self, message: Message) -> None:
-        self._ready_since = self._ready_since or time.monotonic()
+    def start(self) -> None:
+        if self._lists.dns_names:
+            super().start()
+
+    def _on_started(self) -> None:
+        names = {name: self._lists.found.get(name, []) for name in self._lists.dns_names}
+        self.send({"op": "follow", "names": names})
+
+    def _on_message(self, message: Message) -> None:
         name = message["name"]
         if name not in self._lists.dns_names:
             return
@@ -50,10 +55,6 @@ class DnsProcess(HelperProcess):
         except ValueError as error:
             return str(error)
         return ""
-
-    def _delay_restart(self, trouble: str, delay_s: float | None) -> float:
-        self._log(f"{trouble}; restarting, and the endpoints stay as they are", "warning")
-        return DELAY_MAX_S if delay_s is None else delay_s
 
 
 def _addresses(number: int) -> str:

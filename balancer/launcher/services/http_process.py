@@ -1,16 +1,11 @@
 """What the launcher tells the HTTP gateway: the address of the balancer, the pools, the limits."""
 
-from collections.abc import Callable
 from typing import Any
 
 from balancer.control.channel import Message
-from balancer.launcher.context import LauncherContext
+from balancer.launcher.context import Fail, LauncherContext
 from balancer.launcher.services.web_process import WebProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
-from balancer.process.event_loop import Alarm
-
-STOP_GRACE_S = 2.0
-"""Time that the gateway gets to send its last responses."""
 
 
 class HttpProcess(WebProcess):
@@ -19,19 +14,14 @@ class HttpProcess(WebProcess):
     name = "http"
     module = "balancer.web.gateway"
     flag = "--http"
+    stop_grace_s = 2.0
 
-    def __init__(
-        self,
-        context: LauncherContext,
-        supervisor: WorkerSupervisor,
-        fail: Callable[[str, int], None],
-    ) -> None:
+    def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor, fail: Fail) -> None:
         super().__init__(context, context.config.http, fail)
         self._supervisor = supervisor
         self._is_draining = False
         self._told: Message = {}
         """The latest description of the cluster that was sent."""
-        self._kill_alarm = Alarm(context.loop)
 
     def configuration(self) -> Message:
         self._told = self._cluster()
@@ -54,12 +44,6 @@ class HttpProcess(WebProcess):
         if not self._is_draining:
             self._is_draining = True
             self.send({"op": "drain"})
-
-    def stop(self) -> None:
-        """Let the process send its last responses and end, or kill it if that takes too long."""
-        self.close()
-        self.send({"op": "stop"})
-        self._kill_alarm.set(STOP_GRACE_S if self._was_ever_serving else 0.0, super().stop)
 
     def _cluster(self) -> Message:
         config = self._supervisor.config_with_routes()

@@ -6,7 +6,7 @@ from typing import Any, Protocol
 
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.worker_arguments import STOP_SIGNAL, worker_arguments
-from balancer.process.child_process import Process
+from balancer.process.child_process import ABORT_GRACE_S, Process, python
 from balancer.process.event_loop import Alarm
 from balancer.process.restart_policy import RestartCause
 from balancer.process.worker_reports import Report, ReportReader
@@ -15,8 +15,6 @@ SIGTERM_TO_ALL_S = 0.5
 """If all processes get a SIGTERM at once, the launcher may notice its own this much later than a
 worker. The worker is replaced only after this time, because a cluster that is stopping needs no new
 worker."""
-ABORT_GRACE_S = 0.5
-"""Time that a hanging worker gets to write its stack before it is killed."""
 HELD_REQUEST_TIMEOUT_S = 0.1
 """Time that the balancer gets to report which request a dead worker held."""
 LOST_LINK_GRACE_S = 0.1
@@ -89,9 +87,10 @@ class WorkerProcess:
         """One is enough, because the process waits for one thing at a time."""
         self._stream_path = context.directory.stream_path(endpoint)
         selector = context.loop.selector
+        directory, executable = context.release() or (None, None)
         self._process = Process(
-            "balancer.worker",
             [
+                *python("balancer.worker", executable),
                 *worker_arguments(context.config, name, handler, endpoint, self._stream_path),
                 *(f"--import-path={folder}" for folder in context.import_path),
             ],
@@ -99,7 +98,7 @@ class WorkerProcess:
             self._on_output,
             outlives_sigterm=True,
             environment=environment,
-            release=context.release(),
+            directory=directory,
         )
         self._reports = ReportReader(self._process.connection, selector, self._on_report)
         self._alarm.set(context.config.startup_timeout_s, self._on_startup_timeout)

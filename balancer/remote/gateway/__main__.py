@@ -24,7 +24,6 @@ CONNECTIONS_MAX = 10_000
 DESCRIPTORS_PER_CONNECTION = 8
 """A tunnel has 6, or 7 on macOS. libzmq closes those of an ended one a little later."""
 MESSAGE_BYTES_MAX_LEAST = 64 * 1024 * 1024
-PULSE_S = 1.0
 
 
 class GatewayProgram:
@@ -42,16 +41,16 @@ class GatewayProgram:
             self._loop.turn()
 
     def _on_message(self, message: Message) -> None:
-        if message["op"] != "configure":
-            self._stop()
-            return
-        try:
-            self._gateway = self._open(message)
-        except (CannotBind, KeyFileError, Unprotected) as error:
-            self._launcher.send({"op": "cannot_serve", "error": str(error)})
-            self._stop()
+        if message["op"] == "configure":
+            try:
+                self._gateway = self._open(message)
+            except (CannotBind, KeyFileError, Unprotected) as error:
+                self._launcher.send({"op": "cannot_serve", "error": str(error)})
+                self._stop()
+        elif message["op"] == "pulse" and self._gateway is not None:
+            self._launcher.send(message)
         else:
-            self._send_pulse()
+            self._stop()
 
     def _open(self, settings: Message) -> Gateway:
         descriptors = raise_descriptor_limit()
@@ -67,10 +66,6 @@ class GatewayProgram:
         listener = Listener(settings["bind"])
         keys.watch(self._loop.after, self._log)
         return Gateway(context, listener, keys, connections_max, self._loop.after, self._log)
-
-    def _send_pulse(self) -> None:
-        self._launcher.send_log({"op": "serving"})
-        self._loop.after(PULSE_S, self._send_pulse)
 
     def _log(self, text: str) -> None:
         self._launcher.send_log({"op": "log", "text": text})

@@ -8,8 +8,8 @@ from contextlib import suppress
 from functools import partial
 
 from balancer.process import parent_death
-from balancer.remote.supervisor.supervisor import Supervisor
-from balancer.remote.supervisor.worker_process import Report, WorkerProcess
+from balancer.process.worker_reports import Report
+from balancer.remote.supervisor.supervisor import KeyedWorker, Supervisor
 
 
 class LaunchedSupervisor(Supervisor):
@@ -27,18 +27,19 @@ class LaunchedSupervisor(Supervisor):
 
     def _pass_on(self, number: int) -> None:
         if self._worker is not None:
-            self._worker.process.send_signal(number)
+            self._worker.process.signal(number)
 
     def _on_report(self, report: Report) -> None:
-        if report.get("event") == "ready" and self._worker is not None:
-            self._worker.is_ready = True
+        if report["event"] == "ready":
             report["endpoint"] = self._address
         send_report(self._launcher_fd, report)
 
-    def _hangs(self, worker: WorkerProcess) -> bool:
+    def _hangs(self, worker: KeyedWorker) -> bool:
         return False
 
-    def _restart_or_end(self, code: int, what: str) -> None:
+    def _restart_or_end(self, code: int, what: str, worker: KeyedWorker | None) -> None:
+        if worker is not None and worker.held_request:
+            self._on_report({"event": "interrupted", "error": f"{what} while it held a request"})
         self.exit_code = code
 
 

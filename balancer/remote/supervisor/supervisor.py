@@ -1,24 +1,82 @@
 """Keep one worker process running: end it if it hangs, and restart it if it ends."""
 
+import math
+import os
+import random
+import shutil
 import signal
+import tempfile
 from collections.abc import Callable, Sequence
 from time import monotonic
 
+from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop
-from balancer.remote.supervisor.worker_process import Report, WorkerProcess
+from balancer.process.restart_policy import REMOTE_DELAY_MAX_S, RestartPolicy, describe_delay
+from balancer.process.worker_reports import Report, ReportReader
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR
-from balancer.worker.supervisor_files import socket_path
+from balancer.worker.supervisor_files import SharedDeadline, socket_path
 
 CHECK_INTERVAL_S = 0.1
+FROZEN_CHECKS_MAX = 50
+"""A worker that is found stopped this many times in a row is killed. Checks are counted, not
+seconds, so that a pause of the whole machine counts as one."""
 HANG_GRACE_S = 1.0
 """How long a handler may run after the balancer has given up its worker."""
 STACK_TIMEOUT_S = 1.0
-RESTART_FIRST_S = 0.1
-RESTART_MAX_S = 5.0
+_TEMPORARY_PATH_BYTES_MAX = 60
+"""A longer directory leaves no room for the name of a Unix socket."""
+
+
+class KeyedWorker:
+    """One process of a worker with a key, and the private directory of its sockets and deadline."""
+
+    def __init__(
+        self, loop: Loop, command: Sequence[str], on_report: Callable[[Report], None]
+    ) -> None:
+        """Start the process on our terminal. Raise NoProcess or OSError if the system refuses."""
+        is_short = len(os.fsencode(tempfile.gettempdir())) <= _TEMPORARY_PATH_BYTES_MAX
+        self.directory = tempfile.mkdtemp(prefix="worker-", dir=None if is_short else "/tmp")
+        self.deadline = SharedDeadline(self.directory)
+        self.ready_at: float | None = None
+        self.aborted_at: float | None = None
+        self.frozen_checks = 0
+        self.held_request = False
+        """True if the process has ended in the middle of a request."""
+        self._pass_on = on_report
+        try:
+            self.process = Process(
+                [*command, f"--private-dir={self.directory}"], loop.selector, None
+            )
+        except NoProcess:
+            self._remove_directory()
+            raise
+        self._reports = ReportReader(self.process.connection, loop.selector, self._on_report)
+
+    def abort(self) -> None:
+        """Have the worker print its stack and end."""
+        self.aborted_at = monotonic()
+        self.process.abort()
+
+    def close(self) -> None:
+        """Read the last reports of a process that has ended, and remove its directory."""
+        self._reports.finish()
+        self.held_request = self.deadline.get() < math.inf
+        self._remove_directory()
+
+    def _remove_directory(self) -> None:
+        self.deadline.close()
+        shutil.rmtree(self.directory, ignore_errors=True)
+
+    def _on_report(self, report: Report | None) -> None:
+        if report is not None:
+            if report["event"] == "ready":
+                self.ready_at = monotonic()
+            self._pass_on(report)
 
 
 class Supervisor:
-    """Has an ``exit_code`` after a stop, or if the first worker process never became ready."""
+    """Keep one worker process running, with backoff. ``exit_code`` is set after a stop, or if the
+    first process never became ready."""
 
     def __init__(
         self,
@@ -34,9 +92,9 @@ class Supervisor:
         self._name = name
         self._address = address
         self._log = log
-        self._worker: WorkerProcess | None = None
+        self._worker: KeyedWorker | None = None
         self._was_ready = self._is_stopping = False
-        self._pause_s = RESTART_FIRST_S
+        self._policy = RestartPolicy(REMOTE_DELAY_MAX_S)
 
     def handle_signals(self) -> None:
         self._loop.on_signal(signal.SIGTERM, self._stop)
@@ -49,15 +107,15 @@ class Supervisor:
         if self._is_stopping:
             return
         try:
-            self._worker = WorkerProcess(self._loop, self._command, self._on_report)
-        except OSError as error:
-            self._restart_or_end(EXIT_BOOT_ERROR, f"cannot start: {error}")
+            self._worker = KeyedWorker(self._loop, self._command, self._on_report)
+        except (NoProcess, OSError) as error:
+            self._restart_or_end(EXIT_BOOT_ERROR, f"cannot start: {error}", None)
         else:
             self._watch(self._worker)
 
     def paths(self, secrets: Sequence[bytes]) -> list[str]:
         """Return the worker's Unix socket for each secret, or none while it is not ready."""
-        if self._worker is None or not self._worker.is_ready or self._is_stopping:
+        if self._worker is None or self._worker.ready_at is None or self._is_stopping:
             return []
         return [socket_path(self._worker.directory, secret) for secret in secrets]
 
@@ -67,13 +125,13 @@ class Supervisor:
         if self._worker is None:
             self.exit_code = 0
         else:
-            self._worker.process.terminate()
+            self._worker.process.signal(signal.SIGTERM)
             self._log(f"worker {self._name} stops")
 
     def _interrupt(self) -> None:
         """Stop the worker, or kill it if it is stopping already."""
         if self._is_stopping and self._worker is not None:
-            self._worker.process.kill()
+            self._worker.process.kill_group()
         self._stop()
 
     def _abort(self) -> None:
@@ -82,43 +140,52 @@ class Supervisor:
 
     def _on_report(self, report: Report) -> None:
         match report:
-            case {"event": "ready"} if self._worker is not None:
-                self._was_ready = self._worker.is_ready = True
-                self._pause_s = RESTART_FIRST_S
+            case {"event": "ready"}:
+                self._was_ready = True
                 self._log(f"worker {self._name} is ready on {self._address}")
             case {"traceback": text}:
                 self._log(text)
             case {"error": text}:
                 self._log(f"error: {text}")
 
-    def _watch(self, worker: WorkerProcess) -> None:
-        if worker.process.poll() is not None:
-            # One more turn of the loop reads the last report.
-            self._loop.after(0.01, lambda: self._on_exit(worker))
+    def _watch(self, worker: KeyedWorker) -> None:
+        if worker.process.reap():
+            self._on_exit(worker)
             return
+        worker.frozen_checks = worker.frozen_checks + 1 if worker.process.is_frozen else 0
+        if worker.frozen_checks == FROZEN_CHECKS_MAX:
+            self._log(f"worker {self._name} is frozen: killing it")
+            worker.process.kill_group()
         if worker.aborted_at is None and self._hangs(worker):
             self._log(f"worker {self._name} hangs: the time of its request is over; its stack:")
             worker.abort()
         elif worker.aborted_at is not None and monotonic() > worker.aborted_at + STACK_TIMEOUT_S:
-            worker.process.kill()
+            worker.process.kill_group()
         self._loop.after(CHECK_INTERVAL_S, lambda: self._watch(worker))
 
-    def _hangs(self, worker: WorkerProcess) -> bool:
+    def _hangs(self, worker: KeyedWorker) -> bool:
         return monotonic() > worker.deadline.get() + HANG_GRACE_S
 
-    def _on_exit(self, worker: WorkerProcess) -> None:
+    def _on_exit(self, worker: KeyedWorker) -> None:
         worker.close()
-        self._worker, code = None, worker.process.returncode
-        how = f"exit code {code}" if code >= 0 else f"signal {-code} ({signal.strsignal(-code)})"
-        self._restart_or_end(code, f"ended with {how}")
+        self._worker, code = None, worker.process.exit_code or 0
+        self._restart_or_end(code, str(worker.process.exit_cause), worker)
 
-    def _restart_or_end(self, code: int, what: str) -> None:
+    def _restart_or_end(self, code: int, what: str, worker: KeyedWorker | None) -> None:
         if self._is_stopping:
             self.exit_code = 0
         elif not self._was_ready:
             self._log(f"worker {self._name} {what}")
             self.exit_code = code if code > 0 else EXIT_BOOT_ERROR
         else:
-            self._log(f"worker {self._name} {what}; it restarts in {self._pause_s:g} s")
-            self._loop.after(self._pause_s, self.start)
-            self._pause_s = min(RESTART_MAX_S, 2 * self._pause_s)
+            # A failed start counts as a quick death, so the policy never gives up: no launcher
+            # could start this worker again.
+            now = monotonic()
+            delay_s = self._policy.delay_s(
+                now,
+                ready_for_s=now - worker.ready_at if worker and worker.ready_at else 0.0,
+                held_request=worker is not None and worker.held_request,
+                jitter=random.uniform(-1, 1),
+            )
+            self._log(f"worker {self._name} {what}; restarting {describe_delay(delay_s)}")
+            self._loop.after(delay_s or 0.0, self.start)

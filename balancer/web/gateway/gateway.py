@@ -1,14 +1,13 @@
 """Run the HTTP server of the gateway, and follow what the launcher says about the cluster."""
 
 import asyncio
-import os
 import socket
 from collections.abc import Mapping
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message
+from balancer.control.channel import Message
 from balancer.web.access import Access
 from balancer.web.connection_limits import LimitedProtocol, Server
 from balancer.web.gateway.application import Application
@@ -17,6 +16,7 @@ from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.guards import guarded
+from balancer.web.server_process import Commands
 
 KEEP_ALIVE_S = 75
 """How long an idle connection is kept. A client that reuses one just as it is closed loses its
@@ -50,7 +50,7 @@ class GatewayProtocol(LimitedProtocol):
 
 
 async def serve(
-    configuration: Message, access: Access, listener: socket.socket, launcher: socket.socket
+    configuration: Message, access: Access, listener: socket.socket, commands: Commands
 ) -> None:
     """Serve until the launcher says stop or is gone."""
     paths = ClusterPaths(configuration["cluster"])
@@ -70,8 +70,7 @@ async def serve(
         timeout_graceful_shutdown=1,
     )
     serving = asyncio.create_task(server.serve_at(listener, access))
-    reader, _ = await asyncio.open_unix_connection(sock=launcher, limit=LINE_BYTES_MAX)
-    while (line := await reader.readline()) and (message := decode_message(line)):
+    async for message in commands:
         match message:
             case {"op": "update", "cluster": cluster}:
                 paths.update(cluster)
@@ -82,4 +81,3 @@ async def serve(
                 server.should_exit = True
                 await serving
                 return
-    os._exit(1)  # the launcher is gone

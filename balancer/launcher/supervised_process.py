@@ -1,0 +1,218 @@
+"""Supervise a process of the launcher: start timeout, heartbeat, backoff, and stop or kill.
+
+The balancer and every auxiliary process are supervised by a subclass of ``SupervisedProcess``.
+The heartbeat asks one thing of the process: its main loop answers the message ``{"op": "pulse"}``
+with the same message. Its first answer ends its start.
+
+Intervals of the heartbeat are counted, not seconds. A pause of the launcher or of the whole machine
+therefore counts as one interval, and no process is killed for it.
+"""
+
+import random
+import signal
+import time
+from collections.abc import Sequence
+
+from balancer.control.channel import Channel, Message
+from balancer.launcher.context import LauncherContext
+from balancer.process.child_process import NoProcess, Process, python
+from balancer.process.event_loop import Alarm
+from balancer.process.restart_policy import DELAY_MAX_S, RestartPolicy, describe_delay
+
+PING_INTERVAL_S = 1.0
+MISSED_WHILE_FROZEN_MAX = 5
+"""A process that a signal or a debugger has stopped is killed after this many missed pings."""
+START_TIMEOUT_MIN_S = 60.0
+"""A short ``startup_timeout`` is meant for the user's handlers, not for our own processes."""
+END_GRACE_S = 3.0
+"""Time that a process gets to end after its channel was closed."""
+
+
+class SupervisedProcess:
+    """A child process with a channel to it, which is replaced when it dies or stops responding.
+
+    A subclass sets the attributes below and overrides the methods that begin with ``_on``. The
+    owner calls ``reap`` on every SIGCHLD.
+    """
+
+    name = "cluster"
+    """The source of its lines in the log."""
+    log_event = "cluster"
+    module = ""
+    arguments: Sequence[str] = ()
+    effect_of_restart = "the cluster goes on"
+    """What the log says about a restart."""
+    missed_pings_max = 30
+    """Limit for a process that is not frozen. It may be busy, or be in an endless loop."""
+    backoff_max_s = DELAY_MAX_S
+
+    def __init__(self, context: LauncherContext, *, is_wanted: bool = True) -> None:
+        self.process: Process | None = None
+        self.is_wanted = is_wanted
+        """False if no further process is started."""
+        self.was_ever_ready = False
+        self.restarts = 0
+        self.ping_s: float | None = None
+        """Time that the process took to answer the latest ping."""
+        self._context = context
+        self._channel: Channel | None = None
+        self._policy = RestartPolicy(delay_max_s=self.backoff_max_s)
+        self._ready_at: float | None = None
+        self._ping_sent_at: float | None = None
+        """None while no ping is unanswered."""
+        self._missed_pings = 0
+        self._restart_alarm = Alarm(context.loop)
+        self._heartbeat_alarm = Alarm(context.loop)
+        self._kill_alarm = Alarm(context.loop)
+
+    @property
+    def pid(self) -> int | None:
+        return self.process.pid if self.process is not None else None
+
+    def start(self) -> None:
+        """Start the process if it is wanted, and neither runs nor waits for its restart."""
+        if not self.is_wanted or self.process is not None or self._restart_alarm.due_at is not None:
+            return
+        self._ready_at, self._ping_sent_at, self._missed_pings = None, None, 0
+        try:
+            process = self.process = self._spawn()
+        except NoProcess as error:
+            # A shortage of the system may pass, so it is no reason to give up.
+            self._restart_later(str(error), self._next_delay_s())
+            return
+
+        def on_closed() -> None:
+            self._context.loop.after(END_GRACE_S, process.kill_group)
+
+        selector = self._context.loop.selector
+        self._channel = Channel(process.connection, selector, self._receive, on_closed)
+        self._on_started()
+        self._ping()
+
+    def send(self, message: Message) -> None:
+        """Send a message to the process, or drop it if none runs."""
+        if self._channel is not None:
+            self._channel.send(message)
+
+    def stop(self) -> None:
+        """End the process for good. A subclass whose process has work to finish calls
+        ``ask_to_stop`` here."""
+        self.kill()
+
+    def ask_to_stop(self, message: Message, grace_s: float) -> None:
+        """Send the message that ends the process, and kill it if it runs after ``grace_s``."""
+        self.is_wanted = False
+        if self.process is not None:
+            self.send(message)
+            self.process.signal(signal.SIGCONT)  # it may be frozen
+            self._kill_alarm.set(grace_s, self.kill)
+
+    def kill(self) -> None:
+        """Kill the process and start no other."""
+        self.is_wanted = False
+        if self.process is not None:
+            self.process.kill_group()
+
+    def reap(self) -> None:
+        """Reap the process if it has ended, and schedule its restart."""
+        process = self.process
+        if process is None or self._channel is None or not process.reap():
+            return
+        self._channel.read_rest()
+        self.process = self._channel = self.ping_s = None
+        self._heartbeat_alarm.cancel()
+        self._on_ended(process)
+        if self.is_wanted and (delay_s := self._next_delay_s()) is None:
+            self._on_failing(str(process.exit_cause))
+        if self.is_wanted:
+            self._restart_later(f"{process.exit_cause} (pid {process.pid})", delay_s)
+
+    # --- for subclasses ---------------------------------------------------------------------------
+
+    def _spawn(self) -> Process:
+        """Create the process. Raise NoProcess if the system refuses."""
+        command = [*python(self.module), *self.arguments]
+        return Process(command, self._context.loop.selector, self._on_output, outlives_sigterm=True)
+
+    def _on_started(self) -> None:
+        """Send a new process what it must know."""
+
+    def _on_ready(self) -> None:
+        """Handle a process's first answer to a ping. ``was_ever_ready`` is set afterwards."""
+
+    def _on_message(self, message: Message) -> None:
+        """Handle a message of the process."""
+
+    def _on_ended(self, process: Process) -> None:
+        """Handle the end of a process, whether or not another one follows."""
+
+    def _on_failing(self, cause: str) -> None:
+        """Handle too many failed starts. They are repeated unless this clears ``is_wanted``."""
+
+    def _on_output(self, line: str) -> None:
+        self._context.console.write(self.name, f"| {line}", "error", output=True)
+
+    def _log(self, text: str, level: str = "info") -> None:
+        self._context.console.write(self.name, text, level, event=self.log_event)
+
+    # --- backoff ----------------------------------------------------------------------------------
+
+    def _next_delay_s(self) -> float | None:
+        now = time.monotonic()
+        ready_for_s = None if self._ready_at is None else now - self._ready_at
+        return self._policy.delay_s(
+            now, ready_for_s=ready_for_s, held_request=False, jitter=random.uniform(-1, 1)
+        )
+
+    def _restart_later(self, cause: str, delay_s: float | None) -> None:
+        delay_s = self.backoff_max_s if delay_s is None else delay_s
+        self.restarts += 1
+        when = describe_delay(delay_s)
+        self._log(f"{cause}; restarting {when}, {self.effect_of_restart}", "warning")
+        self._restart_alarm.set(delay_s, self.start)
+
+    # --- heartbeat --------------------------------------------------------------------------------
+
+    def _ping(self) -> None:
+        """Begin an interval. One ping is enough until it is answered: the channel loses none."""
+        if self._ping_sent_at is None:
+            self._ping_sent_at = time.monotonic()
+            self.send({"op": "pulse"})
+        self._missed_pings += 1
+        self._heartbeat_alarm.set(PING_INTERVAL_S, self._check_heartbeat)
+
+    def _check_heartbeat(self) -> None:
+        assert self.process is not None
+        missed, is_starting = self._missed_pings, self._ready_at is None
+        timeout_s = max(START_TIMEOUT_MIN_S, self._context.config.startup_timeout_s)
+        is_frozen = missed >= MISSED_WHILE_FROZEN_MAX and self.process.is_frozen
+        if is_frozen or (not is_starting and missed >= self.missed_pings_max):
+            self._log(f"does not respond (pid {self.pid}): killing it", "warning")
+        elif is_starting and missed * PING_INTERVAL_S >= timeout_s:
+            fix = "killing it; --startup-timeout allows more"
+            self._log(f"not ready within {timeout_s:g} s (pid {self.pid}): {fix}", "warning")
+        else:
+            self._ping()
+            return
+        self.process.kill_group()
+
+    def _receive(self, message: Message) -> None:
+        if self._ready_at is not None:
+            self._missed_pings = 0  # the answer may wait behind many other messages
+        if message["op"] != "pulse":
+            self._on_message(message)
+        elif self._ping_sent_at is not None:
+            self._record_answer(time.monotonic() - self._ping_sent_at)
+
+    def _record_answer(self, took_s: float) -> None:
+        self._ping_sent_at = None
+        if self._ready_at is not None:
+            self.ping_s = took_s
+            return
+        self._ready_at, self._missed_pings = time.monotonic(), 0
+        self._ping()  # the first one has measured the start
+        if self.is_wanted:
+            if self.restarts:
+                self._log(f"back (pid {self.pid})")
+            self._on_ready()
+            self.was_ever_ready = True
