@@ -39,14 +39,14 @@ class HandshakeLimit(Generic[Handshake]):
         return [one for one, (_, started_at) in self._open.items() if now >= started_at + age_s]
 
     def next_to_evict(self) -> Handshake:
-        """Return the oldest handshake of the host with the most, so that one host keeps no other
-        out."""
+        """Return the handshake to end for a new one: the oldest of the host with the most. One host
+        then cannot keep others out."""
         [(busiest, _)] = Counter(host for host, _ in self._open.values()).most_common(1)
         return next(one for one, (host, _) in self._open.items() if host == busiest)
 
 
 class LogThrottle:
-    """Lets each cause be logged once a minute."""
+    """A rate limit for log lines: each cause is allowed once a minute."""
 
     def __init__(self) -> None:
         self._logged_at: dict[str, float] = {}

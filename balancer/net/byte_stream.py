@@ -61,13 +61,13 @@ class ByteStream:
             self._read()
 
     def pause(self, is_paused: bool) -> None:
-        """Stop or resume reading."""
+        """Stop reading from the socket if ``is_paused``, else resume."""
         if is_paused != self._is_paused:
             self._is_paused = is_paused
             self._update_events()
 
     def finish(self) -> None:
-        """Tell the peer that no more data follows."""
+        """Shut down the sending side, which tells the peer that no more data follows."""
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
 

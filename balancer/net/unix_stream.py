@@ -31,8 +31,8 @@ _NOSIGNAL: int = getattr(_socket, "MSG_NOSIGNAL", 0)
 
 
 class Stream:
-    """One end of the stream. Both ends take turns: after sending, read the reply before sending
-    again."""
+    """A Unix socket that carries whole messages between the balancer and a worker. Both ends take
+    turns: after sending, read the reply before sending again."""
 
     def __init__(self, connection: _socket.socket, max_body_bytes: int) -> None:
         connection.setblocking(True)  # user code may have changed the default timeout
@@ -60,7 +60,7 @@ class Stream:
         return self.assemble(piece) if piece is not None else None
 
     def receive_piece(self) -> bytes | None:
-        """Return the bytes that have arrived, or None. Pass them to ``assemble``, unless
+        """Read the bytes that have arrived, or return None. Pass them to ``assemble``, unless
         ``has_begun`` is False and they are known to be a complete message."""
         if self.has_ended:
             return None
@@ -75,8 +75,8 @@ class Stream:
         return piece or None
 
     def assemble(self, piece: bytes) -> list[bytes] | None:
-        """Return the message that this piece completes, alone or with pieces that have arrived
-        since."""
+        """Add received bytes to the current message, and read more if they have arrived. Return its
+        frames once it is complete, else None."""
         frames: list[bytes] | None = None
         try:
             frames = self._take(piece)
@@ -96,7 +96,8 @@ class Stream:
         return self.offer_message(encode(frames))
 
     def offer_message(self, message: bytes) -> bool:
-        """Like ``offer``, for a message that is already encoded."""
+        """Send an encoded message without blocking. Return False if the peer is gone and certainly
+        did not get it."""
         try:
             is_sent = self._send(message, _DONTWAIT | _NOSIGNAL) == len(message)
         except OSError:
@@ -105,7 +106,8 @@ class Stream:
         return is_sent
 
     def send_message(self, message: bytes) -> None:
-        """Like ``send``, for a message that is already encoded."""
+        """Send an encoded message and block until it is sent. If the peer is gone, it is
+        dropped."""
         try:
             self._send_all(message, _NOSIGNAL)
         except OSError:

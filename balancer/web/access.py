@@ -34,7 +34,7 @@ class WarningLog:
         self.warn(f"a client at {host} was refused", cause)
 
     def warn(self, event: str, cause: str) -> None:
-        """Log the event, unless this cause was logged recently."""
+        """Log "event: cause", unless this cause was logged within the last minute."""
         if self._throttle.allows(cause, monotonic()):
             message = encode_message({"op": "log", "text": f"{event}: {cause}"})
             with suppress(OSError):
@@ -42,11 +42,11 @@ class WarningLog:
 
 
 class Tokens:
-    """The tokens of a file that may change. Their digests are compared, so that the time of a
-    comparison does not show their length either."""
+    """The valid access tokens, read again when their file changes. Their digests are compared, so
+    that the time of a comparison does not show their length either."""
 
     def __init__(self, path: str, log: WarningLog) -> None:
-        """Raise ValueError if the file cannot be used."""
+        """Read the token file. Raise ValueError if it cannot be used."""
         self._path = path
         self._log = log
         self._known: deque[bytes] = deque(maxlen=KNOWN_TOKENS_MAX)
@@ -74,12 +74,13 @@ class Tokens:
 
 
 class Access:
-    """The certificate, the tokens and the host names of a server. None requires nothing."""
+    """A web server's rules for access: its TLS certificate, its tokens and its accepted host names.
+    Each is None if the server has no such rule."""
 
     def __init__(
         self, configuration: Message, hosts: frozenset[str], launcher: socket.socket
     ) -> None:
-        """Raise ValueError if a file cannot be used."""
+        """Load the files that the configuration names. Raise ValueError if one cannot be used."""
         tls, token_file = configuration.get("tls"), configuration.get("token_file")
         self.log = WarningLog(launcher)
         self.certificate = Certificate(*tls) if tls else None

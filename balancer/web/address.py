@@ -16,6 +16,8 @@ class CannotBind(Exception):
 
 
 class Address(NamedTuple):
+    """The host and the port that a web server listens on."""
+
     host: str
     port: int
 
@@ -70,7 +72,7 @@ def send_listener(launcher: socket.socket, listener: socket.socket) -> None:
 
 
 def receive_listener(launcher: socket.socket) -> socket.socket:
-    """Return the socket that ``send_listener`` has sent."""
+    """Receive the listening socket that the launcher has sent with ``send_listener``."""
     _, descriptors, _, _ = socket.recv_fds(launcher, 1, 1)
     if not descriptors:
         raise SystemExit("the launcher is gone")

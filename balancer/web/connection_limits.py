@@ -27,10 +27,12 @@ SEND_BUFFER_BYTES = 256 * 1024
 
 
 class Server(uvicorn.Server):
-    """Serves an application until its task is cancelled or the process is killed."""
+    """A uvicorn server for one ASGI application. It runs until its task is cancelled or the process
+    is killed."""
 
     def __init__(self, app: ASGIApp, protocol: "type[LimitedProtocol]", **options: Any) -> None:
-        """``options`` are further ones of ``uvicorn.Config``."""
+        """Configure uvicorn with this protocol class. ``options`` are passed to
+        ``uvicorn.Config``."""
         config = uvicorn.Config(
             app,
             http=protocol,
@@ -135,7 +137,7 @@ class LimitedProtocol(HttpToolsProtocol):
         self._head_bytes = 0
 
     def send_400_response(self, msg: str) -> None:
-        """Answer what is not HTTP, and let the application know that its request is over."""
+        """Answer invalid HTTP with 400, and end the open requests of the connection."""
         is_response_begun = bool(self._unanswered) and self._unanswered[0].response_started
         self._end_requests()
         if is_response_begun:
@@ -167,8 +169,8 @@ class LimitedProtocol(HttpToolsProtocol):
             self._stalled_timer.cancel()
 
     def _start_request_timer(self) -> None:
-        """Start the timer unless it runs already. Partial data does not restart it, so a client
-        that sends one byte at a time gains no time."""
+        """Start the timeout for receiving a request, unless it runs already. Partial data does not
+        restart it, so a client that sends one byte at a time gains no time."""
         if self._request_timer is None and not self.transport.is_closing():
             self._request_timer = self.loop.call_later(self.request_timeout_s, self._abort)
 

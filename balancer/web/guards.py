@@ -66,7 +66,7 @@ class Guard:
     def __init__(
         self, app: ASGIApp, hosts: frozenset[str] | None, refuse: Refuse = refuse_in_plain_text
     ) -> None:
-        """``hosts`` is None if every host name is accepted."""
+        """Wrap the application. ``hosts`` are the accepted host names, or None to accept all."""
         self._app = app
         self._hosts = hosts
         self._refuse = refuse
@@ -102,7 +102,7 @@ class Guard:
 
 
 def _is_ours(headers: Headers, host: str) -> bool:
-    """Return False if another web page sent the request.
+    """Return True unless another web page sent the request.
 
     ``Sec-Fetch-Site: none`` means that the user typed the address or opened a bookmark. Programs
     other than browsers send neither header.
@@ -161,11 +161,13 @@ def guarded(
 
 
 class _TokenRemoved(Exception):
-    """Ends a response that would otherwise go on for ever."""
+    """Raised to end a streaming response whose token is no longer in the token file."""
 
 
 @dataclass(frozen=True)
 class _TokenGuard:
+    """ASGI middleware that refuses requests without a valid token."""
+
     app: ASGIApp
     tokens: Tokens
     log: WarningLog
@@ -210,7 +212,8 @@ def _read_token(authorization: str) -> bytes:
 
 
 def _closing(send: Send) -> Send:
-    """End the connection after the response, so that a client without a token does not keep it."""
+    """Wrap ``send`` so that the connection closes after the response. A client without a token then
+    does not keep it."""
 
     async def send_and_close(message: Message) -> None:
         if message["type"] == "http.response.start":
@@ -221,7 +224,8 @@ def _closing(send: Send) -> Send:
 
 
 async def _skip_body(receive: Receive) -> None:
-    """Drop the body. A client that still sends would see a reset in place of the response."""
+    """Read and drop the request body. Otherwise a client that still sends would see a reset in
+    place of the response."""
     with suppress(TimeoutError):
         async with asyncio.timeout(SKIP_BODY_S):
             while (await receive()).get("more_body"):

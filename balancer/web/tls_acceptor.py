@@ -32,7 +32,8 @@ _READ_BYTES = 64 * 1024
 
 
 class TlsAcceptor:
-    """Gives each connection to a new protocol after its handshake."""
+    """Accepts connections, runs their TLS handshakes within limits, and passes each on to a new
+    HTTP protocol."""
 
     def __init__(
         self,
@@ -41,7 +42,8 @@ class TlsAcceptor:
         log: WarningLog,
         close_timeout_s: float,
     ) -> None:
-        """A client gets ``close_timeout_s`` to read the last data of a closed connection."""
+        """Create the acceptor. A client gets ``close_timeout_s`` to read the last data of a closed
+        connection."""
         self._certificate = certificate
         self._new_protocol = new_protocol
         self._log = log
@@ -89,7 +91,8 @@ class TlsAcceptor:
                 self._log.refused(host, FAILED)
 
     async def _peek(self, connection: socket.socket) -> bytes:
-        """Wait for the first byte, and leave it unread. Return none if the client has left."""
+        """Wait for the client's first byte and return it, but leave it unread. Return empty bytes
+        if the client has left."""
         is_readable = asyncio.Event()
         self._loop.add_reader(connection, is_readable.set)
         try:
@@ -99,7 +102,8 @@ class TlsAcceptor:
         return connection.recv(1, socket.MSG_PEEK)
 
     async def _shake_hands(self, connection: socket.socket) -> None:
-        """Pass the connection to asyncio, which also closes it."""
+        """Let asyncio run the TLS handshake with the current certificate. It owns the connection
+        from then on."""
         try:
             self._certificate.refresh()
         except ValueError as error:

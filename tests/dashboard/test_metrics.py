@@ -23,7 +23,6 @@ from balancer.web.dashboard.metrics import (
     REASONS,
     STATES,
     StatusCollector,
-    documentation_table,
 )
 from balancer.web.dashboard.public_fields import public_status
 from tests.control.fake_cluster import pool, status, worker
@@ -286,3 +285,12 @@ def test_the_monitoring_page_has_the_table() -> None:
     table = documentation_table()
     assert all(f"| `{row.name}` |" in table for row in METRICS)
     assert table in (PROJECT / "balancer" / "docs" / "monitoring.md").read_text()
+
+
+def documentation_table() -> str:
+    """Return the table of metrics for the documentation, in Markdown."""
+    lines = ["| metric | type | labels | what it counts |", "|---|---|---|---|"]
+    for row in METRICS:
+        labels = ", ".join(f"`{label}`" for label in row.labels)
+        lines.append(f"| `{row.name}` | {row.type} | {labels} | {row.help} |")
+    return "\n".join(lines) + "\n"

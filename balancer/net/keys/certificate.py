@@ -11,7 +11,7 @@ class Certificate:
     """A certificate chain and its private key, in PEM files that may change."""
 
     def __init__(self, chain_path: str, key_path: str) -> None:
-        """Raise ValueError if the files cannot be used."""
+        """Load the certificate chain and its key. Raise ValueError if the files cannot be used."""
         self._paths = chain_path, key_path
         for flag, path in zip(("--tls-cert", "--tls-key"), self._paths, strict=True):
             if not os.path.isfile(path) or not os.access(path, os.R_OK):

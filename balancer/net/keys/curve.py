@@ -37,14 +37,15 @@ def public_key(secret: bytes) -> bytes:
 
 
 def protect_client(socket: zmq.Socket[bytes], secret: bytes) -> None:
-    """Let the socket talk only to a server with this secret. Call this before ``connect``."""
+    """Make the socket a CURVE client that talks only to a server with this secret. Call this before
+    ``connect``."""
     socket.curve_serverkey = socket.curve_publickey = public_key(secret)
     socket.curve_secretkey = secret
 
 
 def protect_server(socket: zmq.Socket[bytes], secret: bytes) -> None:
-    """Let the socket accept only clients that the ``Authenticator`` of its context accepts. Call
-    this before ``bind``."""
+    """Make the socket a CURVE server that accepts only the clients that the ``Authenticator`` of
+    its context accepts. Call this before ``bind``."""
     socket.curve_server = True
     socket.curve_secretkey = secret
     # Without both options, libzmq accepts every client key while no authenticator is bound.
@@ -53,8 +54,8 @@ def protect_server(socket: zmq.Socket[bytes], secret: bytes) -> None:
 
 
 class Authenticator:
-    """Tells libzmq which clients the servers of one context may accept. A handshake waits until
-    ``answer`` is called, so call it whenever the descriptor is readable."""
+    """A ZAP handler: tells libzmq which CURVE clients the servers of one context may accept. A
+    handshake waits for ``answer``, so call that whenever the descriptor is readable."""
 
     def __init__(self, context: zmq.SyncContext, secrets: Callable[[], Sequence[bytes]]) -> None:
         """Accept the clients that have one of the current ``secrets``."""
@@ -68,7 +69,8 @@ class Authenticator:
         return int(self._socket.fileno())
 
     def answer(self) -> None:
-        """Accept or refuse all clients that wait for it."""
+        """Answer all of libzmq's pending questions: accept each client with a current secret, and
+        refuse the others."""
         while True:
             try:
                 version, id, _, _, _, *credentials = self._socket.recv_multipart(zmq.NOBLOCK)
@@ -83,11 +85,12 @@ class Authenticator:
 
 
 class Unprotected(Exception):
-    """This libzmq cannot protect a socket. The text says the fix."""
+    """Raised if this libzmq fails the self-test of CURVE. The text says the fix."""
 
 
 def prove_protection(context: zmq.SyncContext, authenticator: Authenticator, secret: bytes) -> None:
-    """Raise Unprotected unless servers of this context accept the secret and refuse another."""
+    """Test with real handshakes that servers of this context accept the secret and refuse another.
+    Raise Unprotected if they do not."""
     if not zmq.has("curve"):
         raise Unprotected(f"this libzmq has no CURVE; {_FIX}")
     if _shake_hands(context, authenticator, secret, new_secret()) != _REFUSED:
@@ -99,7 +102,8 @@ def prove_protection(context: zmq.SyncContext, authenticator: Authenticator, sec
 def _shake_hands(
     context: zmq.SyncContext, authenticator: Authenticator, secret: bytes, client_secret: bytes
 ) -> int | None:
-    """Return the event that ends the handshake of a client which knows the server's public key."""
+    """Run one CURVE handshake on loopback, as a client with ``client_secret``. Return the monitor
+    event that ends it, or None after a timeout."""
     with (
         context.socket(zmq.REP) as server,
         context.socket(zmq.REQ) as client,

@@ -45,7 +45,8 @@ class KeyFile:
     def watch(
         self, after: Callable[[float, Callable[[], None]], object], log: Callable[[str], None]
     ) -> None:
-        """Log once a minute while the file cannot be used. ``after`` schedules a delayed call."""
+        """Check the file twice a second from now on, and log once a minute while it cannot be used.
+        ``after`` schedules a delayed call."""
         self.secrets()
         self._failed_checks = self._failed_checks + 1 if self._problem else 0
         if self._failed_checks % _CHECKS_PER_LOG == 2:  # at the first, a copy may be under way
@@ -98,13 +99,14 @@ def _read_text(path: str) -> str:
 
 
 def _may_show_secret(path: str) -> bool:
-    """Return True if the path has a line of a key file, or ends in signs of Z85 that are rare in
-    paths."""
+    """Return True if the path may be a secret that was given by mistake: it has a line of a key
+    file, or ends in characters of Z85 that are rare in paths."""
     return f"{FORMAT} " in path or re.search(r"[]:+=^!*?&<>()[{}@%$#]", path[-40:]) is not None
 
 
 def _is_key(text: str) -> bool:
-    """Return True for 8 groups of 5 digits, each of which stands for 4 bytes."""
+    """Return True if the text is a valid CURVE key in Z85: 8 groups of 5 digits, each for 4
+    bytes."""
     digits = [_Z85.find(character) for character in text]
     largest = [_Z85.find(character) for character in "%nSc0"]
     fits = all(digits[at : at + 5] <= largest for at in range(0, len(digits), 5))

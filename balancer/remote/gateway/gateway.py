@@ -102,12 +102,14 @@ class Gateway:
         self._report(self.tunnels.pop(tunnel), "disconnected", cause)
 
     def _report(self, host: str, action: str, cause: str) -> None:
-        """Log each cause at most once a minute. No cause contains text from a client."""
+        """Log why a client was refused or disconnected, each cause at most once a minute. No cause
+        contains text from a client."""
         if cause and self._throttle.allows(cause, monotonic()):
             self._log(f"a client at {host} was {action}: {cause}")
 
     def _check(self) -> None:
-        """End slow handshakes, and the tunnels of removed keys or of a frozen balancer."""
+        """Run the periodic checks: end slow handshakes, and close the tunnels of removed keys or of
+        a frozen balancer."""
         now, secrets = monotonic(), self._keys.secrets()
         for handshake in self._handshakes.older_than(TIMEOUT_S, now):
             handshake.refuse(TOO_SLOW)
@@ -152,7 +154,8 @@ class Handshake:
         client.send(self._curve.take_output())
 
     def refuse(self, cause: str) -> None:
-        """End the handshake."""
+        """End the handshake without accepting the client, and report the cause to
+        ``on_refused``."""
         if self._router is not None:
             self._router.close()
         self._on_refused(self, cause)
@@ -201,7 +204,9 @@ class Handshake:
 
 
 class BalancerPulse:
-    """Counts unanswered PINGs, not seconds, so that a pause of this process counts as one."""
+    """Detects a frozen balancer by sending it PINGs. Clients cannot, because the gateway answers
+    their heartbeats. It counts unanswered PINGs, not seconds, so that a pause of this process
+    counts as one."""
 
     def __init__(self, context: GatewayContext, missed_max: int) -> None:
         self._context = context
@@ -214,7 +219,7 @@ class BalancerPulse:
         return self._missed > self._missed_max
 
     def connect(self) -> None:
-        """Begin to watch the balancer if it is new."""
+        """Open the connection for the PINGs, unless it is open already."""
         if self._stream is None:
             with suppress(OSError):  # it is down, which each tunnel notices itself
                 stream = ByteStream.connect(self._context.balancer_path, self._context.selector)
@@ -222,7 +227,7 @@ class BalancerPulse:
                 stream.send(OPENING)
 
     def ping(self) -> None:
-        """Send the next PING."""
+        """Send the balancer a PING, which counts as missed until any answer arrives."""
         if self._stream is not None and not self.is_frozen:
             self._missed += 1
             self._stream.send(_PING)

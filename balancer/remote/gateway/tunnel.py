@@ -33,7 +33,7 @@ _FRAMES_MAX = RETURNED_FRAMES_MAX + 4
 
 
 class GatewayContext(NamedTuple):
-    """What all connections of the gateway share."""
+    """The settings and objects that all connections of the CURVE gateway share."""
 
     zmq_context: zmq.SyncContext
     selector: BaseSelector
@@ -43,10 +43,12 @@ class GatewayContext(NamedTuple):
 
 
 class CurveRouter:
-    """Decrypts what is sent to ``encrypted`` into messages of ``socket``, and the reverse."""
+    """A ROUTER socket with CURVE for one client. The client's encrypted bytes go through the stream
+    ``encrypted``, and its plain messages through ``socket``."""
 
     def __init__(self, context: GatewayContext, secret: bytes) -> None:
-        """Raise OSError or ZMQError if no descriptors are left."""
+        """Bind a ROUTER with this secret and connect to it. Raise OSError or ZMQError if no
+        descriptors are left."""
         self.secret = secret
         path = os.path.join(os.path.dirname(context.balancer_path), os.urandom(6).hex())
         with ExitStack() as undo:
@@ -68,7 +70,8 @@ class CurveRouter:
 
 
 class Tunnel:
-    """The connections of one client. ``on_closed`` gets the cause if the client broke a limit."""
+    """Relays one accepted client: decrypts its requests for the balancer, and encrypts the replies.
+    ``on_closed`` is called at the end, with a cause if the client broke a limit."""
 
     def __init__(
         self,
@@ -195,7 +198,8 @@ class Tunnel:
     # --- the end ----------------------------------------------------------------------------------
 
     def finish(self) -> None:
-        """Pass on no further request. Let libzmq send the last replies and disconnect."""
+        """Close the tunnel gracefully: pass on no further request, but let libzmq send the last
+        replies."""
         self._balancer.close()
         self._close_router(LINGER_S)
         self._after(LINGER_S, self.close)

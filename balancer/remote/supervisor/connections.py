@@ -105,7 +105,8 @@ class Connections:
             self._changed.notify()
 
     def _report(self, host: str, cause: str) -> None:
-        """Log each cause at most once a minute. No cause contains text from a peer."""
+        """Log a refused peer, each cause at most once a minute. No cause contains text from a
+        peer."""
         with self._changed:
             if not self._throttle.allows(cause, monotonic()):
                 return
@@ -122,8 +123,9 @@ class Handshake:
         self._curve = CurveHandshake()
 
     def complete(self, paths: Sequence[str]) -> socket.socket:
-        """Return the connection to the socket that accepts the peer. Raise WireError with the cause
-        of a refusal. Raise OSError if the peer leaves or the worker is not ready."""
+        """Run the handshake, and return the connection to the worker's socket that accepts the
+        peer. Raise WireError with the cause of a refusal. Raise OSError if the peer leaves or the
+        worker is not ready."""
         try:
             while not self._curve.has_opening:
                 self._wait(self._peer)
@@ -147,7 +149,8 @@ class Handshake:
         raise self._curve.refuse_key()
 
     def _is_accepted_by(self, worker: socket.socket, path: str) -> bool:
-        """Copy the handshake in both directions. Return False if the socket has another secret."""
+        """Relay the handshake between the peer and this socket of the worker. Return True if it
+        succeeds, and False if the socket has another secret."""
         data = self._read_first_bytes(worker)
         worker.sendall(self._curve.received)
         while not self._curve.on_socket_data(data):
@@ -160,7 +163,8 @@ class Handshake:
         return True
 
     def _check_still_listens(self, path: str) -> None:
-        """Raise OSError if the worker has disconnected because it ends, and not as a refusal."""
+        """Check that the worker still listens, and raise OSError if not. That tells a worker that
+        ends from one that refuses the peer."""
         with socket.socket(socket.AF_UNIX) as worker:
             worker.setblocking(False)
             worker.connect(path)
@@ -204,7 +208,8 @@ def _read(connection: socket.socket) -> bytes:
 
 
 def relay(peer: socket.socket, worker: socket.socket) -> None:
-    """Copy in both directions until either side disconnects."""
+    """Copy bytes between the peer and the worker in both directions, until either side
+    disconnects."""
     peer.setblocking(True)
     worker.setblocking(True)
     if hasattr(socket, "TCP_USER_TIMEOUT"):

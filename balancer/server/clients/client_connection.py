@@ -40,7 +40,8 @@ bytearray holds protocol data, such as the greeting or a PONG, and no reply."""
 
 
 class ClientConnection:
-    """The connection to one client. Close it once ``has_ended`` is set."""
+    """The socket of one client: decodes its requests and buffers its replies. Close it once
+    ``has_ended`` is set."""
 
     __slots__ = (
         "_last_read_at",
@@ -97,12 +98,12 @@ class ClientConnection:
 
     @property
     def has_partial_input(self) -> bool:
-        """Return True during the handshake and in the middle of a large request."""
+        """Return True if more input is due: during the handshake, or within a large request."""
         return not self.is_greeted or self._peer.missing_bytes > 0
 
     @property
     def has_short_heads(self) -> bool:
-        """Return True for ZMTP 2 and 3."""
+        """Return True if the client's frame heads are those of ZMTP 2 and 3, not of ZMTP 1."""
         return self._peer.framing.has_short_heads
 
     @property
@@ -113,7 +114,7 @@ class ClientConnection:
     # --- receiving --------------------------------------------------------------------------------
 
     def receive(self, most: int) -> list[Message]:
-        """Return the messages that have arrived, at most ``most``."""
+        """Read the socket and return up to ``most`` complete messages."""
         peer = self._peer
         self.read_bytes = 0
         try:
@@ -143,7 +144,7 @@ class ClientConnection:
         return min(missing_bytes, READ_BYTES if self._peer.is_skipping else READ_LARGE_BYTES)
 
     def _read(self, most_bytes: int) -> bytes | None:
-        """Return None if no data is available or the connection has ended."""
+        """Read from the socket. Return None if no data is available or the connection has ended."""
         try:
             data = self._receive(most_bytes)
         except BlockingIOError:
@@ -273,7 +274,7 @@ class ClientConnection:
             self._socket.shutdown(socket.SHUT_WR)
 
     def discard(self) -> None:
-        """Read some data and drop it."""
+        """Read waiting data from the socket and drop it."""
         self._read(READ_BYTES)
 
     def close(self) -> None:
@@ -282,8 +283,8 @@ class ClientConnection:
 
 
 def _complete_piece(piece: Piece) -> bytes:
-    """Return the complete piece, even if a part of it was sent. Return nothing for protocol
-    data."""
+    """Return a piece of the write buffer as it was queued, even if a part of it was sent. For
+    protocol data, return empty bytes."""
     whole = piece.obj if isinstance(piece, memoryview) else piece
     return whole if type(whole) is bytes else b""
 

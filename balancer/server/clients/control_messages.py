@@ -32,7 +32,8 @@ class ControlMessages:
     """Turns requests to cancel or to stream into events, and answers a plain hello."""
 
     def __init__(self, cluster_run_id: str, open_requests: dict[RequestId, ClientRequest]) -> None:
-        """Answer with ``cluster_run_id``. Add what a stream asks for to ``open_requests``."""
+        """Create the handler. It answers a hello with ``cluster_run_id``, and adds the requests of
+        streams to ``open_requests``."""
         self.cancelled: list[Event] = []
         """Events for cancelled requests and closed streams. The caller handles these after the
         requests that arrived with them."""
@@ -42,7 +43,8 @@ class ControlMessages:
     def handle(
         self, request: RequestId, hello: ClientRequest, frames: Sequence[Blob], limits: Limits
     ) -> tuple[Event | None, bytes | None]:
-        """Return the event of this message, and the answer to send now. One of them is None."""
+        """Handle one control message. Return either an event for the core or an answer to send now;
+        the other is None."""
         try:
             return self._handle(request, hello, frames, limits)
         except WireError as error:
@@ -102,7 +104,8 @@ def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any) -> Request
 def _find_cancelled(
     requests: Mapping[RequestId, ClientRequest], hello: ClientRequest
 ) -> list[Event]:
-    """Return an event for each request with the connection, envelope and id of this hello."""
+    """Return a RequestCancelled for each open request that this cancel message names: those with
+    its connection, envelope and id."""
     key = hello.connection, hello.envelope, hello.header.id
     return [
         RequestCancelled(request)

@@ -1,4 +1,4 @@
-"""Talk to clients as a ROUTER socket does: messages become events, results become replies.
+"""The balancer's side towards clients: turn their messages into events, and send them replies.
 
 No ZeroMQ socket is used. libzmq would pass each message between threads, which costs twice as much
 as all other work here. It would also not tell which client sent a message or disconnected.
@@ -61,9 +61,9 @@ class Frontend:
         connections_max: int = sys.maxsize,
         on_full: Callable[[int], None] = lambda connections: None,
     ) -> None:
-        """Answer a hello with ``cluster_run_id``, which may be empty. Above ``connections_max``,
-        new clients wait until another disconnects. ``on_full`` is then called with the number of
-        connections, at most once a minute."""
+        """Create a frontend that is not bound yet. Clients get ``cluster_run_id`` in the answer to
+        a hello. Above ``connections_max``, new clients wait until another disconnects; ``on_full``
+        then gets the number of connections, at most once a minute."""
         self.limits = limits
         """The limits in effect. A reload replaces them."""
         self._selector = selector
@@ -117,7 +117,7 @@ class Frontend:
         return self._connections.address
 
     def _on_ready(self, connection: ClientConnection) -> None:
-        """Handle a socket that is readable, writable or both."""
+        """Queue a ready connection for reading, and send its unsent replies."""
         self.readable[connection] = None
         if connection.is_write_blocked:
             connection.flush()
@@ -183,7 +183,7 @@ class Frontend:
             self._update_poll_events(connection)
 
     def _to_event(self, connection: ClientConnection, message: Message) -> Event | None:
-        """Return the event for a message, or None for a plain hello or an introduction."""
+        """Decode a client's message into an event for the core. Return None if it needs none."""
         frames, envelope = message
         found = client_request.decode_request(frames)
         if isinstance(found, client_request.Unreadable):
@@ -285,7 +285,7 @@ class Frontend:
             self._refusal_log.log(connection.refusal, self.limits.max_body_bytes)
 
     def close(self) -> None:
-        """Close everything. Replies in transit get half a second."""
+        """Stop listening and close all connections. Replies in transit get half a second."""
         self._connections.close()
         self.flush()
         told = [c for c in self._connections.open if c.is_known_to_core and not c.has_ended]

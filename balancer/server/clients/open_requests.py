@@ -1,4 +1,4 @@
-"""What is kept of client messages until they are answered, valid requests and others."""
+"""Records of the client messages that are not answered yet, both valid and invalid ones."""
 
 from _blake2 import blake2b  # hashlib would load all of OpenSSL
 from collections.abc import Iterator
@@ -31,8 +31,7 @@ class ClientRequest(NamedTuple):
 
 
 class UnreadableMessages:
-    """Invalid messages that are not answered yet. Each has an id from the same sequence as
-    requests."""
+    """Remembers the sender of each invalid message until the core has refused it."""
 
     def __init__(self, request_ids: Iterator[RequestId]) -> None:
         self._request_ids = request_ids
@@ -41,7 +40,8 @@ class UnreadableMessages:
     def to_event(
         self, connection: ClientConnection, envelope: bytes, found: Unreadable, limits: Limits
     ) -> Event | None:
-        """Return the event for a message. Return None for one that only introduces its sender."""
+        """Record an invalid message and return its event. Return None for a message that only
+        introduces its sender."""
         if found is INTRODUCTION:
             return None
         request = next(self._request_ids)
@@ -52,7 +52,8 @@ class UnreadableMessages:
         return RequestUnreadable(request, connection.id, found.error)
 
     def pop(self, request: RequestId) -> tuple[ClientConnection, bytes, ClientRequestId] | None:
-        """Return where to send the answer, or None if the id belongs to a valid request."""
+        """Forget an invalid message and return where to send its answer. Return None if the id
+        belongs to a valid request."""
         return self._open.pop(request, None)
 
 

@@ -31,7 +31,7 @@ KeptReply = tuple[float, bytes, bytes]
 """A kept reply: when it expires, its envelope and its body."""
 
 
-class Client:
+class IdentifiedClient:
     """A client that has an identity, across its connections."""
 
     __slots__ = ("answers", "connection", "id", "key")
@@ -46,8 +46,8 @@ class Client:
 
 
 class ReturningClients:
-    """All clients with an identity, connected or not. ``after`` schedules a delayed call.
-    ``have_open`` returns the clients with open requests."""
+    """Tracks the clients that have a ZeroMQ identity, and keeps their replies while they are
+    disconnected."""
 
     def __init__(
         self,
@@ -55,7 +55,9 @@ class ReturningClients:
         have_open: Callable[[], Iterable[ClientId]],
         on_reply_queued: Callable[[ClientConnection], None],
     ) -> None:
-        """``on_reply_queued`` is called with each connection that has a new reply to flush."""
+        """Create an empty registry. ``after`` schedules a delayed call, ``have_open`` returns the
+        clients with open requests, and ``on_reply_queued`` gets each connection that has a new
+        reply to flush."""
         self._after = after
         self._have_open = have_open
         self._on_reply_queued = on_reply_queued
@@ -63,11 +65,11 @@ class ReturningClients:
         """Identities of all open connections that have one."""
         self._connections_by_identity: dict[Identity, list[ClientConnection]] = {}
         """Open connections by identity."""
-        self._clients: dict[Identity, Client] = {}
+        self._clients: dict[Identity, IdentifiedClient] = {}
         """Clients that will get their replies even if they disconnect first."""
-        self._by_id: dict[ClientId, Client] = {}
+        self._by_id: dict[ClientId, IdentifiedClient] = {}
         """The same clients by their id in the core."""
-        self._disconnected: dict[ClientId, Client] = {}
+        self._disconnected: dict[ClientId, IdentifiedClient] = {}
         self._kept = self._kept_bytes = 0
         """Number and total size of the kept replies."""
         self._is_check_scheduled = False
@@ -90,13 +92,13 @@ class ReturningClients:
             # Wait for the next turn, because the rest of the greeting has to be sent first.
             self._after(0.0, lambda: self._send_kept(client))
         else:
-            self._clients[key] = self._by_id[connection.id] = Client(key, connection)
+            self._clients[key] = self._by_id[connection.id] = IdentifiedClient(key, connection)
         others.append(connection)
         self._identities[connection] = key
 
     def remove_connection(self, connection: ClientConnection, resend_until: float) -> bool:
         """Remove a connection that has ended. Return True if its client may reconnect, so that its
-        requests go on. Replies that were not sent completely are kept until then and sent again."""
+        requests go on. Its unsent replies are then kept until ``resend_until``."""
         key = self._identities.pop(connection, None)
         if key is None:
             return False
@@ -126,8 +128,9 @@ class ReturningClients:
         body: bytes,
         ends_at: float,
     ) -> None:
-        """Send a reply if the request's connection has ended. It goes to the client's new
-        connection, or is kept until the client reconnects, at most until ``ends_at``."""
+        """Deliver a reply whose request came over a connection that has ended. It goes to the
+        client's new connection, or is kept until the client reconnects, at most until
+        ``ends_at``."""
         client = self._by_id.get(connection.id)
         current = client.connection if client is not None else None
         if client is None:
@@ -142,7 +145,7 @@ class ReturningClients:
             connection.queue_reply(envelope, reply_encoding.shorten(body))
         self._on_reply_queued(connection)
 
-    def _keep(self, client: Client, envelope: bytes, body: bytes, ends_at: float) -> None:
+    def _keep(self, client: IdentifiedClient, envelope: bytes, body: bytes, ends_at: float) -> None:
         if self._kept >= AWAY_ANSWERS_MAX or ends_at <= monotonic():
             self.lost += 1
             return
@@ -152,13 +155,13 @@ class ReturningClients:
         self._kept += 1
         self._kept_bytes += len(body)
 
-    def _take(self, client: Client) -> KeptReply:
+    def _take(self, client: IdentifiedClient) -> KeptReply:
         kept = client.answers.popleft()
         self._kept -= 1
         self._kept_bytes -= len(kept[2])
         return kept
 
-    def _send_kept(self, client: Client) -> None:
+    def _send_kept(self, client: IdentifiedClient) -> None:
         """Send the kept replies to a client that has reconnected."""
         now = monotonic()
         while client.answers and client.connection is not None and not client.connection.has_ended:
@@ -192,8 +195,8 @@ class ReturningClients:
         if self._disconnected:
             self._schedule_check()
 
-    def _forget(self, client: Client) -> None:
-        """Treat the client from now on like one without an identity."""
+    def _forget(self, client: IdentifiedClient) -> None:
+        """Remove the client from the registry and drop its kept replies."""
         del self._by_id[client.id]
         if self._clients.get(client.key) is client:
             del self._clients[client.key]
@@ -204,7 +207,7 @@ class ReturningClients:
 
 
 def kept_until(limits: Limits, arrived_at: float, timeout_s: float | None) -> float:
-    """Return when the time of a request ends that arrived then and asked for ``timeout_s``."""
+    """Return the deadline of a request, from its arrival and the timeout that it asked for."""
     wanted_s = limits.deadline_s if timeout_s is None else timeout_s
     return arrived_at + min(wanted_s, limits.deadline_max_s)
 

@@ -22,7 +22,6 @@ from balancer.server.links.keyed_link import KEY_REMOVED, KeyedLink
 from balancer.server.links.link import ASKED_FOR_REPLACEMENT, Link
 from balancer.server.links.stream_link import StreamLink
 from balancer.wire.encoding import Blob
-from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
 NO_DESCRIPTORS_PAUSE_S = 0.5
 """Shorter than ``revive_grace``, because descriptors may run out while all workers are being
@@ -59,8 +58,7 @@ class Links:
         ordered set."""
 
     def keep_empty_in(self, pools: set[str]) -> None:
-        """Have the workers of these pools, and of no others, send None and empty texts as
-        results."""
+        """Set the pools whose workers send None and empty texts as results instead of declining."""
         self._pools_keeping_empty = pools
         for link in self.open.values():
             self._configure(link)
@@ -71,13 +69,14 @@ class Links:
     # --- events -----------------------------------------------------------------------------------
 
     def take_readable(self) -> list[Link]:
-        """Return the links with a readable descriptor, to ``read_reply`` from each."""
+        """Return the links that have become readable since the last call."""
         links = self._readable.copy()
         self._readable.clear()
         return links
 
     def read_reply(self, link: Link) -> Event | None:
-        """Return the worker's reply. Other events are left to ``check_links``."""
+        """Return the reply that has arrived on this link, or None. Other events are left to
+        ``check_links``."""
         if self.open.get(link.worker) is not link:  # closed since it became readable
             return None
         event = link.read_reply()
@@ -86,9 +85,9 @@ class Links:
         return event
 
     def check_links(self) -> Iterator[Event]:
-        """Return everything but ordinary replies. A lost link is closed immediately before its own
-        WorkerLost is returned, not together with other lost links. Until then ``send`` refuses new
-        tasks for it, and its WorkerLost reports such a task as undelivered."""
+        """Yield the events of the links in ``needs_check``: connected, ready, lost. A lost link is
+        closed only just before its own WorkerLost is yielded. Until then it refuses new tasks, and
+        its WorkerLost reports such a task as undelivered."""
         needs_check, self.needs_check = self.needs_check, {}
         for link in needs_check:
             if self._is_open(link):
@@ -134,13 +133,13 @@ class Links:
             self._report_undelivered(action.worker, link)
 
     def ask_next(self, action: Forward, name: str) -> None:
-        """Ask the worker of a stream for its next piece."""
+        """Ask the worker of a stream for its next chunk."""
         link = self.open.get(action.worker)
         if link is None or not link.ask_next(name, action):
             self._report_undelivered(action.worker, link)
 
     def close_stream(self, action: CloseStream) -> None:
-        """Have a worker end its stream."""
+        """Tell a worker to end its open stream."""
         link = self.open.get(action.worker)
         if link is None or not link.close_stream():
             self._report_undelivered(action.worker, link)
@@ -156,7 +155,8 @@ class Links:
             self.needs_check[link] = None
 
     def watch(self, worker: WorkerId, size_bytes: int) -> None:
-        """Look whether the worker has died, so that a task of this size counts as undelivered."""
+        """Check the worker's connection before a task is sent, so that a task for a dead worker
+        counts as undelivered. A task that goes over the Unix stream needs no check."""
         link = self.open.get(worker)
         if link is not None and not (isinstance(link, StreamLink) and link.streams(size_bytes)):
             link.watch()
@@ -172,16 +172,23 @@ class Links:
         is_ours: bool,
         must_ping: bool,
         beside_older: bool = False,
-        capabilities: Capabilities = CURRENT,
     ) -> None:
         """Open a link. WorkerConnected and WorkerReady follow, or WorkerLost. ``stream_path`` is
         the path of the worker's Unix stream, or empty if it has none."""
-        self._open(
-            lambda: self._link_to(
-                worker, address, stream_path, is_ours, must_ping, beside_older, capabilities
-            ),
-            address,
-        )
+        options: dict[str, Any] = {
+            "must_ping": must_ping,
+            "beside_older": beside_older,
+            "max_body_bytes": self._max_body_bytes,
+        }
+
+        def new_link() -> Link:
+            if stream_path:
+                # Without the Unix stream, ZeroMQ carries everything and shows the worker's death.
+                with suppress(OSError):
+                    return StreamLink(self._context, worker, address, stream_path, **options)
+            return Link(self._context, worker, address, is_ours=is_ours, **options)
+
+        self._open(new_link, address)
 
     def _open(self, new_link: Callable[[], Link], address: str) -> None:
         try:
@@ -201,39 +208,6 @@ class Links:
         if link.counts_bytes:
             link.watch_silence(self._after, self._on_monitor_event)
         self.needs_check[link] = None
-
-    def _link_to(
-        self,
-        worker: WorkerId,
-        address: str,
-        stream_path: str,
-        is_ours: bool,
-        must_ping: bool,
-        beside_older: bool,
-        capabilities: Capabilities,
-    ) -> Link:
-        if stream_path:
-            # If the Unix stream fails, ZeroMQ's connection carries everything and shows the death.
-            with suppress(OSError):
-                return StreamLink(
-                    self._context,
-                    worker,
-                    address,
-                    stream_path,
-                    must_ping=must_ping,
-                    beside_older=beside_older,
-                    max_body_bytes=self._max_body_bytes,
-                )
-        return Link(
-            self._context,
-            worker,
-            address,
-            is_ours=is_ours,
-            must_ping=must_ping,
-            beside_older=beside_older,
-            max_body_bytes=self._max_body_bytes,
-            capabilities=capabilities,
-        )
 
     def _on_monitor_event(self, link: Link) -> None:
         """Read the monitor immediately, so that a dead worker gets no task in this turn."""

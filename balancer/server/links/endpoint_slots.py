@@ -1,4 +1,4 @@
-"""Keep the core's slots in line with the endpoints of the configuration."""
+"""Add and retire the core's slots as the configured worker addresses change."""
 
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
@@ -7,7 +7,7 @@ from balancer.server.transport import Transport
 
 
 class EndpointSlots:
-    """The slots of workers that are no children of the launcher.
+    """Tells the core about the slots of workers that the launcher does not start itself.
 
     The core refuses requests for a pool without slots. A pool whose list can change therefore has
     a placeholder while none of its workers is connected: a slot that never gets a worker. Requests
@@ -30,7 +30,8 @@ class EndpointSlots:
         self._restart_timeout_s = 0.0
 
     def follow(self, config: Config) -> None:
-        """Connect to new addresses. Let the workers at removed ones finish their requests."""
+        """Apply a configuration: connect to new addresses, and let the workers at removed ones
+        finish their requests."""
         before, endpoints = self.addresses, self._transport.links.endpoints
         self.addresses, self._pools = {}, {}
         # Only a worker with a key has a supervisor.
@@ -71,8 +72,8 @@ class EndpointSlots:
             self._update_placeholders()
 
     def await_restart(self, worker: WorkerId) -> None:
-        """Let requests wait for the next process of this worker, at most for startup_timeout. Call
-        this before ``on_gone``."""
+        """Let the pool's requests wait while a remote supervisor restarts this worker, at most for
+        startup_timeout. Call this before ``on_gone``."""
 
         def give_up() -> None:
             if self._restarting.get(worker.slot) == worker:

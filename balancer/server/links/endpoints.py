@@ -28,6 +28,8 @@ _FAILURES_COUNTED_MAX = 16
 
 @dataclass(slots=True)
 class Endpoint:
+    """The configured address of one worker, and the state of the attempts to connect to it."""
+
     slot: str
     address: str
     probe: bool
@@ -51,8 +53,9 @@ class Endpoint:
 
 
 class Endpoints:
-    """The configured worker addresses. ``dial`` opens a link, and ``is_linked`` returns True if an
-    address has one. ``emit`` gets a WorkerLost for each diagnosis that finds no usable worker."""
+    """Keeps each configured worker address connected, with backoff after failures. ``dial`` opens a
+    link, and ``is_linked`` returns True if an address has one. ``emit`` gets a WorkerLost for each
+    diagnosis that finds no usable worker."""
 
     def __init__(
         self,
@@ -91,7 +94,8 @@ class Endpoints:
         self._redial(endpoint)
 
     def remove(self, slot: str) -> None:
-        """Stop reconnecting. The current link stays until the core has released it."""
+        """Stop reconnecting to the slot's address. Its link stays until the core has released
+        it."""
         diagnosis = self._endpoints.pop(slot).diagnosis
         if diagnosis is not None:
             diagnosis.close()
@@ -101,11 +105,12 @@ class Endpoints:
             self.remove(slot)
 
     def problems(self) -> dict[str, str]:
-        """Return by slot why its worker cannot be used, where that is known."""
+        """Return, by slot, why its worker cannot be used. Slots without a known problem are left
+        out."""
         return {slot: one.problem for slot, one in self._endpoints.items() if one.problem}
 
     def record_problem(self, loss: WorkerLost) -> bool:
-        """Keep the cause of the loss. Return True if it differs from the slot's previous one, and
+        """Record why a worker was lost. Return True if that should be logged: the cause is new, and
         was not logged within the last minute of this outage."""
         endpoint = self._endpoints.get(loss.worker.slot)
         if endpoint is None or endpoint.worker != loss.worker or endpoint.problem == loss.cause:
@@ -122,7 +127,8 @@ class Endpoints:
             self._endpoints[worker.slot].throttle = LogThrottle()
 
     def try_next_secret(self, worker: WorkerId) -> bool:
-        """Open another link after a failed handshake. Return False if no secret is left."""
+        """Connect again with the next secret of the key file, after a failed handshake. Return
+        False if no secret is left."""
         endpoint = self._endpoints.get(worker.slot)
         if endpoint is None or endpoint.worker != worker or not endpoint.untried_secrets:
             return False
@@ -143,7 +149,7 @@ class Endpoints:
             self._host_names.resolve(endpoint.address, partial(self._diagnose, endpoint))
 
     def _is_wanted(self, endpoint: Endpoint) -> bool:
-        """Return False if the slot was removed or has a new address."""
+        """Return True if the endpoint is still configured: its slot exists and has this address."""
         return self._endpoints.get(endpoint.slot) is endpoint
 
     def _diagnose(self, endpoint: Endpoint, addresses: list[str]) -> None:
@@ -198,6 +204,8 @@ class Endpoints:
 
 
 class _Lookup(threading.Thread):
+    """A thread that resolves one host name."""
+
     def __init__(self, host: str, known: list[str]) -> None:
         super().__init__(daemon=True)
         self.hosts = known
@@ -228,8 +236,9 @@ class HostNames:
         self._lookups: dict[str, _Lookup] = {}
 
     def resolve(self, address: str, on_result: Callable[[list[str]], None]) -> None:
-        """Call ``on_result`` with the numeric forms of the address, IPv4 first, or with none. It is
-        called at once if the address has no name."""
+        """Resolve the host name of an address, and call ``on_result`` with the numeric addresses,
+        IPv4 first. The list is empty after a failure. An address without a name gets its result at
+        once."""
         host, _, port = address.removeprefix("tcp://").rpartition(":")
         if not address.startswith("tcp://") or _needs_no_lookup(host):
             on_result([address.replace("tcp://localhost:", "tcp://127.0.0.1:")])

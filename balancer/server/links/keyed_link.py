@@ -42,13 +42,15 @@ class KeySettings:
         return self._secrets
 
     def has(self, secret: bytes) -> bool:
-        """Return True if the file had this secret a moment ago."""
+        """Return True if the key file has this secret. The file is read at most four times a
+        second."""
         is_recent = monotonic() < self._read_again_at
         return secret in (self._secrets if is_recent else self.read_secrets())
 
 
 class KeyedLink(Link):
-    """A link with one secret. Its tasks tell the worker's supervisor when the worker hangs."""
+    """A link to a remote worker, encrypted with one secret of the key file. It ends when that
+    secret is removed."""
 
     def __init__(
         self,

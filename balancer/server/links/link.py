@@ -63,9 +63,9 @@ class Link:
         capabilities: Capabilities = CURRENT,
         secret: bytes | None = None,
     ) -> None:
-        """Start to connect. Raise ZMQError if no descriptors are left for the sockets. A worker
-        that ``is_ours`` runs our runtime on this machine: it shares our clock, and its replies are
-        valid msgpack."""
+        """Start to connect to the worker. Raise ZMQError if no descriptors are left. A worker that
+        ``is_ours`` runs our runtime on this machine: it shares our clock, and its replies are valid
+        msgpack."""
         self.worker = worker
         self.address = self.numeric_address = endpoint
         """If the address was configured with a host name, ``Links`` puts that into the first."""
@@ -102,13 +102,15 @@ class Link:
         return self._loss_cause
 
     def filenos(self) -> list[int]:
-        """Return the monitor's descriptor first, then those that replies arrive on."""
+        """Return the descriptors to poll: the monitor's first, then those that replies arrive
+        on."""
         return [self._monitor.fileno(), int(self._socket.fileno())]
 
     def send_request(
         self, name: str, attempt: Forward, payload: Blob, route: str | None = None
     ) -> bool:
-        """Send a request, which the worker knows by ``name``. Return as ``send`` does."""
+        """Send one request to the worker, under the id ``name``. Return False if it was certainly
+        not delivered."""
         return self.send(
             worker_messages.encode_task(
                 name,
@@ -130,8 +132,8 @@ class Link:
         payloads: Sequence[Blob],
         routes: Sequence[str | None] = (),
     ) -> bool:
-        """Send several requests in one message. ``routes`` is empty if none has a route. Return as
-        ``send`` does."""
+        """Send several requests in one message. ``routes`` is empty if none has a route. Return
+        False if the message was certainly not delivered."""
         has_declined = any(map(_DECLINED, attempts))
         if self._is_ours and not routes and not has_declined:
             # The usual case, without Python code for each request.
@@ -149,12 +151,13 @@ class Link:
         return self.send(frames, len(payloads))
 
     def ask_next(self, name: str, attempt: Forward) -> bool:
-        """Ask for the next piece of the worker's stream. Return as ``send`` does."""
+        """Ask for the next chunk of the worker's stream. Return False if that was certainly not
+        delivered."""
         expires_at = attempt.expires_at if self._is_ours else None
         return self.send(worker_messages.encode_next(name, attempt.remaining_s, expires_at))
 
     def close_stream(self) -> bool:
-        """Ask the worker to end its stream. Return as ``send`` does."""
+        """Tell the worker to end its stream. Return False if that was certainly not delivered."""
         return self.send(worker_messages.CLOSE_MESSAGE)
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
@@ -194,8 +197,8 @@ class Link:
         return self._to_event(frames) if frames is not None else None
 
     def _to_event(self, frames: Sequence[Part]) -> Event | None:
-        """Return the event for a complete reply. Return None if it is an invalid one to a ping,
-        or leaves a batch unanswered. Both lose the worker."""
+        """Decode a complete reply into an event. Return None if the reply loses the worker instead:
+        an invalid answer to the ping, or a batch that is left unanswered."""
         expected, self._expected_replies = self._expected_replies, 0
         if is_marked_as_last(frames):
             self._loss_cause = ASKED_FOR_REPLACEMENT  # its disconnect may have been seen first
@@ -247,8 +250,8 @@ class Link:
             yield WorkerLost(self.worker, cause, self._was_undelivered, is_silent=cause == SILENT)
 
     def watch(self) -> None:
-        """Read the monitor, so that ``send`` knows if the worker has died. ``read`` returns the
-        events."""
+        """Process the socket monitor's events, so that ``send`` knows if the worker has died.
+        ``read`` reports them."""
         for event, value in self._monitor.read():
             if event == zmq.EVENT_CONNECTED and self.counts_bytes:
                 self._silence = Silence(value, worker_socket.SILENCE_MAX_S)
@@ -258,7 +261,8 @@ class Link:
     def watch_silence(
         self, after: Callable[[float, Callable[[], None]], None], on_lost: Callable[["Link"], None]
     ) -> None:
-        """Check the connection until the link ends. ``after`` schedules a delayed call."""
+        """Check periodically that the worker still sends bytes, and call ``on_lost`` if it does
+        not. ``after`` schedules a delayed call."""
         if self._socket.closed or self._loss_cause is not None:
             return
         if self._silence is not None and self._silence.check():

@@ -24,7 +24,8 @@ _ANSWER = Outcome.ANSWER
 
 
 class StreamLink(Link):
-    """A connection to one of our own workers. If its stream closes, no further task is sent."""
+    """A link to a local worker that sends small messages over a Unix stream instead of ZeroMQ. If
+    the stream closes, no further task is sent."""
 
     def __init__(
         self,
@@ -65,7 +66,7 @@ class StreamLink(Link):
     # --- tasks ------------------------------------------------------------------------------------
 
     def streams(self, size_bytes: int) -> bool:
-        """Return True if such a payload goes over the stream, which reports a failed delivery."""
+        """Return True if a payload of this size goes over the Unix stream."""
         return self._stream is not None and size_bytes < STREAMED_BYTES_MAX
 
     def send_request(
@@ -132,8 +133,8 @@ class StreamLink(Link):
         return None
 
     def _check_unused_stream(self) -> None:
-        """Read a stream on which no reply is expected, so that it does not wake the loop again and
-        again."""
+        """Detect the end of an idle stream, or unexpected data on it. Left unread, either would
+        wake the loop again and again."""
         stream = self._stream
         if stream is None:
             if not self._expected_replies:

@@ -1,4 +1,4 @@
-"""Diagnose a worker's address over a short connection of its own, without blocking.
+"""Probe a worker's address with a short, non-blocking connection before a link is opened.
 
 The result says how to configure the link to the worker, or why there can be none.
 """
@@ -26,8 +26,8 @@ _CONNECT_ERRORS: dict[int | None, str] = {
 
 
 class Diagnosis:
-    """One examination of an address. Unless it is closed before, it calls ``on_result`` once: with
-    the worker's capabilities, or with the reason why the worker cannot be used."""
+    """One probe of a worker's address. Unless it is closed before, it calls ``on_result`` once:
+    with the worker's capabilities, or with the reason why the worker cannot be used."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""Open the REQ socket for one worker, and say what the events of its monitor mean.
+"""Open the REQ socket for one worker, with its heartbeats and its monitor.
 
 Each socket option has a measured reason. IMMEDIATE=0: with 1, libzmq drops replies that have
 arrived but were not read when the worker dies. RECONNECT_IVL is an hour, because a queued task must
@@ -37,8 +37,8 @@ LOSS_CAUSES: dict[int, str] = {
 
 
 def counts_bytes(address: str, capabilities: Capabilities) -> bool:
-    """Return True if the link detects silence by the bytes of its connection. libzmq's own timeout
-    does not tell a lost host from a worker that has crashed."""
+    """Return True if a link to this address detects a lost host by TCP's byte counters. libzmq's
+    own timeout does not tell a lost host from a worker that has crashed."""
     is_tcp = address.startswith("tcp://")
     return is_tcp and capabilities.answers_heartbeats and silence.has_counters()
 

@@ -6,11 +6,10 @@ watcher reconnects until it responds again.
 
 import asyncio
 import contextlib
-import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
-from balancer.control.channel import LINE_BYTES_MAX, Message
+from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
 from balancer.control.queries import NotRunning, connect
 
 POLL_INTERVAL_S = 1.0
@@ -25,7 +24,8 @@ PAST_EVENTS_MAX = 1000
 
 
 class Watcher:
-    """Reports each status, each event and each failure to get a status to its callbacks.
+    """Polls the status of a cluster and follows its events. Each status, event and failed poll goes
+    to a callback.
 
     After each reconnect the cluster sends its past events again. ``on_replay`` is called before the
     first of them.
@@ -125,7 +125,7 @@ class _Connection:
 
     async def send(self, message: Message) -> None:
         try:
-            self._writer.write(json.dumps(message).encode() + b"\n")
+            self._writer.write(encode_message(message))
             await self._writer.drain()
         except OSError as error:
             raise NotRunning(self._name) from error
@@ -134,10 +134,9 @@ class _Connection:
         try:
             async with asyncio.timeout(timeout_s):
                 line = await self._reader.readline()
-            message = json.loads(line)
-        except (OSError, ValueError, RecursionError) as error:  # a timeout is an OSError
+        except (OSError, ValueError) as error:  # a timeout is an OSError
             raise NotRunning(self._name) from error
-        if not isinstance(message, dict) or not isinstance(message.get("op"), str):
+        if (message := decode_message(line)) is None:
             raise NotRunning(self._name)
         return message
 

@@ -21,7 +21,7 @@ EVENT_BATCH_S = 0.05
 
 
 class TooManyViewers(Exception):
-    """VIEWERS_MAX viewers are connected."""
+    """Raised for a new viewer while VIEWERS_MAX are connected."""
 
 
 def encode(name: str, data: Message) -> bytes:
@@ -53,6 +53,8 @@ class Viewer:
 
 
 class Viewers:
+    """The browsers that are connected to the event stream."""
+
     def __init__(self) -> None:
         self._all: set[Viewer] = set()
 
@@ -86,8 +88,11 @@ class Viewers:
 
 
 class LiveState:
+    """Stores what the watcher reports in the history, and publishes it to all viewers."""
+
     def __init__(self, cluster: str, *, is_admin: bool) -> None:
-        """With ``is_admin`` the page shows its buttons for actions."""
+        """Prepare to watch the named cluster. With ``is_admin`` the page shows its buttons for
+        actions."""
         loop = asyncio.get_running_loop()
         self.history = RecentHistory(loop.time, time.time)
         self.viewers = Viewers()
@@ -104,7 +109,7 @@ class LiveState:
         self._events: list[Message] = []
 
     def add_viewer(self) -> Viewer:
-        """Return a new viewer. Its first message contains the last minutes.
+        """Add a viewer and return it. Its first message has the history of the last minutes.
 
         Raises TooManyViewers if the limit is reached.
         """

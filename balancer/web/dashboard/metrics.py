@@ -57,7 +57,7 @@ class Durations(NamedTuple):
 
 
 def requests(status: Status) -> Iterator[Reading]:
-    """Count each answer once, by status and reason.
+    """Yield the number of answered requests for each status and reason.
 
     The status contains two separate counts, by status and by reason. Answers of a status that none
     of its reasons accounts for get the reason NONE.
@@ -93,7 +93,8 @@ def errors(status: Status) -> Iterator[Reading]:
 
 
 def durations_of(which: str) -> Callable[[Status], Iterator[Durations]]:
-    """Return a reader for the durations in this field of each pool."""
+    """Return a function that reads one histogram of each pool from a status. ``which`` names its
+    field."""
 
     def read(status: Status) -> Iterator[Durations]:
         counts: dict[str, Counter[int]] = {}
@@ -123,7 +124,7 @@ def worker_restarts(status: Status) -> Iterator[Reading]:
 
 
 def queue_of(field: str) -> Callable[[Status], Iterator[Reading]]:
-    """Return a reader for a field of the queue.
+    """Return a function that reads this field of the queue from a status.
 
     Only the balancer knows the queue's length. The limits are known even if it does not respond.
     """
@@ -136,7 +137,8 @@ def queue_of(field: str) -> Callable[[Status], Iterator[Reading]]:
 
 
 def total_of(*path: str) -> Callable[[Status], Iterator[Reading]]:
-    """Return a reader for one of the totals; ``path`` leads to it through nested objects."""
+    """Return a function that reads one of the totals from a status. ``path`` leads to it through
+    nested objects."""
 
     def read(status: Status) -> Iterator[Reading]:
         found: Any = status["totals"]
@@ -163,6 +165,8 @@ def up(status: Status) -> Iterator[Reading]:
 
 
 class Row(NamedTuple):
+    """The definition of one metric, with the function that reads it from a status."""
+
     name: str
     type: Literal["counter", "gauge", "histogram"]
     labels: tuple[str, ...]
@@ -330,6 +334,8 @@ METRICS = (
 
 
 class StatusCollector(Collector):
+    """A Prometheus collector that exports the last status of the cluster."""
+
     def __init__(self, last_status: Callable[[], Status | None]) -> None:
         self._last_status = last_status
 
@@ -365,12 +371,3 @@ def _buckets(counts: Mapping[int, int]) -> list[tuple[str, float]]:
         for last in BUCKETS
     ]
     return [*buckets, ("+Inf", float(sum(counts.values())))]
-
-
-def documentation_table() -> str:
-    """Return the table of metrics for the documentation, in Markdown."""
-    lines = ["| metric | type | labels | what it counts |", "|---|---|---|---|"]
-    for row in METRICS:
-        labels = ", ".join(f"`{label}`" for label in row.labels)
-        lines.append(f"| `{row.name}` | {row.type} | {labels} | {row.help} |")
-    return "\n".join(lines) + "\n"

@@ -22,8 +22,11 @@ FRESH_S = 3.0
 
 
 class RecentHistory:
+    """The dashboard's memory: the last status, chart points, recent events and workers' stacks."""
+
     def __init__(self, clock: Callable[[], float], date: Callable[[], float]) -> None:
-        """``clock`` is monotonic; ``date`` is the wall clock that gives each point its time."""
+        """Start an empty history. ``clock`` is monotonic; ``date`` is the wall clock that gives
+        each point its time."""
         self._clock = clock
         self._date = date
         self._status: Message | None = None
@@ -75,7 +78,8 @@ class RecentHistory:
         self._is_silent = True
 
     def start_replay(self) -> None:
-        """Expect past events again, and ignore those that are known already."""
+        """Prepare for a replay of past events after a reconnect: those that are stored already will
+        be ignored."""
         self._replayed = frozenset(self._keys)
 
     def record_event(self, record: Mapping[str, Any]) -> Message | None:

@@ -27,7 +27,7 @@ _TYPES = {
 
 
 class Application:
-    """The ASGI application behind the guard."""
+    """The dashboard's ASGI application: the page, the status, the metrics and the health checks."""
 
     def __init__(self, state: LiveState, token: str | None) -> None:
         self._state = state

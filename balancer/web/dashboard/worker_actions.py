@@ -22,12 +22,16 @@ Ask = Callable[[Message], Awaitable[Message]]
 
 
 class Refused(Exception):
+    """Raised to answer an admin request with this HTTP status and error text."""
+
     def __init__(self, status: int, error: str) -> None:
         super().__init__(error)
         self.status = status
 
 
 class AdminToken:
+    """The token that permits actions on workers."""
+
     def __init__(self, token: str) -> None:
         self._token = token
 
@@ -50,8 +54,11 @@ def _token_of(request: Request) -> str:
 
 
 class Admin:
+    """The routes /admin/ACTION, which pass an action on a worker to the launcher."""
+
     def __init__(self, token: str, ask: Ask) -> None:
-        """``ask`` sends a request to the cluster and raises NotRunning if there is no reply."""
+        """Create the routes. ``ask`` sends a request to the cluster and raises NotRunning if there
+        is no reply."""
         self._admin_token = AdminToken(token)
         self._ask = ask
         self.routes = [

@@ -1,4 +1,4 @@
-"""Which paths exist, and which route a request to each has."""
+"""Derive the HTTP paths of a cluster from its pools and their routes."""
 
 import asyncio
 import contextlib
@@ -38,7 +38,7 @@ class ClusterPaths:
         self.update(cluster)
 
     def update(self, cluster: Message) -> None:
-        """Use this description by the launcher from now on."""
+        """Replace the pools and the limits with those of a new message from the launcher."""
         self.pools = [Pool(**pool) for pool in cluster["pools"]]
         self.deadline_s: float = cluster["deadline_s"]
         self.deadline_max_s: float = cluster["deadline_max_s"]
@@ -74,14 +74,14 @@ class ClusterPaths:
         return max(ends_at - clock(), TIMEOUT_MIN_S)
 
     def has(self, path: str) -> bool:
-        """Return True if a request to this path can be answered."""
+        """Return True if some pool serves this path."""
         route = path[1:] or None
         return route in self._name_of_only_pool() or any(
             closeness(pool.routes, route) for pool in self.pools
         )
 
     def refusal(self, path: str) -> Refusal:
-        """Return the error for a path that no pool is known to serve."""
+        """Return the error for an unknown path: 503 while a pool is still starting, else 404."""
         if starting := self._starting():
             names = ", ".join(starting)
             error = f"still starting: {names}; not all paths are known yet, so try again later"
@@ -101,6 +101,6 @@ class ClusterPaths:
         return Refusal(404, error, "no_route", paths=paths)
 
     def _name_of_only_pool(self) -> list[str]:
-        """Return the name of the pool if there is no other. While no pool has routes, the balancer
-        ignores the route of a request."""
+        """Return a list with the pool's name if the cluster has one pool and no routes, else an
+        empty list. The balancer then ignores the route of a request."""
         return [pool.name for pool in self.pools if len(self.pools) == 1 and not pool.routes]

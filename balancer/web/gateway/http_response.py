@@ -18,7 +18,7 @@ NOT_JSON = (TypeError, ValueError, RecursionError)
 
 
 class Refusal(Exception):
-    """Ends a request with an error. ``str`` is its text."""
+    """An error that the gateway itself answers, with an HTTP status and a JSON body."""
 
     def __init__(
         self,
@@ -29,7 +29,7 @@ class Refusal(Exception):
         headers: Mapping[str, str] | None = None,
         **fields: Any,
     ) -> None:
-        """``fields`` are added to the JSON object of the response."""
+        """Create the error. ``fields`` are added to the JSON object of the response."""
         super().__init__(error)
         self.status = status
         self.headers = headers
@@ -42,12 +42,13 @@ class Refusal(Exception):
 def json_response(
     value: Any, status: int = 200, headers: Mapping[str, str] | None = None
 ) -> Response:
-    """Return one line of JSON. Raise one of NOT_JSON if the value has something that JSON lacks."""
+    """Return a response with the value as one line of JSON. Raise one of NOT_JSON if JSON cannot
+    hold the value."""
     return Response(encode_json(value) + b"\n", status, headers, "application/json")
 
 
 def to_response(reply: Reply) -> Response:
-    """Return the response for any reply."""
+    """Convert a reply of the cluster, a result or an error, into an HTTP response."""
     headers = reply_headers(reply)
     if reply.status != 200:
         return json_response(error_fields(reply), reply.status, headers)
@@ -60,7 +61,7 @@ def to_response(reply: Reply) -> Response:
 
 
 def not_json_reply(reply: Reply, error: Exception) -> Reply:
-    """Return the reply that says why the result of this one cannot be written as JSON."""
+    """Return a 500 reply that explains why the result of ``reply`` cannot be written as JSON."""
     problem = find_problem(reply.body, _json_problem) or str(error)
     if isinstance(error, RecursionError):
         problem = "it is nested too deeply; return a flat list"

@@ -53,17 +53,18 @@ class CurveHandshake:
 
     @property
     def has_opening(self) -> bool:
-        """True once the peer has sent its greeting and its HELLO."""
+        """Return True once the peer has sent its greeting and its HELLO command."""
         return len(self.received) >= OPENING_BYTES
 
     def take_output(self) -> bytes:
-        """Return the bytes that the peer has not got yet."""
+        """Return the bytes to send to the peer next. Each byte is returned once."""
         data = self._output[self._taken_bytes :]
         self._taken_bytes += len(data)
         return data
 
     def on_peer_data(self, data: bytes) -> None:
-        """Check more bytes of the peer."""
+        """Record bytes from the peer. Raise WireError if it is no CURVE client or sends too
+        much."""
         self.received += data
         try:
             check_opening(self.received)
@@ -76,7 +77,8 @@ class CurveHandshake:
             self._output = GREETING
 
     def on_socket_data(self, data: bytes) -> bool:
-        """Pass on more bytes of the socket. Return True if it has accepted the peer."""
+        """Queue bytes from libzmq's socket for the peer. Return True if the socket has accepted the
+        peer, and raise WireError if it has refused its key."""
         self._from_socket += data
         self._output = GREETING + self._from_socket[len(GREETING) :]
         names = command_names(self._from_socket)
@@ -85,8 +87,8 @@ class CurveHandshake:
         return b"READY" in names
 
     def on_socket_closed(self) -> None:
-        """Prepare for the socket of the next secret. libzmq disconnects if it cannot decrypt the
-        HELLO. If it disconnects later, the secret was right and the peer is refused."""
+        """Handle a disconnect of libzmq's socket. Before any command, it means a wrong secret: try
+        the next. After one, the secret was right, and WireError is raised."""
         if command_names(self._from_socket):
             raise WireError(INVALID)
         self._from_socket = b""
@@ -98,7 +100,8 @@ class CurveHandshake:
 
 
 def check_opening(data: bytes) -> None:
-    """Raise WireError, with the cause, if no client with CURVE begins with these bytes."""
+    """Check the first bytes of a peer. Raise WireError, with the cause, if it is no CURVE
+    client."""
     if data[:1] not in (b"", b"\xff"):
         raise WireError(NOT_CURVE)
     if len(data) > _VERSION_AT and (not data[_VERSION_AT - 1] & 1 or data[_VERSION_AT] < 3):

@@ -46,8 +46,9 @@ _BEFORE_ZMTP_3 = Capabilities(sends_ready=False, answers_heartbeats=False)
 
 
 class Step(NamedTuple):
-    """Send ``to_send``, then pass exactly ``read_bytes`` received bytes to the generator. If they
-    do not arrive, throw TimeoutError or EOFError into it."""
+    """One I/O step that ``examine`` asks of its caller: send ``to_send``, then pass exactly
+    ``read_bytes`` received bytes to the generator. If they do not arrive, throw TimeoutError or
+    EOFError into it."""
 
     read_bytes: int
     to_send: bytes = b""
@@ -55,7 +56,8 @@ class Step(NamedTuple):
 
 
 def examine(has_key: bool = False) -> Generator[Step, bytes, Capabilities]:
-    """Return the peer's capabilities. Raise WireError with the reason if it cannot be a worker."""
+    """Run a handshake with a worker, as a generator of Steps, and return its capabilities. Raise
+    WireError with the reason if the peer cannot be a worker."""
     try:
         start = yield from _read_start()
         if has_key:
@@ -82,7 +84,8 @@ def _read_start() -> Generator[Step, bytes, bytes]:
 
 
 def _examine_curve(start: bytes) -> Generator[Step, bytes, Capabilities]:
-    """Accept a greeting with CURVE. The key is left to the link, so the worker logs no refusal."""
+    """Check that the peer greets with CURVE. The key is left to the link, so the worker logs no
+    refusal."""
     if start[0] != GREETING[0]:
         raise WireError(_HTTP if start == b"HT" else curve_handshake.NOT_CURVE)
     ours, version_bytes = curve_handshake.GREETING, curve_handshake.FIRST_BYTES
@@ -101,7 +104,7 @@ def _examine_curve(start: bytes) -> Generator[Step, bytes, Capabilities]:
 
 
 def _examine_1(start: bytes) -> Generator[Step, bytes, Capabilities]:
-    """Accept an identity frame, which is all that version 1 tells."""
+    """Check the handshake of a peer with ZMTP 1, which consists of an identity frame."""
     if start in (b"HT", b"<h", b"<!"):  # an error page may come without a status line
         raise WireError(_HTTP)
     size_bytes, flags = start
@@ -143,8 +146,9 @@ def _examine_3() -> Generator[Step, bytes, Capabilities]:
 
 
 def _read_first(size_bytes: int, ours: bytes) -> Generator[Step, bytes, tuple[bytes, bytes]]:
-    """Return the peer's next bytes, and what is unsent of ``ours``. Send it only if the peer waits
-    for it, because a peer that refuses our part disconnects without sending its own."""
+    """Read the peer's next bytes before sending ``ours``, because a peer that refuses our part
+    disconnects without sending its own. Send ``ours`` only if the peer waits for it. Return the
+    peer's bytes, and what is still unsent."""
     try:
         return (yield Step(size_bytes, timeout_s=OPTIONAL_TIMEOUT_S)), ours
     except TimeoutError:

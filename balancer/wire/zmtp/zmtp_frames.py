@@ -96,9 +96,9 @@ def encode_command(name: bytes, data: bytes = b"") -> bytes:
 
 
 def _take_usual(data: bytes, at: int, most: int, messages: list[Message]) -> int:
-    """Append the next messages while they have the usual form: a small request id, an empty frame,
-    perhaps a small header, and a small body. Return the position of the first other message. This
-    costs half of decoding them one frame at a time."""
+    """Decode small messages of the usual form on a fast path, and append them to ``messages``. That
+    form is a request id, an empty frame, perhaps a header, and a body. Return the position of the
+    first other message. This costs half of decoding one frame at a time."""
     end = len(data)
     for _ in range(most):
         if at + 1 >= end or data[at] != MORE or not data[at + 1]:
@@ -164,8 +164,8 @@ class Decoder:
     )
 
     def __init__(self, framing: Framing, frame_bytes_max: int, frames_max: int) -> None:
-        """Keep at most ``frames_max`` frames of a message, or its whole envelope. Discard larger
-        frames than ``frame_bytes_max`` if they arrive in pieces."""
+        """Create a decoder that keeps at most ``frames_max`` frames of a message, or its whole
+        envelope. It discards frames above ``frame_bytes_max`` if they arrive in pieces."""
         self.framing = framing
         self.commands: list[bytes] = []
         """Commands received between messages. The caller removes them."""
@@ -190,14 +190,15 @@ class Decoder:
         """Complete messages that ended with a large frame."""
 
     def feed(self, data: bytes) -> None:
-        """Add received bytes. First take all messages, because the rest is copied."""
+        """Add received bytes. Take all complete messages first, because bytes that are left get
+        copied."""
         if self.missing_bytes:
             data = self._feed_large(data)
         left = self._data[self._at :]
         self._data, self._at = left + data if left else data, 0
 
     def take(self, most: int) -> list[Message]:
-        """Return the next messages, at most ``most``. A command counts as one."""
+        """Return up to ``most`` complete messages. A ZMTP command counts towards that number."""
         messages, self._done = self._done, []
         room, frames_room = most - len(messages), FRAMES_PER_MESSAGE * most
         data, at, frames = self._data, self._at, self._frames

@@ -54,9 +54,9 @@ _PING_CONTEXT_BYTES_MAX = 16
 
 
 class Peer:
-    """The other end of a connection: ``feed`` it received bytes, send what ``to_send`` contains,
-    and ``take`` its messages. Both methods raise WireError if the peer is incompatible or sends
-    invalid data. Then close the connection."""
+    """The ZMTP state of one client connection, without I/O: ``feed`` it received bytes, send what
+    ``to_send`` contains, and ``take`` its messages. Both methods raise WireError if the client is
+    incompatible or sends invalid data. Then close the connection."""
 
     __slots__ = (
         "_decoder",
@@ -73,7 +73,8 @@ class Peer:
     )
 
     def __init__(self, frame_bytes_max: int, frames_max: int) -> None:
-        """Keep only the first ``frames_max`` frames of a message."""
+        """Start a handshake. Frames above ``frame_bytes_max`` are discarded, and only the first
+        ``frames_max`` frames of a message are kept."""
         self.to_send = _SIGNATURE
         """Greeting and commands to send. The caller removes them."""
         self.is_ready = False
@@ -99,7 +100,7 @@ class Peer:
 
     @property
     def is_skipping(self) -> bool:
-        """Return True if the missing bytes will be discarded."""
+        """Return True while the rest of a frame that is too large is being discarded."""
         return self._decoder is not None and self._decoder.is_skipping
 
     @property
@@ -116,7 +117,7 @@ class Peer:
             self._read_greeting(self._greeting)
 
     def take(self, most: int) -> list[Message]:
-        """Return the next messages, at most ``most``."""
+        """Return up to ``most`` complete messages."""
         decoder = self._decoder
         if decoder is None:
             return []
@@ -130,7 +131,8 @@ class Peer:
         return messages
 
     def end(self) -> None:
-        """Raise WireError if the peer has disconnected because of our greeting."""
+        """Handle the peer's disconnect. Raise WireError if it left because our greeting does not
+        suit it."""
         if self._decoder is None and len(self._greeting) > _VERSION_AT:
             raise WireError(
                 "it disconnected at the greeting, perhaps because it needs CURVE or PLAIN"
