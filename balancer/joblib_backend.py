@@ -27,8 +27,9 @@ _NOT_FOR_EXECUTOR = {*default_parallel_config, *_FOR_ARRAYS, "context"}
 
 
 class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
-    """Runs the calls of ``joblib.Parallel`` on an ``Executor``. It takes the options of that and of
-    loky. The workers serve a whole ``with joblib.parallel_config(...)`` block and end after it."""
+    """A joblib backend that runs the calls of ``joblib.Parallel`` on an ``Executor``. It takes the
+    options of ``Executor`` and of loky. The workers serve a whole ``with
+    joblib.parallel_config(...)`` block and end after it."""
 
     default_n_jobs = -1
     supports_retrieve_callback = True
@@ -43,7 +44,7 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
         super().__init__(**options)
         self._reducers: tuple[dict[type, Any], dict[type, Any]] = {}, {}
         self._folder: Any = None
-        """Where joblib's reducers write each large array once, for all workers to map."""
+        """The folder to which joblib writes each large array once, for all workers to map."""
         self._old_folders: list[Any] = []
         self._executor_options: dict[str, Any] = {}
         self._executor: Executor
@@ -92,7 +93,8 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
         return future
 
     def compute_batch_size(self) -> int:
-        """Return how many short calls to send as one. These options count for each call."""
+        """Return how many short calls to send as one. That is 1 with ``timeout`` or
+        ``max_tasks_per_child``, which apply to single calls."""
         options = self._executor_options
         if options.get("timeout") or options.get("max_tasks_per_child"):
             return 1
@@ -131,7 +133,8 @@ class _JoblibExecutor(Executor):
 
 
 def _reduce_view(reduce: Callable[[Any], Any], array: Any) -> Any:
-    """Reduce an array with joblib's reducer, which would garble these views of a memory map."""
+    """Pickle an array with joblib's reducer, but first convert the views of a memory map that it
+    would garble."""
     numpy, mapped = sys.modules["numpy"], _get_backing_memmap(array)
     if not isinstance(mapped, numpy.memmap):
         return reduce(array)

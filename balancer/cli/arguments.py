@@ -22,10 +22,10 @@ OK, FAILED, BAD_CONFIGURATION, INTERRUPTED = 0, 1, 2, 130
 
 
 class ClusterArguments(NamedTuple):
-    """The arguments that describe a cluster, as texts."""
+    """The command line of a cluster, split up but not yet checked."""
 
     flags: dict[str, str]
-    """Texts by the name of their option."""
+    """The text of each option that was given, by the option's name."""
     handlers: list[str]
     print_config: bool
 
@@ -52,8 +52,8 @@ def parse_command(
     command: str,
     add_options: Callable[[argparse.ArgumentParser], None] | None = None,
 ) -> dict[str, Any]:
-    """Parse the arguments of a ``command`` to a running cluster. Raise the same as
-    ``parse_cluster``.
+    """Parse the arguments of a command to a running cluster. Raise ConfigError if they are wrong,
+    and Done if they only asked for help.
 
     ``add_options`` adds the options that only this command has.
     """
@@ -85,7 +85,7 @@ def fail(text: str, code: int) -> int:
 
 
 def ways_to_install(packages: str) -> str:
-    """Return a hint for packages that the command lacks, however it was installed."""
+    """Return the commands that install missing packages, for an error message."""
     return f"{how_to_install(packages)} (or: pipx inject, uvx --with)"
 
 
@@ -159,7 +159,7 @@ class _ShowVersion(argparse.Action):
 
 
 class _Parser(argparse.ArgumentParser):
-    """Omits options that were not given, and raises ConfigError where argparse would exit."""
+    """An argument parser that raises ConfigError instead of exiting, and sets no defaults."""
 
     def __init__(self, usage: str, description: str, epilog: str = "") -> None:
         super().__init__(
@@ -220,7 +220,7 @@ def _refuse_stray_word(word: str) -> None:
 
 
 def _equivalent(word: str) -> str:
-    """Return a hint for a word that other tools accept, or an empty text."""
+    """Suggest our form of a word that other tools accept. Return "" if there is none."""
     module, _, attribute = word.rpartition(".")
     is_dotted_name = module and all(part.isidentifier() for part in word.split("."))
     if is_dotted_name and attribute not in ("py", "toml"):

@@ -1,4 +1,4 @@
-"""Commands to a running cluster. Each returns the program's exit code."""
+"""The commands to a running cluster: status, stop, drain, restart, scale and others."""
 
 import argparse
 import json
@@ -38,9 +38,9 @@ from balancer.text.command_name import TO_TYPE
 from balancer.text.printable_text import printable_line
 
 STOP_MARGIN_S = 15.0
-"""Time that a launcher may need after its drain_timeout to end every process."""
+"""Extra time after ``drain_timeout`` that the launcher gets to end all processes."""
 ENDPOINTS_BYTES_MAX = 65_000
-"""The launcher closes a connection whose command is much longer."""
+"""Largest list of endpoints in one command. The launcher refuses much longer commands."""
 POLL_INTERVAL_S = 0.1
 
 Ask = Callable[[str, str], dict[str, Any]]
@@ -73,8 +73,8 @@ def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> i
 
 
 def show_status(name: str, as_json: bool, ask: Ask, *, must_check: bool = False) -> int:
-    """Print the cluster's status. ``ask`` raises NotRunning if there is no cluster. With
-    ``must_check``, return FAILED if the cluster should get no traffic."""
+    """Print the cluster's status. With ``must_check``, return FAILED if the cluster is not ready
+    for requests. Raise NotRunning if there is no cluster."""
     status = ask(name, "status")
     if as_json:
         del status["op"]
@@ -85,7 +85,7 @@ def show_status(name: str, as_json: bool, ask: Ask, *, must_check: bool = False)
 
 
 def stop(name: str, ask: Ask, wait_until_gone: WaitUntilGone) -> int:
-    """Tell the cluster to drain, and wait until it has ended."""
+    """Tell the cluster to finish its requests and stop, and wait until it has ended."""
     reply = ask(name, "stop")
     timeout_s = reply.get("drain_timeout_s", Config().drain_timeout_s) + STOP_MARGIN_S
     if not wait_until_gone(name, timeout_s):
@@ -126,7 +126,7 @@ def not_running(name: str) -> str:
 
 
 def _restart_and_wait(name: str, worker: str | None) -> dict[str, Any]:
-    """Return when the old workers have ended, or with an error if a new one cannot start."""
+    """Restart one worker or all, wait until that is done or fails, and return the reply."""
     reply = ask(name, "restart_older", worker=worker, since=None)
     while "error" not in reply and not reply["done"]:
         time.sleep(POLL_INTERVAL_S)

@@ -14,7 +14,7 @@ _WHAT_TO_DO = (
     "compile again (see balancer/docs/performance.md), or find balancer -name '*.so' -delete"
 )
 _SHARED = "__mypyc"
-"""End of the name of the module that all compiled modules share. It has no source of its own."""
+"""The end of the name of mypyc's shared library, which has no source file."""
 
 
 def is_used() -> bool:
@@ -51,8 +51,7 @@ def _compiled_sources() -> Iterator[tuple[str, str]]:
 
 
 def _module(name: str) -> str | None:
-    """Return the name of the module that this version of Python would import from the file, if
-    any."""
+    """Return the module name if the file is an extension module for this Python, else None."""
     for suffix in EXTENSION_SUFFIXES:
         module = name.removesuffix(suffix)
         if module != name and "." not in module:

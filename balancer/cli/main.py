@@ -54,7 +54,7 @@ def _run(argv: list[str]) -> int:
 
 
 def _print_as_utf8() -> None:
-    """Write UTF-8 in every locale, because the output is a file whose format demands it."""
+    """Switch stdout to UTF-8, which TOML and unit files need in every locale."""
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
 
@@ -133,8 +133,7 @@ def _refuse_outdated_modules() -> None:
 
 
 def _missing(names: dict[str, str]) -> list[str]:
-    """Return the missing packages. They are not imported, because the launcher must start its
-    processes before that."""
+    """Return the packages that are not installed. None is imported, which would delay the start."""
     import importlib.util
 
     return [name for name, module in names.items() if not importlib.util.find_spec(module)]

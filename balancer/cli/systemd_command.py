@@ -1,4 +1,4 @@
-"""The command ``systemd``: print a unit that runs the cluster as the same arguments would here."""
+"""The command ``systemd``: print a unit file that runs the cluster with the given arguments."""
 
 import math
 import os
@@ -18,7 +18,7 @@ from balancer.text.printable_text import quoted
 
 START_MARGIN_S = 15
 _VARIABLES = (*(option.variable for option in OPTIONS), "CLUSTER_HANDLERS", "PYTHONPATH")
-"""Only these are copied into the unit: others may hold secrets, and every user can read a unit."""
+"""The variables to copy into the unit. Others may hold secrets, and every user can read a unit."""
 
 
 def print_unit(argv: Sequence[str], environ: Mapping[str, str]) -> int:
@@ -60,8 +60,8 @@ def _instructions(config: Config, is_for_user: bool) -> list[str]:
 
 
 def _runtime_directories(config: Config) -> list[str]:
-    """Have systemd create the cluster's directories in /run, where only root can. It removes them
-    at the end, so one that another program has made is left out."""
+    """Return the RuntimeDirectory= lines for the cluster's directories in /run, which only root can
+    create. systemd removes them at the end, so those of other programs are left out."""
     paths = (config.bind.removeprefix("ipc://"), f"{config.runtime_dir}/")
     names = {found[1] for path in paths if (found := re.match(r"/run/([\w.-]+)/[^/]*$", path))}
     return [
@@ -112,7 +112,7 @@ def _supervision(config: Config) -> list[str]:
 
 
 def _working_directory(environ: Mapping[str, str]) -> str:
-    """Return the directory as the shell names it, so that a link to a release stays a link."""
+    """Return the current directory without resolving symbolic links, such as one to a release."""
     named = os.path.normpath(environ.get("PWD", ""))
     return named if os.path.isabs(named) and os.path.realpath(named) == os.getcwd() else os.getcwd()
 
@@ -124,7 +124,7 @@ def _escaped(text: str) -> str:
 
 
 def _quoted(word: str) -> str:
-    """Return one word in the syntax of systemd.syntax(7)."""
+    """Quote one word for a unit file, as systemd.syntax(7) describes."""
     word = _escaped(word)
     if re.fullmatch(r"[\w%$@+=:,./\[\]-]+", word):
         return word

@@ -1,4 +1,4 @@
-"""Read addresses, and refuse those that other machines could reach without a key."""
+"""Parse and check addresses, host names and directories in options."""
 
 import os
 import re
@@ -9,7 +9,7 @@ IPC_PATH_BYTES_MAX = 107
 
 
 def read_address(text: str) -> str:
-    """Accept a tcp or ipc address."""
+    """Return the text if it is a valid tcp or ipc address, else raise ValueError."""
     scheme, separator, rest = text.partition("://")
     if not separator or scheme not in ("tcp", "ipc") or not text.isprintable():
         raise ValueError(
@@ -31,7 +31,7 @@ def is_dns_name(endpoint: str) -> bool:
 
 
 def read_endpoint(text: str) -> str:
-    """Accept the address of a worker, or ``dns://NAME:PORT`` for all addresses of a name."""
+    """Return the text if it is a worker's address or ``dns://NAME:PORT``, else raise ValueError."""
     if not is_dns_name(text):
         return read_address(text)
     found = re.fullmatch(r"dns://[\w.-]{1,254}:([0-9]{1,5})", text, re.ASCII)
@@ -41,7 +41,7 @@ def read_endpoint(text: str) -> str:
 
 
 def read_engine(text: str) -> str:
-    """Accept the address of a Dask scheduler."""
+    """Return the text if it is the address of a Dask scheduler, else raise ValueError."""
     found = re.fullmatch(r"dask(?:\+tls)?://(?:[\w.-]+|\[[\w:.]+\]):([0-9]{1,5})", text, re.ASCII)
     if not found or not _is_port(found[1]):
         raise ValueError(f"{text!r} is not an engine; write dask://HOST:8786, dask+tls://HOST:8786")
@@ -60,7 +60,7 @@ def _check_ipc_path(text: str, path: str) -> None:
 
 
 def check_is_local(text: str) -> None:
-    """Raise ValueError if this address needs a key, because it is beyond this machine."""
+    """Raise ValueError unless the address is ipc or loopback. Any other needs a key file."""
     scheme, _, rest = text.partition("://")
     if scheme != "ipc" and not is_loopback(rest.rpartition(":")[0]):
         raise ValueError(
@@ -82,7 +82,7 @@ def _is_port(text: str) -> bool:
 
 
 def read_web_address(text: str) -> str:
-    """Accept a HOST:PORT."""
+    """Return the text if it is a valid HOST:PORT, else raise ValueError."""
     host, _, port = text.rpartition(":")
     if not _is_port(port):
         raise ValueError(f"{text!r} is not an address; write it like 127.0.0.1:8080")
@@ -101,7 +101,7 @@ def read_directory(text: str) -> str:
 
 
 def read_hosts(text: str) -> str:
-    """Accept host names that commas separate, each with or without a port."""
+    """Check and normalise a comma-separated list of host names, each with an optional port."""
     hosts = [host.strip().lower() for host in text.split(",")]
     for host in hosts:
         if not re.fullmatch(r"([a-z0-9_.-]+|\[[0-9a-f:.]+\])(:[0-9]{1,5})?", host):

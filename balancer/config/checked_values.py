@@ -1,4 +1,4 @@
-"""Check values of any source, and raise ConfigError with the fix."""
+"""``ConfigError``, and functions that parse an option's value or check its name and raise it."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -8,14 +8,14 @@ from balancer.text.printable_text import quoted, short_message
 
 
 class ConfigError(ValueError):
-    """The configuration cannot work. The text is one line that says the fix."""
+    """Raised for an invalid configuration. The message is one line that names the fix."""
 
     def __init__(self, text: str) -> None:
         super().__init__(short_message(text))
 
 
 def read_value(kind: ValueType, value: object, source: str) -> Any:
-    """Parse a value from a text or from TOML, which has its own numbers and booleans."""
+    """Parse an option's value from text or from TOML. Raise ConfigError if it is invalid."""
     if isinstance(value, bool):
         if kind is not SWITCH:
             raise ConfigError(f"{source}: write a value, not {str(value).lower()}")

@@ -32,7 +32,7 @@ class Config:
     runtime_dir: str | None = None
     pools: tuple[Pool, ...] = ()
     on: str | None = None
-    """The engine that runs the workers; None if they run on this machine."""
+    """The address of the Dask scheduler that runs the workers; None if they run on this machine."""
     limits: Limits = field(default_factory=Limits)
     on_empty: str = "next_worker"
     startup_timeout_s: float = 120.0
@@ -51,9 +51,9 @@ class Config:
     tls_cert: str | None = None
     tls_key: str | None = None
     token: str | None = None
-    """The absolute path of the token file of both web servers."""
+    """The absolute path of the token file for the dashboard and the HTTP gateway."""
     allowed_hosts: str | None = None
-    """Further host names of both web servers, separated by commas."""
+    """Additional host names that the dashboard and the HTTP gateway accept, separated by commas."""
     reload: bool = False
 
     @property
@@ -66,8 +66,8 @@ class Config:
 
     @property
     def stop_timeout_s(self) -> float:
-        """How long to wait for the cluster's end. Callers add a margin, which covers the default
-        ``stop_grace``."""
+        """How long the cluster may take to stop: ``drain_timeout``, and any ``stop_grace`` above
+        the default. Callers add a margin."""
         return self.drain_timeout_s + max(0.0, self.stop_grace_s - Config().stop_grace_s)
 
     def pools_keeping_empty(self) -> set[str]:
@@ -171,8 +171,8 @@ def load(flags: Mapping[str, str], handlers: Sequence[str], environ: Mapping[str
 
 
 def from_options(pools: Sequence[Mapping[str, Any]], options: Mapping[str, Any]) -> Config:
-    """Return the checked configuration for options and pools with the keys and values of a file.
-    Raise ConfigError if anything cannot work."""
+    """Return the checked configuration for the arguments of ``Cluster``, which have the keys and
+    values of a TOML file. Raise ConfigError if they are invalid."""
     kinds = {option.name: option.kind for option in OPTIONS if option.in_file}
     for name in options:
         if name in POOL_KEYS and name not in kinds:
@@ -208,7 +208,7 @@ def _build(
 
 
 def _chosen(settings: Mapping[str, Any], owner: type[Config] | type[Limits]) -> dict[str, Any]:
-    """Return the settings that are fields of ``owner``."""
+    """Return the given options that belong to ``Config`` or to ``Limits``, by field name."""
     known = {field.name for field in fields(owner)}
     return {o.field: settings[o.name] for o in OPTIONS if o.name in settings and o.field in known}
 
@@ -290,7 +290,7 @@ def _check_key(config: Config) -> None:
 def _check_web_access(
     addresses: Iterable[str | None], tls_cert: str | None, tls_key: str | None, token: str | None
 ) -> None:
-    """Raise ConfigError if a file is missing for one of the addresses, or cannot be used."""
+    """Raise ConfigError if a web server beyond loopback lacks usable TLS files or a token."""
     files = {"--tls-cert": tls_cert, "--tls-key": tls_key, "--token": token}
     missing = " ".join(f"{flag} FILE" for flag, path in files.items() if path is None)
     for address in filter(None, addresses):

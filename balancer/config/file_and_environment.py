@@ -24,7 +24,7 @@ class File(NamedTuple):
 
     settings: Mapping[str, Any]
     pools: Sequence[Mapping[str, Any]] = ()
-    """The settings of each pool: those fields of ``Pool`` that were given."""
+    """The keys and values of each ``[[pool]]`` table."""
 
 
 def read_settings(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, Any]:
@@ -67,8 +67,8 @@ def read_file(flags: Mapping[str, str], environ: Mapping[str, str]) -> File:
 
 
 def _check_variables(environ: Mapping[str, str]) -> None:
-    """Raise ConfigError for a variable that resembles one of ours, because it is misspelt. Others
-    are not meant for us and are ignored."""
+    """Raise ConfigError for a CLUSTER_ variable that looks like a misspelt option. Ignore other
+    unknown ones."""
     known = {variable.removeprefix(VARIABLE_PREFIX): variable for variable in _VARIABLES}
     for variable in environ:
         if variable.startswith(VARIABLE_PREFIX) and variable not in _VARIABLES:
@@ -80,7 +80,7 @@ def _check_variables(environ: Mapping[str, str]) -> None:
 
 
 def _variable(environ: Mapping[str, str], name: str) -> str:
-    """Return the value without the line end that a file of variables from Windows leaves in it."""
+    """Return an environment variable without the line end that a file from Windows leaves."""
     return environ.get(name, "").rstrip("\r\n")
 
 

@@ -37,7 +37,8 @@ _LIMITS = Limits()
 
 
 class Option(NamedTuple):
-    """One option. ``field`` names its field in ``Config`` or ``Limits``, if it has one."""
+    """A configuration option, from which its flag, variable, TOML key and help follow. ``field``
+    names its field in ``Config`` or ``Limits``, if any."""
 
     name: str
     kind: ValueType

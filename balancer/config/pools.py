@@ -1,4 +1,4 @@
-"""The pools of a cluster: their keys in the file, their names and their workers."""
+"""Read the ``[[pool]]`` tables, and derive the names, sizes, variables and routes of pools."""
 
 import os
 import re
@@ -42,7 +42,7 @@ POOL_KEYS = (*_VALUE_TYPES, "env", "worker")
 """The keys of a ``[[pool]]`` table."""
 
 _OWN_KEYS = ("workers", "env", "worker")
-"""The keys in which the tables of one pool may differ."""
+"""The keys in which ``[[pool]]`` tables of the same name may differ."""
 
 Variables = tuple[tuple[str, str], ...]
 """The names and values of environment variables."""
@@ -52,14 +52,14 @@ VARIABLE_BYTES_MAX = 128 * 1024 - 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pool:
-    """The workers of one handler, or static endpoints, whose workers we do not start."""
+    """The configuration of one pool: a handler to start workers for, or endpoints to connect to."""
 
     name: str
     handler: str | None
     workers: int = 0
     endpoints: tuple[str, ...] = ()
     slot_numbers: tuple[int, ...] | None = None
-    """The slot of each endpoint, if the list changes while the cluster runs."""
+    """The slot number of each endpoint, which stays the same when the list changes at run time."""
     probe: bool = False
     """True if static endpoints are pinged before use."""
     routes: tuple[str, ...] = ()
@@ -67,11 +67,11 @@ class Pool:
     policy: Policy = Policy.RECENT
     overflow: str | None = None
     on_empty: str | None = None
-    """None: as the cluster's option says."""
+    """What a declined request does in this pool; None to use the cluster's ``on_empty``."""
     env: Variables = ()
-    """The environment variables of all its workers."""
+    """The environment variables for all workers of the pool."""
     worker: tuple[Variables, ...] = ()
-    """Those of its first worker, its second, and so on. The list repeats for further workers."""
+    """The additional variables of each worker, in order. The list repeats for further workers."""
 
     def variables_of(self, number: int) -> dict[str, str]:
         """Return the configured variables of the worker with this number, counted from 1."""
@@ -87,13 +87,13 @@ class Pool:
 
     @property
     def awaits_endpoints(self) -> bool:
-        """True if a command or a name look-up must supply addresses."""
+        """True if the pool gets its addresses later, from a command or from DNS."""
         is_incomplete = not self.endpoints or any(map(is_dns_name, self.endpoints))
         return self.handler is None and is_incomplete
 
     @property
     def settings(self) -> PoolSettings:
-        """How the pool takes part in the choice of a worker."""
+        """The pool's routing settings, in the form that the core takes."""
         return PoolSettings(
             routes=self.routes,
             weight=self.weight,
@@ -129,7 +129,7 @@ def _read_key(key: str, value: object, source: str) -> Any:
 
 
 def read_env(table: object, source: str) -> Variables:
-    """Return the variables of an ``env`` table. Errors name no value, which may be a secret."""
+    """Parse an ``env`` table. Error messages leave out the values, which may be secrets."""
     if not isinstance(table, Mapping):
         raise ConfigError(f'{source}: write a table, like {{ CUDA_VISIBLE_DEVICES = "0" }}')
     return tuple(_read_variable(name, value, source) for name, value in table.items())
@@ -175,8 +175,8 @@ def _read_variable(name: object, value: object, source: str) -> tuple[str, str]:
 def build_pools(
     drafts: Sequence[Mapping[str, Any]], workers: int | None, settings: Mapping[str, Any]
 ) -> tuple[Pool, ...]:
-    """Build the pools. ``workers`` comes from a stronger source than the file, so it overrides the
-    number of a single pool."""
+    """Create the pools from their parsed tables, with defaults for names and sizes. ``workers``,
+    from a flag or a variable, overrides the size of every pool."""
     is_alone = sum("handler" in draft for draft in drafts) == 1
     default = default_worker_count(is_alone=is_alone)
     drafts = _join_by_name(drafts) or [{"handler": handler} for handler in DEMO]
@@ -190,8 +190,8 @@ def build_pools(
 
 
 def _join_by_name(drafts: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    """Return one table for each name, in the place of its first. Raise ConfigError if tables of
-    the same name contradict each other."""
+    """Merge the ``[[pool]]`` tables of the same name, so that they share a queue. Raise ConfigError
+    if they contradict each other."""
     groups: dict[str | int, list[Mapping[str, Any]]] = {}
     for place, draft in enumerate(drafts):
         groups.setdefault(draft.get("name", place), []).append(draft)
@@ -223,7 +223,7 @@ def _variables_of_workers(table: Mapping[str, Any]) -> list[Variables]:
 
 
 def check_weights(pools: Sequence[Pool]) -> None:
-    """Refuse pools of one route that cannot share its requests as their weights seem to say."""
+    """Raise ConfigError if only some pools of a route have a weight, or if all weights are 0."""
     for route in dict.fromkeys(route for pool in pools for route in pool.routes or (NO_ROUTE,)):
         sharing = [pool for pool in pools if route in (pool.routes or (NO_ROUTE,))]
         weights = [pool.weight for pool in sharing]
@@ -240,8 +240,8 @@ def check_weights(pools: Sequence[Pool]) -> None:
 
 
 def standby_notes(pools: Sequence[Pool]) -> Iterator[str]:
-    """Yield a note for each pool that stays idle behind another one from which it differs only in
-    its environment. The user may expect both to work, for example on two GPUs."""
+    """Yield a warning for each pool that only stands by for an earlier one with the same handler
+    but other variables. The user may expect both to work, for example on two GPUs."""
     first_pools: dict[tuple[str | None, tuple[str, ...]], Pool] = {}
     for pool in pools:
         first = first_pools.setdefault((pool.handler, pool.routes), pool)
@@ -273,8 +273,8 @@ def _free_name(handler: str, taken: set[str]) -> str:
 def with_reported_routes(
     pools: Sequence[Pool], reported: Mapping[str, Sequence[str]]
 ) -> tuple[Pool, ...]:
-    """Return the pools. Those without ``routes`` have the names of the functions that their workers
-    have reported. If that is only one function in all, it also gets requests without a route."""
+    """Give each pool without ``routes`` the function names that its workers have reported, as
+    routes. A cluster's only function also gets the requests without a route."""
     found = [replace(pool, routes=pool.routes or (*reported.get(pool.name, ()),)) for pool in pools]
     if len(found) == 1 and not pools[0].routes and len(found[0].routes) == 1:
         found = [replace(found[0], routes=(*found[0].routes, NO_ROUTE))]
@@ -282,8 +282,8 @@ def with_reported_routes(
 
 
 def with_any_route(pools: Sequence[Pool], loading: Container[str]) -> tuple[Pool, ...]:
-    """Return the pools. One that is ``loading`` and has no ``routes`` may turn out to serve any
-    route. So a request that no other pool serves waits for it, and does not get a 404."""
+    """Let pools that are still ``loading`` and have no ``routes`` match every route. A request that
+    no other pool serves then waits instead of getting a 404."""
     return tuple(
         replace(pool, routes=pool.routes or ("*", NO_ROUTE)) if pool.name in loading else pool
         for pool in pools
@@ -291,8 +291,8 @@ def with_any_route(pools: Sequence[Pool], loading: Container[str]) -> tuple[Pool
 
 
 def with_names_as_routes(pools: Sequence[Pool]) -> tuple[Pool, ...]:
-    """Return the pools. If there are several, those without routes also serve the route of their
-    name, so that an HTTP path can choose one."""
+    """Give each pool without routes its own name as a route, so that an HTTP path can choose it. A
+    single pool stays as it is."""
     if len(pools) == 1:
         return (*pools,)
     return tuple(replace(pool, routes=pool.routes or (pool.name, NO_ROUTE)) for pool in pools)

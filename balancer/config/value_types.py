@@ -35,12 +35,12 @@ SIZE_MAX_BYTES = 1 << 40
 
 # A named tuple, because creating a dataclass takes a millisecond at every start of the program.
 class ValueType(NamedTuple):
-    """One type of value. ``read`` raises ValueError with a text that says the fix."""
+    """How to parse and write one type of option value. ``read`` raises ValueError."""
 
     metavar: str
     read: Callable[[str], Any]
     write: Callable[[Any], str]
-    """Returns a text that ``read`` parses as the same value."""
+    """Formats a value as text that ``read`` accepts."""
     is_bare: bool = False
     """True if the value is written without quotes in TOML."""
 
@@ -57,12 +57,12 @@ def duration(minimum_s: float = DURATION_MIN_S) -> ValueType:
 
 
 def or_off(some: ValueType) -> ValueType:
-    """Return a type with the same values, and ``off`` for None."""
+    """Return a type that accepts the values of ``some``, and ``off`` for None."""
     return or_none("off", some)
 
 
 def or_none(word: str, some: ValueType) -> ValueType:
-    """Return a type with the same values, and this word for None."""
+    """Return a type that accepts the values of ``some``, and ``word`` for None."""
     return _or_special(some, word, None, some.metavar)
 
 

@@ -1,4 +1,4 @@
-"""How many workers a pool has by default, and how many threads each of them gets."""
+"""Count the usable CPUs, with cgroup quotas, for the default numbers of workers and threads."""
 
 import os
 import re
@@ -6,13 +6,13 @@ from collections.abc import Iterator, Mapping
 from os.path import join  # pathlib would delay the start of an Executor
 
 NUMEXPR_THREADS_MAX = 64
-"""NumExpr refuses more by default."""
+"""The most threads that NumExpr accepts by default."""
 
 _USUAL_MOUNTS = ("sys/fs/cgroup", "sys/fs/cgroup/cpu")
 
 
 def default_worker_count(*, is_alone: bool) -> int:
-    """Return the number for a pool. A pool that is alone has a worker for each CPU."""
+    """Return the default size of a pool: a worker for each CPU if it is the only pool, else 1."""
     return usable_cpus() if is_alone else 1
 
 
@@ -24,8 +24,8 @@ def usable_cpus() -> int:
 
 
 def thread_limits(environment: Mapping[str, str], workers: int) -> dict[str, str]:
-    """Return the variables that give numeric libraries one worker's share of the cores. Those that
-    the environment has already are left out."""
+    """Return variables such as OMP_NUM_THREADS that limit a worker to its share of the CPUs. Those
+    that are set already are left out."""
     # The libraries follow this variable only while their own ones are not set.
     if environment.get("OMP_NUM_THREADS"):
         return {}
@@ -37,14 +37,14 @@ def thread_limits(environment: Mapping[str, str], workers: int) -> dict[str, str
 
 
 def quota_cpus(root: str | os.PathLike[str] = "/") -> int | None:
-    """Return the smallest quota of our group and its ancestors in CPUs, rounded up. Return None if
-    there is none. ``root`` has the directories proc and sys."""
+    """Return the CPU quota of this process's cgroups, rounded up, or None without one. ``root`` is
+    the directory that has proc and sys."""
     groups = [*_groups(os.fspath(root))] or [join(root, mount) for mount in _USUAL_MOUNTS]
     return min(filter(None, map(_quota_of, groups)), default=None)
 
 
 def _groups(root: str) -> Iterator[str]:
-    """Yield the directories of our groups and of their visible ancestors."""
+    """Yield the directories of this process's cgroups and of their visible ancestors."""
     own = _own_groups(root)
     for kind, top, mount in _mounts(root):
         if kind not in own:
@@ -57,7 +57,7 @@ def _groups(root: str) -> Iterator[str]:
 
 
 def _own_groups(root: str) -> dict[str, str]:
-    """Return our groups that can limit the CPU, by the type of their file system."""
+    """Return the paths of this process's CPU cgroups, by file system type (cgroup or cgroup2)."""
     groups = {}
     lines = _read(join(root, "proc/self/cgroup"))
     for controllers, path in re.findall(r"^\d+:(.*?):(.*)", lines, re.M):
@@ -69,7 +69,7 @@ def _own_groups(root: str) -> dict[str, str]:
 
 
 def _mounts(root: str) -> Iterator[tuple[str, str, str]]:
-    """Yield the type, the top group and the mount point of each hierarchy with CPU quotas."""
+    """Yield the type, root and mount point of each cgroup file system with CPU quotas."""
     line = r"^\S+ \S+ \S+ (\S+) (\S+) .* - (cgroup2?) \S* (\S+)"
     mounts = _read(join(root, "proc/self/mountinfo"))
     for top, mount, kind, options in re.findall(line, mounts, re.M):

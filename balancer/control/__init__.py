@@ -1,1 +1,1 @@
-"""The control protocol: how commands and pages talk to a running cluster."""
+"""The control protocol: how commands and the dashboard talk to a running cluster."""

@@ -1,4 +1,4 @@
-"""JSON messages, one a line, over a private Unix socket that never blocks.
+"""Send and receive JSON messages, one per line, over a non-blocking Unix socket.
 
 The launcher exchanges them with its balancer over an inherited socket pair, and with commands over
 ``control.sock``. ``balancer.control.queries`` describes those.
@@ -16,13 +16,13 @@ from balancer.net.byte_stream import ByteStream
 Message = dict[str, Any]
 
 LINE_BYTES_MAX = 8 * 1024 * 1024
-"""The status of a thousand workers is below 1 MiB."""
+"""Largest message. The status of a thousand workers is below 1 MiB."""
 LOG_BACKLOG_BYTES_MAX = 1024 * 1024
 BACKLOG_BYTES_MAX = 16 * 1024 * 1024
 
 
 class Channel:
-    """A stream of messages on a selector's loop. Neither end ever waits for the other.
+    """A non-blocking connection that carries JSON messages, driven by a selector.
 
     The selector key holds a callback as data, which the loop calls when the socket is ready.
     """
@@ -60,8 +60,7 @@ class Channel:
         return self._is_open
 
     def send_log(self, message: Message) -> None:
-        """Queue a log line, or count it as dropped. Log lines may be lost, other messages may
-        not."""
+        """Queue a log message, or drop and count it if the peer is too far behind."""
         if len(self._stream.unsent) > LOG_BACKLOG_BYTES_MAX:
             self._dropped += 1
             return
@@ -124,7 +123,7 @@ def decode_message(line: bytes | bytearray) -> Message | None:
 
 
 def listen(name: str, runtime_dir: str | None = None) -> socket.socket:
-    """Return the launcher's listening socket for commands. Its directory is private already."""
+    """Create and return the launcher's control socket, to which commands connect."""
     path = control_path(name, runtime_dir)
     unready = path.with_suffix(".new")
     listener = socket.socket(socket.AF_UNIX)

@@ -9,12 +9,12 @@ from typing import Any
 from balancer.control.histogram import Counts, difference, from_json, quantile_s, total
 
 POINTS_MAX = 300
-"""Five minutes, with one point per second."""
+"""The most points that a chart keeps: five minutes, at one per second."""
 
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """The rates and latencies between two statuses."""
+    """One point of the charts: the rates and latencies between two status replies."""
 
     at: float
     """The time of the later status, as passed to ``ChartPoints.add_status``."""

@@ -12,7 +12,8 @@ _runtime_dir: str | None = None
 
 
 class Listed(NamedTuple):
-    """A running cluster of any user. Its directory may lie in another mount namespace."""
+    """A running cluster, of any user, found in /proc/net/unix. Its directory may be in another
+    mount namespace."""
 
     directory: Path
     uid: int
@@ -37,7 +38,7 @@ def control_paths(name: str) -> Iterator[Path]:
 
 
 def known_names() -> list[str]:
-    """Return the names of our user's clusters. Some of them may have been killed."""
+    """Return the names of this user's clusters, including killed ones that left a socket."""
     names = {path.parent.name for path in path_of("x").parent.glob(f"*/{CONTROL}")}
     return sorted(
         names | {one.directory.name for one in listed_clusters() if one.uid == os.getuid()}
@@ -58,7 +59,8 @@ def listed_clusters() -> list[Listed]:
 
 
 def other_user_of(name: str) -> str | None:
-    """Return another user that has a cluster of this name. Outside Linux, only root finds one."""
+    """Return the name of another user who runs a cluster of this name, or None. Outside Linux, only
+    root finds one."""
     for directory, uid in listed_clusters():
         if directory.name == name and uid != os.getuid():
             return user_name(uid)
@@ -70,7 +72,7 @@ def other_user_of(name: str) -> str | None:
 
 
 def hidden_directory_of(name: str) -> Path | None:
-    """Return the directory of our user's running cluster if this process cannot see it."""
+    """Return a running cluster's runtime directory if this process cannot see it, else None."""
     for directory, uid in listed_clusters():
         if (directory.name, uid) == (name, os.getuid()) and not os.path.exists(directory):
             return directory
@@ -78,7 +80,7 @@ def hidden_directory_of(name: str) -> Path | None:
 
 
 def user_name(uid: int) -> str:
-    """Return the name of the user, or the number as sudo takes it."""
+    """Return the user's name, or ``#UID``, which sudo accepts, if the user has none."""
     import pwd
 
     try:
@@ -88,7 +90,7 @@ def user_name(uid: int) -> str:
 
 
 def _socket_if_ours(directory: Path) -> list[Path]:
-    """Return the control socket, unless another user has made a directory with our number."""
+    """Return the directory's control socket in a list, which is empty if another user owns it."""
     try:
         owners = {path.lstat().st_uid for path in (directory.parent, directory / CONTROL)}
     except OSError:

@@ -1,4 +1,4 @@
-"""Count durations in fixed classes. Their limits are the preferred numbers of ISO 3, series R10."""
+"""A histogram of durations with fixed buckets, whose limits follow the series R10 of ISO 3."""
 
 from bisect import bisect_left
 from collections import Counter
@@ -10,12 +10,12 @@ LIMITS_S = (
     *(float(f"{number}e{power}") for power in range(-4, 2) for number in _R10),
     *(100.0, 125.0, 160.0, 200.0, 250.0, 315.0),
 )
-"""The inclusive upper limit of each class, from 0.1 ms to beyond the longest deadline. One more
-class counts longer durations. Each limit is about 25 % above the one before, which is the precision
-of a quantile."""
+"""The inclusive upper limit of each bucket, from 0.1 ms to beyond the longest deadline. One more
+bucket counts longer durations. Each limit is about 25 % above the one before, which is the
+precision of a quantile."""
 
 Counts = Mapping[int, int]
-"""The number of durations in each class, by class number. Empty classes are left out."""
+"""The number of durations in each bucket, by the bucket's index. Empty buckets are left out."""
 
 
 class Histogram:
@@ -58,7 +58,7 @@ _class_of = partial(bisect_left, LIMITS_S)
 def quantile_s(counts: Counts, share: float) -> float | None:
     """Return the duration that a ``share`` of all durations (such as 0.99) did not exceed.
 
-    The result is the upper limit of a class, or None if there are no durations. Durations above the
+    The result is the upper limit of a bucket, or None without durations. Durations above the
     last limit count as equal to it.
     """
     missing = share * sum(counts.values())
@@ -70,7 +70,7 @@ def quantile_s(counts: Counts, share: float) -> float | None:
 
 
 def total(many: Iterable[Counts]) -> Counter[int]:
-    """Return the sum of the counts."""
+    """Add up the counts of several histograms."""
     result: Counter[int] = Counter()
     for counts in many:
         result.update(counts)
@@ -78,7 +78,7 @@ def total(many: Iterable[Counts]) -> Counter[int]:
 
 
 def difference(later: Counts, earlier: Counts) -> Counter[int]:
-    """Return the counts of the time between two readings.
+    """Return what a histogram has counted between two readings.
 
     If any count has decreased, the counting was restarted, and all of ``later`` is new.
     """
@@ -90,5 +90,5 @@ def difference(later: Counts, earlier: Counts) -> Counter[int]:
 
 
 def from_json(counts: Mapping[str, int]) -> Counter[int]:
-    """Convert the keys back to numbers: JSON objects have only strings as keys."""
+    """Return the counts of a histogram from JSON, where the bucket indexes are strings."""
     return Counter({int(number): count for number, count in counts.items()})

@@ -39,7 +39,7 @@ class NotRunning(Exception):
 
 
 def why_not_ready(status: Mapping[str, Any]) -> str:
-    """Return why a cluster with this status should get no traffic, or an empty text."""
+    """Return why a cluster with this status is not ready for requests, or "" if it is."""
     if status["cluster"]["draining"]:
         return "the cluster is stopping"
     if starting := status["cluster"].get("starting_pools"):  # older versions do not report them

@@ -18,11 +18,11 @@ CONTROL = "control.sock"
 _TMP = "/tmp"
 _OWNER = "pid"
 _PATH_BYTES_MAX = 80
-"""This leaves room for the names of the sockets."""
+"""Longest path of a runtime directory that leaves room for the names of its sockets."""
 
 
 class NameTaken(Exception):
-    """Another launcher of this name is running; the text says which."""
+    """Raised if a cluster of the same name is running already."""
 
 
 def usual_parents() -> list[str]:
@@ -33,7 +33,7 @@ def usual_parents() -> list[str]:
 
 
 def path_of(name: str, runtime_dir: str | None = None) -> Path:
-    """By default, it is in the first of the usual directories that can be written."""
+    """Return the path of a cluster's runtime directory, by default below /tmp if writable."""
     writable = (path for path in usual_parents() if os.access(path, os.W_OK | os.X_OK))
     return Path(runtime_dir or next(writable, _TMP), f"failover-cluster-{os.getuid()}", name)
 
@@ -43,11 +43,11 @@ def control_path(name: str, runtime_dir: str | None = None) -> Path:
 
 
 class RuntimeDirectory:
-    """Owns the directory while the cluster runs. Files of a dead cluster of the same name are
-    removed."""
+    """The locked directory for a running cluster's sockets. Files of a dead cluster of the same
+    name are removed."""
 
     def __init__(self, name: str, runtime_dir: str | None = None) -> None:
-        """Raise NameTaken or PermissionError, with a text that says what to do, if that is
+        """Create and lock the directory. Raise NameTaken or PermissionError if that is
         impossible."""
         self.path = path_of(name, runtime_dir)
         self._usual: RuntimeDirectory | None = None
@@ -67,7 +67,7 @@ class RuntimeDirectory:
             self._link_from_usual_place(name)
 
     def _link_from_usual_place(self, name: str) -> None:
-        """Take the name in the usual place, too, and leave a link there for the commands."""
+        """Reserve the name in the default directory, too, and link the control socket there."""
         try:
             with contextlib.suppress(OSError):
                 self._usual = RuntimeDirectory(name)
@@ -101,8 +101,8 @@ class RuntimeDirectory:
             os.close(lock)
 
     def worker_endpoint(self, place: int, incarnation: int) -> str:
-        """Return a new address for each incarnation, so that no message for one can reach its
-        successor."""
+        """Return the ipc address for a worker process. Each process gets a new one, so that its
+        messages cannot reach its replacement."""
         return f"ipc://{self.path}/w{place}.{incarnation}"
 
     def stream_path(self, endpoint: str) -> str:

@@ -24,10 +24,10 @@ _COLUMNS = (
 )
 _TEXTS = {"name", "state", "endpoint", "why"}
 _DURATIONS_MS = {"busy_ms", "request_age_ms"}
-"""The total time that a worker was busy, and the age of its current request."""
+"""The fields that are durations: a worker's total busy time, and the age of its request."""
 
 _NO_FAILURES = {"answer", "empty", "hedged"}
-"""Attempts of a pool that did not fail: of two workers with a request, one was only slower."""
+"""The results of an attempt that do not count as a failure of its pool."""
 
 
 def render(status: Mapping[str, Any]) -> str:
@@ -130,7 +130,7 @@ def _aligned(rows: Sequence[Sequence[str]], texts: Set[int]) -> list[str]:
 
 
 def _totals_lines(queue: Mapping[str, Any], totals: Mapping[str, Any]) -> list[str]:
-    """Return the lines of the totals. They are missing while the balancer does not answer."""
+    """Return the lines with the queue and request counts, or a note that they are missing."""
     if not totals:
         return ["no figures: the balancer does not answer"]
     gone = totals["clients_gone"]

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
     from balancer.embedded.local_handlers import LocalHandlers
 
 Handler = str | Callable[..., Any] | Mapping[str, Any]
-"""A function or class, its name ``module:attribute``, or the keys of a ``[[pool]]`` table."""
+"""What ``Cluster`` takes as a handler: a function or class, its name ``module:attribute``, or the
+keys of a ``[[pool]]`` table."""
 
 _FILE_OPTIONS = {"key", "tls_cert", "tls_key", "token"}
 _numbers = count(1)
@@ -36,8 +37,8 @@ _checked: "WeakSet[Cluster]" = WeakSet()
 
 
 def check_name(cluster: "Cluster", name: str) -> None:
-    """Raise AttributeError if the cluster has no routes. It would ignore the name, and its first
-    handler would get the request."""
+    """Raise AttributeError if a function is called by name on a cluster without routes. The first
+    handler would get the request, whatever the name."""
     if cluster in _checked:
         return
     if not _has_routes(cluster):

@@ -1,4 +1,4 @@
-"""Names by which worker processes can import functions of this process."""
+"""Find the name by which a worker process can import a handler of this process."""
 
 import sys
 from collections.abc import Callable
@@ -7,8 +7,8 @@ from typing import Any
 
 
 def name_of(handler: str | Callable[..., Any]) -> str:
-    """Return ``module:attribute``. Raise ValueError if no other process could import the handler by
-    a name."""
+    """Return the handler's name as ``module:attribute``. Raise ValueError if a worker could not
+    import it."""
     if isinstance(handler, str):
         return handler
     path = getattr(handler, "__qualname__", "")
@@ -43,8 +43,8 @@ def _module_of(handler: Callable[..., Any]) -> str:
 
 
 def share_script(spec: str) -> None:
-    """Let this process import its own script as the running module, if the handler is in it. A
-    second copy would have other classes, whose objects never equal those of the caller."""
+    """Make an import of the handler's module return the running script, if the handler is defined
+    there. A second copy would have other classes, whose objects never equal those of the caller."""
     main, module = sys.modules["__main__"], spec.partition(":")[0]
     file = Path(getattr(main, "__file__", None) or "")
     if module == (main.__spec__.name if main.__spec__ else file.stem):
@@ -52,8 +52,8 @@ def share_script(spec: str) -> None:
 
 
 def refuse_during_import() -> None:
-    """Raise UnguardedScript in a worker process that imports the script that started it. The script
-    would start clusters without end."""
+    """Raise UnguardedScript if a worker is importing the user's script, which would otherwise start
+    clusters without end."""
     handler_import = sys.modules.get("balancer.worker.loading.handler_import")
     if handler_import is not None and handler_import.is_importing:
         raise handler_import.UnguardedScript(

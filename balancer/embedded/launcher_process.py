@@ -23,7 +23,7 @@ KILL_GRACE_S = 5.0
 
 
 class LauncherProcess:
-    """The launcher, which ends when this process closes its socket or dies."""
+    """The launcher process of a ``Cluster``. It ends if this process closes its socket or dies."""
 
     def __init__(self, config: Config) -> None:
         """Start the launcher, which waits for ``start_cluster``."""
@@ -37,7 +37,7 @@ class LauncherProcess:
         self._is_announced = False
         """True once the launcher has logged that clients can connect."""
         self._starting = {slot for slot, _, _ in config.worker_slots()}
-        """The slots whose first process has been neither ready nor dead."""
+        """The slots of the workers that are still in their first start."""
         self._last_error = ""
         self._lifeline, theirs = socket.socketpair()
         _lifelines.add(self._lifeline)
@@ -72,11 +72,11 @@ class LauncherProcess:
             raise self.failure()
 
     def failure(self) -> ClusterFailed:
-        """Return why the cluster has ended, in the words of its log."""
+        """Return a ClusterFailed error with the last error from the cluster's log."""
         return ClusterFailed(self._last_error or "the cluster has ended")
 
     def stop(self) -> None:
-        """Let the cluster answer what it has accepted, and wait for its end."""
+        """Stop the cluster after it has answered its open requests, and wait for its end."""
         if os.getpid() != self._pid:
             return  # a forked child has a copy of this object
         self._process.send_signal(signal.SIGTERM)
@@ -129,7 +129,7 @@ class LauncherProcess:
 
 
 def _pass_on(record: dict[str, Any]) -> None:
-    """Print the output of a handler to stderr, and log everything else."""
+    """Forward a cluster's log record: a handler's output to stderr, all else to ``logging``."""
     text, source = record["text"], record.get("source", "launcher")
     if record.get("output"):
         print(text.removeprefix("| "), file=sys.stderr)
@@ -149,7 +149,7 @@ _lifelines: "weakref.WeakSet[socket.socket]" = weakref.WeakSet()
 
 
 def _close_lifelines() -> None:
-    """Close the copies that a forked child has, so that a cluster ends with its owner alone."""
+    """Close a forked child's launcher sockets, so that a cluster still ends with its owner."""
     for lifeline in list(_lifelines):
         lifeline.close()
 

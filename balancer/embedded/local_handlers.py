@@ -30,17 +30,17 @@ from balancer.worker.handler_calls import answer
 
 @dataclass(frozen=True, slots=True)
 class LocalReply(Reply):
-    """The reply of a handler in this process."""
+    """A reply from a handler that ran in this process, with its traceback if it failed."""
 
     traceback: TracebackType | None = field(default=None, repr=False, compare=False)
-    """Where the handler has failed."""
+    """The traceback of the handler's exception, if it raised one."""
 
 
 _NIL = WorkerReply(Outcome.ANSWER, 200, worker_messages.encode_value(None)[0])
 
 
 class LocalHandlers:
-    """Handlers that answer requests as the workers of a cluster would, one after the other.
+    """Runs the handlers of ``Cluster(workers=0)`` in this process, one request at a time.
 
     There is no timeout, not even that of a task, and a crash ends this process.
     """
@@ -51,7 +51,7 @@ class LocalHandlers:
             share_script(str(pool.handler))
         self._handlers = {pool.name: load(str(pool.handler), keeps_limits=False) for pool in pools}
         self._traceback: TracebackType | None = None
-        """Where the latest call of a handler has failed."""
+        """The traceback of the latest call of a handler, if it failed."""
         for handler in self._handlers.values():
             for one in (handler, *handler.methods.values()):
                 self._watch(one)
@@ -69,7 +69,7 @@ class LocalHandlers:
         return reply
 
     def stream(self, request: Request) -> Iterator[Any]:
-        """Yield the pieces of the first handler that does not decline the request."""
+        """Yield the chunks of the first handler that does not decline the request."""
         steps = StreamSteps(request)
         reply, handler = self._send(request, StreamedPayload(request.payload))
         try:
@@ -86,7 +86,7 @@ class LocalHandlers:
                 handler.end_stream()
 
     def _send(self, request: Request, payload: bytes) -> tuple[Reply, Handler | None]:
-        """Return the reply, and the handler if one has answered."""
+        """Ask the handlers in turn. Return the reply, and the handler that answered, if any."""
         reply, hint = None, ""
         pools = self._routes.assign(request.route)
         for pool in pools:
@@ -109,8 +109,8 @@ class LocalHandlers:
     def _try(
         self, request: Request, payload: bytes, handler: Handler, keeps_empty: bool
     ) -> WorkerReply:
-        """Return the handler's reply. If it asks for a later attempt, wait for that, unless the
-        time of the request would be over."""
+        """Call one handler and return its reply. Repeat the call after a ``Retry`` while the
+        request has time left."""
         expires_at = time.monotonic() + request.timeout_with(self._deadline_s)
         for attempt in count(1):
             remaining_s = expires_at - time.monotonic()
@@ -133,7 +133,7 @@ class LocalHandlers:
         return found
 
     def _watch(self, handler: Handler) -> None:
-        """Have the functions of the handler keep the traceback when they fail."""
+        """Wrap the handler's functions to save the traceback of a failure for debuggers."""
 
         def watched(call: Callable[[Any], Any]) -> Callable[[Any], Any]:
             def call_and_watch(argument: Any) -> Any:

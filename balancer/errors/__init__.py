@@ -58,7 +58,7 @@ class ClusterError(Exception):
 
     @property
     def may_have_run(self) -> bool:
-        """Return False if no handler did the work.
+        """Return False if it is certain that no handler did the work of the request.
 
         No handler has then finished the request, except to decline it or to return nothing.
         """
@@ -138,8 +138,8 @@ def error_for(reply: Reply) -> ClusterError:
 
 
 def outcome(reply: Reply | Exception, return_exceptions: bool) -> Any:
-    """Return the body of a reply with status 200. Otherwise return its exception if
-    ``return_exceptions`` is set, and raise it if not."""
+    """Return the result in a reply. For an error reply, raise its exception, or return it if
+    ``return_exceptions`` is set."""
     if isinstance(reply, Exception):
         return reply
     if reply.status == 200:

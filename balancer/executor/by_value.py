@@ -20,7 +20,7 @@ from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, CachedFunction, 
 
 
 class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
-    """Sends by value only what the other side cannot find by its name."""
+    """A cloudpickle pickler that sends by value only what the other process cannot import."""
 
     def __init__(self, file: Any, take_buffer: Any, sender: Any, epoch: int | None) -> None:
         reducers = {**ForkingPickler(file).dispatch_table, **cloudpickle.Pickler.dispatch_table}
@@ -67,7 +67,7 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
         return make, args, state, None, None, worker_globals.fill_function
 
     def _is_imported(self, value: Any) -> bool:
-        """Return True for a class of the script that goes by name, without its attributes."""
+        """Return True for a class of the script that is pickled by name, without attributes."""
         is_of_main = isinstance(value, type) and value.__module__ in MAIN_NAMES
         return is_of_main and self._sender.is_known(value) and not issubclass(value, Enum)
 

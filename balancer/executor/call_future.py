@@ -1,4 +1,4 @@
-"""The future of an ``Executor``'s call, and how it can fail beside the function's exceptions."""
+"""The future of an ``Executor``'s call, and the errors ``WorkerDied`` and ``CallTimedOut``."""
 
 from concurrent.futures.process import BrokenProcessPool
 from functools import cached_property
@@ -25,7 +25,7 @@ class WorkerDied(BrokenProcessPool):
 
     @cached_property
     def tries(self) -> tuple["Try", ...]:
-        """The worker, the cause and the duration of each try."""
+        """The failed attempts of the call: the worker, the cause and the duration of each."""
         from balancer.wire.reply import Try
 
         return tuple(Try(f"executor-{slot}", why, ms) for slot, why, ms in self._failed_tries)
@@ -36,7 +36,8 @@ class CallTimedOut(WorkerDied, TimeoutError):
 
 
 def error_of(call: "Call", cause: str, stack: str, abort: BaseException | None) -> WorkerDied:
-    """Return the error of a call whose last worker has died. ``abort`` has ended all workers."""
+    """Return the WorkerDied or CallTimedOut for a call whose last attempt has failed. ``abort`` is
+    the reason if the Executor has ended all workers."""
     tries = call.failed_tries
     kind, text = WorkerDied, f"the worker process that ran the call {cause}"
     if tries[-1][1] == "timeout":

@@ -16,22 +16,23 @@ from balancer.executor.worker_globals import fingerprint
 
 
 class CallSender(Sender):
-    """Pickles calls. Create it just before the first worker starts."""
+    """Pickles an Executor's calls. Create it just before the first worker starts."""
 
     epoch = 1
 
     def __init__(self, start_method: str, joblib: tuple[Reducers, Reducers] | None) -> None:
-        """As with loky, the workers of the joblib backend do not import the script."""
+        """Record the state of the main module, and find out whether workers import it. As with
+        loky, those of the joblib backend do not."""
         super().__init__(joblib[0] if joblib else None)
         main = vars(sys.modules["__main__"]).copy()
         self._at_start = {name: fingerprint(value) for name, value in main.items()}
         self._inherited: dict[str, Any] = {}
         self._versions: dict[str | int, dict[str, tuple[int, tuple[int, int]]]] = {}
         self._script: dict[str, str] = {}
-        """How a worker can import the script."""
+        """The data with which ``spawn.prepare`` imports the user's script; empty if it must not."""
         self._below_guard: set[str] = set()
         self.hint = ""
-        """What may help if a worker cannot start."""
+        """Advice to add to the error message if a worker cannot start."""
         if start_method == "fork":
             kinds = pickling.DEFINITIONS
             self._inherited = {n: v for n, v in main.items() if issubclass(type(v), kinds)}
@@ -80,7 +81,8 @@ class CallSender(Sender):
             return to_message(by_name, after_import)
 
     def dumps_initializer(self, value: Any) -> Message:
-        """Pickle in one attempt, because each attempt passes descriptors to the new process."""
+        """Pickle the initializer and its arguments. There is no second attempt, because each one
+        passes descriptors to the new process."""
         if locks := sys.modules.get("multiprocessing.synchronize"):
             self.reducers.update(dict.fromkeys(locks.SemLock.__subclasses__(), _reduce_lock))
         if value is None or not has_cloudpickle():
@@ -88,8 +90,8 @@ class CallSender(Sender):
         return to_message(partial(self.by_value, epoch=0), value)
 
     def versions_of(self, owner: str | int, values: dict[str, Any]) -> dict[str, int]:
-        """Return how often the program was seen to change each variable of a module or class that
-        was ever sent. These values are about to be sent."""
+        """Return a version number for each variable of a module or class, which grows when the
+        program changes it. ``values`` are the variables that are about to be sent."""
         known = self._versions.setdefault(owner, {})
         for name, value in values.items():
             content = id(value), pickling.checksum(value, self.reducers)
@@ -108,7 +110,8 @@ def how_to_import_main() -> dict[str, str]:
 
 
 def _reduce_lock(lock: Any) -> Any:
-    """Before Python 3.11.5, a lock of the fork context would crash the worker that uses it."""
+    """Pickle a multiprocessing lock. Refuse one of the fork context, which before Python 3.11.5
+    would crash the worker."""
     if lock._semlock.name is None:
         raise RuntimeError("create locks and shared values with get_context('spawn'), not 'fork'")
     return lock.__reduce_ex__(pickling.PROTOCOL)
@@ -123,7 +126,8 @@ def _asks_for_name(tree: ast.AST) -> bool:
 
 
 def _bindings(node: ast.AST, is_below: bool) -> Iterator[tuple[str, bool, bool]]:
-    """Yield each name that the module binds, if that is below a guard, and if by a definition."""
+    """Yield each top-level name of a script, whether it is bound under a ``__main__`` guard, and
+    whether by ``def`` or ``class``."""
     if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
         yield node.name, is_below, True
     elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):

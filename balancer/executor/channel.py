@@ -22,22 +22,22 @@ _IS_FILE = -1
 _RIGHTS = socket.SOL_SOCKET, socket.SCM_RIGHTS
 _TRUNCATED = int(socket.MSG_CTRUNC)
 _ALIGNMENT = 64
-"""NumPy is faster with aligned arrays."""
+"""Each part of a shared file begins at a multiple of this. NumPy is faster with aligned arrays."""
 NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
 
 
 class SharedFile:
-    """A large message, made of parts. The file begins with their number and their sizes."""
+    """A large message in an unnamed temporary file: the sizes of its parts, then the parts."""
 
     def __init__(self, descriptor: int | None) -> None:
-        """None stands for a descriptor that this process had no room for."""
+        """Own the descriptor. It is None if too many files were open to receive it."""
         self.descriptor = descriptor
         if descriptor is not None:
             weakref.finalize(self, os.close, descriptor).atexit = False
 
     @classmethod
     def of(cls, parts: Sequence[Sequence[memoryview]]) -> "SharedFile":
-        """Write the parts, each given in pieces, to a new file. Raise OSError if that fails."""
+        """Write the parts, each a list of buffers, to a new file. Raise OSError if that fails."""
         sizes = [sum(piece.nbytes for piece in part) for part in parts]
         with tempfile.TemporaryFile() as file:
             file.write(struct.pack(f"{1 + len(sizes)}q", len(sizes), *sizes))
@@ -48,7 +48,7 @@ class SharedFile:
             return cls(os.dup(file.fileno()))
 
     def parts(self) -> list[memoryview]:
-        """Return the parts. Writes to them are private to this process."""
+        """Map the file copy-on-write, and return its parts."""
         if self.descriptor is None:
             raise OSError(errno.EMFILE, "Too many open files for a large value: raise ulimit -n")
         mapped = _map(self.descriptor)
@@ -60,7 +60,7 @@ Message = bytes | SharedFile
 
 
 class Channel:
-    """One end of the connection. It waits only if its socket is blocking."""
+    """One end of the socket between an Executor and a worker. It blocks only if the socket does."""
 
     def __init__(self, connection: socket.socket) -> None:
         self.socket = connection
@@ -137,7 +137,8 @@ def _offsets(sizes: Sequence[int]) -> Iterable[int]:
 
 
 def _map(descriptor: int) -> memoryview:
-    """Map a file. Before Python 3.13, ``mmap.mmap`` would hold a descriptor for each array."""
+    """Memory-map a file copy-on-write. Before Python 3.13, ``mmap.mmap`` would hold a descriptor
+    for each array."""
     import ctypes
     from ctypes import c_int, c_long, c_size_t, c_void_p
 

@@ -25,7 +25,8 @@ from balancer.text.units import checked_seconds
 P = ParamSpec("P")
 T = TypeVar("T")
 FEW_WORKERS = 32
-"""Each worker takes six descriptors here. The usual limit on macOS has room for so many."""
+"""The most workers for which the limit of open files is not raised. Each takes six descriptors, and
+macOS allows 256 by default."""
 
 
 class Executor(futures.Executor):
@@ -87,12 +88,12 @@ class Executor(futures.Executor):
 
     @property
     def _broken(self) -> BaseException | None:
-        """Why the Executor takes no calls, under the name that ProcessPoolExecutor has for it."""
+        """The error that makes the Executor refuse calls, or None, as in ProcessPoolExecutor."""
         return self._manager.failure
 
     @property
     def _processes(self) -> dict[int, BaseProcess]:
-        """The workers, under the name that ProcessPoolExecutor has. Some programs kill them."""
+        """The worker processes by pid, as in ProcessPoolExecutor. Some programs kill them."""
         return {worker.pid: worker.process for worker in list(self._manager.processes.values())}
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> CallFuture[T]:
@@ -118,7 +119,7 @@ class Executor(futures.Executor):
         chunksize: int = 1,
         buffersize: int | None = None,
     ) -> Iterator[T]:
-        """Return an iterator of the results, in order.
+        """Run ``fn`` for each item in the workers, and return an iterator of the results, in order.
 
         - ``timeout``: seconds from now until the iterator raises TimeoutError instead of waiting.
         - ``chunksize``: so many items count as one call.
@@ -176,7 +177,8 @@ class Executor(futures.Executor):
 def _results(
     submitted: deque[CallFuture[T]], further: Iterator[CallFuture[T]], ends_at: float | None
 ) -> Iterator[T]:
-    """Yield the results, and submit a further call for each. Cancel the rest at the end."""
+    """Yield the results of ``map`` in order, and submit a further call for each. Cancel the rest if
+    the iterator is closed."""
     try:
         while submitted:
             submitted[0].result(None if ends_at is None else ends_at - monotonic())
@@ -188,7 +190,7 @@ def _results(
 
 
 def _check(max_workers: Any, method: str, initializer: Any, max_tasks_per_child: Any) -> None:
-    """Raise the errors of ProcessPoolExecutor."""
+    """Check the Executor's arguments, and raise the same errors as ProcessPoolExecutor."""
     if max_workers is not None and max_workers <= 0:
         raise ValueError("max_workers must be greater than 0")
     if initializer is not None and not callable(initializer):

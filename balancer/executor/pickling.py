@@ -19,21 +19,21 @@ from balancer.executor.channel import SMALL_BYTES, Message, SharedFile
 
 PROTOCOL = 5
 MAPPED_BYTES = 1024 * 1024
-"""The receiver maps the memory of an array from this size on. A process can have few mappings."""
+"""Smallest buffer that the receiver maps instead of copying. A process can have few mappings."""
 MAIN_NAMES = ("__main__", "__mp_main__")
 CachedFunction: type = type(cache(len))
 DEFINITIONS = (FunctionType, type, CachedFunction)
-"""What pickle sends by its name."""
+"""The types that pickle sends by name: functions, classes and cached functions."""
 Reducers = dict[type, Callable[[Any], Any]]
 
 
 class NamePickler(ForkingPickler):
-    """Refuses functions and classes that the other side cannot import."""
+    """A pickler that refuses functions and classes that the other process cannot import."""
 
     sender: Any
 
     def reducer_override(self, value: Any) -> Any:
-        """Pickle calls this for all but built-in values."""
+        """Refuse a function or class that cannot be imported, and reduce exceptions."""
         if not issubclass(type(value), DEFINITIONS):
             return reduce_exception(value, self.dispatch_table)
         name = value.__qualname__
@@ -46,13 +46,13 @@ class NamePickler(ForkingPickler):
 
 
 class _Pieces(list[Any]):
-    """A file that keeps what pickle writes. Large bytes arrive as they are, without a copy."""
+    """A file-like list that collects what pickle writes, without copying large bytes."""
 
     write = list.append
     buffers: tuple[memoryview, ...] = ()
 
     def is_small(self, buffer: pickle.PickleBuffer) -> bool:
-        """Keep a large buffer, which pickle then leaves out."""
+        """Tell pickle whether to write a buffer inline. Keep a large one in ``buffers``."""
         if is_large := buffer.raw().nbytes >= MAPPED_BYTES:
             self.buffers += (buffer.raw(),)
         return not is_large
@@ -108,7 +108,7 @@ class _ContentPickler(pickle.Pickler):
 
 
 class Deferred:
-    """Pickles as the result of a call, which the process that loads it makes."""
+    """A function call that is made on unpickling. Its result takes the place of this object."""
 
     def __init__(self, function: Callable[..., Any], *args: Any) -> None:
         self._reduced = function, args

@@ -7,16 +7,17 @@ from balancer.executor.pickling import PROTOCOL, NamePickler, Reducers, has_clou
 
 
 class Sender:
-    """How one side pickles: by name where the other side knows the name, else by value."""
+    """Pickles calls or results: by name what the other process can import, else by value."""
 
     epoch: int | None = None
-    """None for outcomes. What calls have stored in a worker is dropped when this grows."""
+    """A counter sent with each call. When it grows, workers drop the globals that earlier calls
+    have changed. None when results are sent."""
 
     def __init__(self, reducers: Reducers | None = None) -> None:
         self.reducers = {} if reducers is None else reducers
 
     def is_known(self, definition: Any) -> bool:
-        """Return True if the other side has this function or class of the main module."""
+        """Return True if the other process can import this function or class of the script."""
         return True
 
     def dumps(self, value: Any) -> Message:

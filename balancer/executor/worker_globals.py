@@ -1,9 +1,9 @@
-"""Decide in a worker which globals of the caller a function that came by value gets.
+"""Keep a worker's globals in step with the caller's, for functions that are pickled by value.
 
-It gets the caller's value, unless the worker has changed its own and the caller has not done so
-since. The same holds for the attributes of a class that came by value. A value that the worker has
-from the import of a module is replaced only for one call, because functions that come by name must
-see it in every worker.
+Such a function sees the caller's value, unless the worker has changed its own and the caller has
+not done so since. The same holds for the attributes of a class that came by value. A value that the
+worker has from the import of a module is replaced only for one call, because functions that come by
+name must see it in every worker.
 """
 
 import gc
@@ -24,7 +24,7 @@ _LIBRARIES = os.path.dirname(os.__file__), os.path.dirname(os.path.dirname(__fil
 
 
 class _Variables:
-    """The globals of a module, the attributes of a class or an object, or the items of a dict."""
+    """Tracks changes to one namespace in a worker: of a module, class or object, or a dict."""
 
     def __init__(self, owner: Any, *, has_inner: bool = False) -> None:
         self.owner, self.values = owner, _variables_in(owner)
@@ -32,9 +32,10 @@ class _Variables:
         found = dict(self.values).items() if has_inner else ()
         small = {name: one for name, one in found if len(_variables_in(one)) <= _LOOKED_AT_MAX}
         self.inner = {name: _Variables(one) for name, one in small.items()}
-        """The variables inside each one of the script. The two sides may change different ones."""
+        """A tracker for the attributes or items of each global of the script. Caller and worker may
+        change different ones."""
         self.received: dict[str, tuple[int, int]] = {}
-        """The id and the checksum of each value, taken before the call that it came with."""
+        """The id and checksum of each value from the caller, to detect later changes."""
         self._versions: dict[str, tuple[int, float]] = {}
         self.changed: set[str] = set()
 
@@ -51,7 +52,8 @@ class _Variables:
         return not is_changed or (epoch > 0 and (version > seen[0] or epoch > seen[1]))
 
     def offer(self, name: str, value: Any, *, is_lent: bool = False) -> None:
-        """Set the variable. If it is imported or ``is_lent``, that holds for this call only."""
+        """Set a variable to the caller's value. If the worker has imported it, or with ``is_lent``,
+        it is restored after the call."""
         own = self.values.get(name, _MISSING)
         is_imported = name in self.imported and name not in self.received
         is_imported = is_imported and not self.is_changed(name)
@@ -86,11 +88,11 @@ _modules: dict[str, _Variables] = {}
 classes: dict[type, _Variables] = {}
 _seen_modules: set[str] = set()
 _taken: dict[tuple[_Variables, str], tuple[Any, ...]] = {}
-"""The variables that the current call has brought, each with the value to restore, if any."""
+"""The variables that the current call has replaced, each with the value to restore, if any."""
 
 
 def before_call() -> None:
-    """Record the variables of newly imported modules, and those that the call has brought."""
+    """Take snapshots of new modules and of the caller's values, to detect changes by the call."""
     if len(sys.modules) != len(_seen_modules):
         _record_new_modules()
     for variables, name in _taken:
@@ -100,7 +102,7 @@ def before_call() -> None:
 
 
 def after_call(*, restores: bool = True) -> None:
-    """Restore the values that the call has hidden and not changed."""
+    """Restore the worker's globals that were replaced for the call, unless it changed them."""
     while _taken:
         (variables, name), hidden = _taken.popitem()
         if restores and hidden and not variables.is_changed(name):
@@ -109,7 +111,8 @@ def after_call(*, restores: bool = True) -> None:
 
 
 def _record_new_modules() -> None:
-    """Libraries are left out. Their closures get copies of the caller's globals."""
+    """Begin to track the globals of the user's newly imported modules. Libraries are left out:
+    their closures get copies of the caller's globals."""
     modules = sys.modules.copy()
     for name in modules.keys() - _seen_modules:
         values = vars(modules[name]) if type(modules[name]) is ModuleType else {}
@@ -131,8 +134,8 @@ def _variables_in(owner: Any) -> Any:
 
 
 def fingerprint(value: Any) -> int:
-    """Return a number that changes with the value and with the objects near it. Unlike ``checksum``
-    this is quick and runs no code of the program, which may never send a function by value."""
+    """Return a cheap hash of a value and of the objects near it, to detect changes. Unlike
+    ``checksum`` it runs no code of the program, which may never send a function by value."""
     found, level = [], [value]
     for _ in range(4):
         found += [one if type(one) in (int, float) else id(one) for one in level]
@@ -155,7 +158,7 @@ def fingerprint(value: Any) -> int:
 
 
 def globals_of(module: str, basic_globals: dict[str, Any]) -> Any:
-    """Return the globals for a function of the caller's module."""
+    """Return the worker's globals for an unpickled function from this module of the caller."""
     return _variables_of(module, basic_globals).values
 
 

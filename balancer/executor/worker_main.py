@@ -1,4 +1,4 @@
-"""What a worker process of an ``Executor`` runs.
+"""The main loop of an ``Executor``'s worker process.
 
 The worker begins a call only after it has read that call's ticket, which is its number, from a
 socket. The Executor can read from the same socket. So it can withdraw calls that it has sent, and
@@ -31,9 +31,10 @@ from balancer.worker.exception_text import describe
 
 TICKET = struct.Struct("q")
 DUMP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
-"""Has a worker report its stack and die, without a core dump."""
+"""The signal that makes a worker dump its stack and die, without a core dump."""
 AFTER_INTERRUPT_S = 0.2
-"""After Ctrl-C, the program gets this long to cancel the calls that would begin next."""
+"""How long a worker pauses after Ctrl-C, so that the program can cancel the calls that would begin
+next."""
 
 _descriptors: list[int] = []
 _main_attributes: dict[str, Any] = {}
@@ -65,7 +66,7 @@ def prepare(descriptors: list[int], variables: dict[str, str], skipped: dict[str
 
 
 def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None) -> None:
-    """Run the initializer, then calls, until there are no more tickets.
+    """Run the initializer, then the calls, until the Executor retires this worker.
 
     ``forked`` has the descriptors, variables and initializer of a forked worker. Any other has
     called ``prepare`` already, and its first message is the initializer.
@@ -127,7 +128,8 @@ class _Worker:
         return self._received.popleft()
 
     def _run(self, message: Message) -> Message:
-        """Return the pickled pair of the result and None, or of an exception and its traceback."""
+        """Run one pickled call. Return the pickled pair of its result and None, or of its exception
+        and the traceback."""
         try:
             result = _call(*loads(message))
             if os.getpid() != self._pid:

@@ -10,7 +10,7 @@ from itertools import takewhile
 
 
 def run() -> int:
-    """Run the command with the ``balancer`` that belongs to it; return the exit code."""
+    """Run the command with the installed ``balancer``, not a project's. Return the exit code."""
     try:
         places = [os.path.dirname(os.path.abspath(__file__)), *sys.path]
         sys.path.insert(0, next(filter(_has_package, places)))
@@ -35,7 +35,7 @@ def install() -> None:
 
 
 class _ProjectFolders:
-    """Finds the folders ``tests`` and ``workers`` of a project if they have no ``__init__.py``.
+    """An import finder that prefers a project's ``tests`` and ``workers`` to our checkout's.
 
     After an editable install, the checkout is on the path. Python would take its packages of these
     names, although the project comes first.
@@ -48,7 +48,8 @@ class _ProjectFolders:
 
 
 class _OlderNames:
-    """Finds older names of this package if no other finder knows a module of that name."""
+    """A last-resort import finder for ``workers`` and ``run_cluster``, and for a
+    ``balancer.client`` that a project hides."""
 
     def find_spec(self, name: str, *_: object) -> object:
         if name not in ("workers", "run_cluster", "balancer.client"):
@@ -64,7 +65,7 @@ def _find(name: str, places: list[str]) -> object:
 
 
 def _has_package(place: str) -> bool:
-    """Return True if this package lies there, and not only the copies of an editable install."""
+    """Return True if the directory has the whole package, not just an editable install's copies."""
     return os.path.exists(os.path.join(place, "balancer", "import_names", "__init__.py"))
 
 

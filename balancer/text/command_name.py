@@ -1,4 +1,4 @@
-"""Name commands that the reader has. Errors, usage and hints use these names."""
+"""Find out how the user starts this program, so that messages show commands that work."""
 
 import os
 import shlex
@@ -8,11 +8,12 @@ _SCRIPT = "failover-cluster"
 _ROOT = os.path.abspath(os.path.join(__file__, "..", "..", ".."))
 _CHECKOUT_SCRIPT = os.path.join(_ROOT, "run_cluster.py")
 PYTHON = shlex.quote(sys.orig_argv[0] if sys.orig_argv else sys.executable)
-"""This Python, as the user has typed it."""
+"""The command that started this Python interpreter, quoted for a shell."""
 
 
 def command_name(program: str, module: str | None) -> str:
-    """Return the name for ``program``, the path in ``sys.argv[0]``, or for ``python -m module``."""
+    """Return the program's name for usage and error messages. ``program`` is ``sys.argv[0]``, and
+    ``module`` the argument of ``python -m``."""
     if module == "run_cluster":
         return "python -m run_cluster"
     name = os.path.basename(program)
@@ -21,8 +22,8 @@ def command_name(program: str, module: str | None) -> str:
 
 
 def _to_type(program: str, module: str | None) -> str:
-    """Return the command as it was typed. In another program, such as a worker or a client, return
-    one that this installation has."""
+    """Return the shell command that starts the cluster's program: as it was typed, or, in a worker
+    or a client, one that this installation has."""
     if module == "run_cluster":
         return f"{PYTHON} -m run_cluster"
     if os.path.basename(program) == "run_cluster.py":
@@ -36,7 +37,7 @@ def _to_type(program: str, module: str | None) -> str:
 
 
 def _shortest(path: str) -> str:
-    """Return only the name of the program if a shell would find it by that."""
+    """Return the program's bare name if a shell finds it by that name, else its path."""
     name = os.path.basename(path)
     places = (os.path.join(folder, name) for folder in os.get_exec_path())
     found = next(filter(os.path.isfile, places), None)
@@ -46,7 +47,7 @@ def _shortest(path: str) -> str:
 
 
 def how_to_install(packages: str) -> str:
-    """Return a command that installs the packages for this Python. One from uv has no pip."""
+    """Return a shell command that installs the packages for this Python, with pip or with uv."""
     from importlib.util import find_spec
 
     python = shlex.quote(sys.executable)
@@ -58,7 +59,8 @@ def how_to_install(packages: str) -> str:
 
 
 def how_to_get_dependencies(arguments: str) -> str:
-    """Return a hint for a Python without pyzmq or msgpack that was started with these arguments."""
+    """Return the shell commands that install pyzmq and msgpack and, in a checkout, run Python again
+    with these arguments."""
     if not os.path.exists(_CHECKOUT_SCRIPT):
         return how_to_install("pyzmq msgpack")
     install = f".venv/bin/pip install -e {shlex.quote(os.path.relpath(_ROOT))}"

@@ -2,7 +2,7 @@
 
 QUOTE_CHARACTERS_MAX = 100
 PATH_CHARACTERS_MAX = 300
-"""Longer than the paths that a message must name in full."""
+"""Longest path that an error message shows in full."""
 MESSAGE_CHARACTERS_MAX = 1500
 
 # Characters that could move the cursor, colour the screen, begin a line or reverse the text.
@@ -25,8 +25,8 @@ def printable_block(text: str) -> str:
 
 
 def marked_lines(text: str) -> list[str]:
-    """Return the lines of a log message. Each further line begins with "| ", as the output of a
-    worker does, because its text may come from a user."""
+    """Split a log message into lines, and prefix all but the first with "| ", so that text from a
+    user cannot pass for a log entry."""
     first, *rest = text.removesuffix("\n").split("\n")  # splitlines would split at more characters
     return [first, *(f"| {line}" for line in rest)]
 

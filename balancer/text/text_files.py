@@ -1,4 +1,4 @@
-"""Read text as editors and shells save it: with byte-order marks, in UTF-16, with any line ends."""
+"""Read the lines of a text file in UTF-8, UTF-16 or UTF-32, with any kind of line ends."""
 
 import codecs
 import re
@@ -12,7 +12,8 @@ LINE_CHARACTERS_MAX = 128 << 20
 
 
 def read_lines(chunks: Iterable[bytes], encoding: str = "utf-8") -> Iterator[str]:
-    """Yield each line without its end as soon as it is complete. Give each to ``check_line``.
+    """Decode chunks of bytes and yield each line, without its end, as soon as it is complete. The
+    caller checks each with ``check_line``.
 
     ``encoding`` applies unless the first bytes show another one. Raise ValueError if UTF-16 or
     UTF-32 is damaged, or if a line is too long: its end may never come.
@@ -39,8 +40,7 @@ def read_lines(chunks: Iterable[bytes], encoding: str = "utf-8") -> Iterator[str
 
 
 def check_line(line: str, number: int) -> None:
-    """Raise ValueError if the line has another encoding. Code pages cannot be told apart, so none
-    is guessed."""
+    """Raise ValueError if the line has a zero byte or bytes that are not UTF-8."""
     if "\0" in line:
         raise ValueError(
             f"line {number} has a zero byte, as UTF-16 and binary files have; save it as UTF-8"
@@ -53,8 +53,8 @@ def check_line(line: str, number: int) -> None:
 
 
 def lookalike_hint(character: str) -> str:
-    """Return the end of a message if a parser has stopped at a character that is invisible or
-    resembles ASCII. Word processors and web pages put these into a text."""
+    """Return a hint for an error message if the character is invisible or only resembles ASCII,
+    else "". Word processors and web pages put such characters into a text."""
     import unicodedata
 
     if character.isascii() or character.isalnum():

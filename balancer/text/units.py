@@ -1,4 +1,4 @@
-"""Parse and format durations and sizes."""
+"""Parse, check and format exact durations and sizes."""
 
 import re
 
@@ -22,7 +22,7 @@ _UNITS_BYTES = {
 
 
 def parse_duration_s(text: str) -> float:
-    """Return the duration in seconds, 0 or more. The text of a ValueError says what is accepted."""
+    """Parse a duration such as ``500ms`` or ``5m`` into seconds, or raise ValueError."""
     match = _NUMBER_AND_UNIT.fullmatch(text.strip())
     if match:
         number, unit = float(match[1]), match[2]
@@ -34,8 +34,8 @@ def parse_duration_s(text: str) -> float:
 
 
 def checked_seconds(name: str, value: object) -> float:
-    """Return the value of a timeout, at most SECONDS_MAX. Infinity means forever. Raise TypeError
-    or ValueError if it is not a positive number of seconds."""
+    """Check a timeout argument and return it, capped at SECONDS_MAX. Raise TypeError or ValueError
+    unless it is a positive number of seconds; infinity is allowed."""
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise TypeError(f"{name} must be a number of seconds, not {quoted(value)}")
     if not value > 0:
@@ -44,7 +44,7 @@ def checked_seconds(name: str, value: object) -> float:
 
 
 def parse_size_bytes(text: str) -> int:
-    """Return the size in whole bytes, 0 or more. The text of a ValueError says what is accepted."""
+    """Parse a size such as ``64KiB`` into bytes, or raise ValueError."""
     match = _NUMBER_AND_UNIT.fullmatch(text.strip())
     unit_bytes = match and _UNITS_BYTES.get(match[2].lower())
     if match and unit_bytes:
@@ -57,8 +57,8 @@ def parse_size_bytes(text: str) -> int:
 
 
 def format_duration_s(duration_s: float) -> str:
-    """Return text that ``parse_duration_s`` reads as exactly this duration, from 0.1 ms up to
-    10**15 s."""
+    """Format a duration such as ``500ms`` or ``30s``. ``parse_duration_s`` reads it back exactly,
+    from 0.1 ms up to 10**15 s."""
     if 0 < duration_s < 1:
         milliseconds = f"{duration_s * 1000:.15g}"
         if float(milliseconds) / 1000 == duration_s:
@@ -67,8 +67,8 @@ def format_duration_s(duration_s: float) -> str:
 
 
 def format_size_bytes(size_bytes: int) -> str:
-    """Return text that ``parse_size_bytes`` reads as exactly this size, in the largest unit that
-    fits."""
+    """Format a size in the largest unit that divides it, such as ``16MiB``. ``parse_size_bytes``
+    reads it back exactly."""
     for name in ("GiB", "MiB", "KiB"):
         number, rest = divmod(size_bytes, _UNITS_BYTES[name.lower()])
         if number and not rest:

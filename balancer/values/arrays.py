@@ -1,4 +1,4 @@
-"""NumPy arrays as nested msgpack arrays.
+"""Convert NumPy arrays to and from nested msgpack arrays.
 
 All numbers of an array are written in one msgpack format, so their places are known. NumPy then
 copies them in one step, and no Python object is created for any of them.
@@ -28,11 +28,11 @@ _FORMATS = {
 _DTYPE = re.compile(
     rf"T|[<>|]({'|'.join(_FORMATS)}|[US][1-9]\d{{0,7}}|[Mm]8(\[([1-9]\d{{0,5}})?[A-Za-z]{{1,2}}\])?)"
 )
-"""Only these texts of a peer are given to NumPy. None describes objects or records."""
+"""The dtype strings that a peer may send. Dtypes of objects and of records are excluded."""
 
 
 def write_array(array: Any) -> tuple[bytes | bytearray, list[Any]]:
-    """Return the packed plain form, and its description. Raise Unsendable."""
+    """Return a NumPy array as plain msgpack, and the description of its type. Raise Unsendable."""
     dtype = "T" if array.dtype.kind == "T" else array.dtype.str
     if hasattr(array, "mask"):
         raise Unsendable("a masked array; send filled() or tolist()")
@@ -99,7 +99,8 @@ def _write_numbers(array: Any) -> bytearray:
 
 
 def _numbers_in(packed: Any, shape: Sequence[int], prefix: bytes, number: str) -> Any:
-    """Return a view of the numbers in a plain form. Raise ValueError if it has another size."""
+    """Return a NumPy view of the numbers inside a packed msgpack array. Raise ValueError if its
+    size does not fit the shape."""
     offset, strides = len(prefix), list[int]()
     size_bytes = offset + numpy.dtype(number).itemsize
     for length in reversed(shape):
@@ -112,7 +113,7 @@ def _numbers_in(packed: Any, shape: Sequence[int], prefix: bytes, number: str) -
 
 
 def checked_size_bytes(dtype: Any, shape: Any) -> int:
-    """Return the memory that such an array needs. Raise ValueError if it is not supported."""
+    """Return the size of an array of a peer's dtype and shape, or raise ValueError."""
     if not isinstance(dtype, str) or not _DTYPE.fullmatch(dtype):
         raise ValueError("the dtype is not supported")
     _check_shape(shape)
@@ -125,8 +126,8 @@ def _check_shape(shape: Any) -> None:
 
 
 def read_array(packed: memoryview, dtype: str, shape: list[int], options: Any = None) -> Any:
-    """Return a writable array for a dtype and shape that were checked. Raise ValueError or
-    TypeError if the plain form does not match them."""
+    """Read a writable NumPy array from msgpack. ``checked_size_bytes`` must have accepted dtype and
+    shape. Raise ValueError or TypeError if the data does not match them."""
     if dtype[1:] not in _FORMATS or 0 in shape:
         items = _flatten(decode_payload(packed), shape)
         if any(isinstance(item, list | tuple | dict) for item in items):
@@ -150,7 +151,7 @@ def array_of_objects(rows: Any, shape: Any) -> Any:
 
 
 def _flatten(plain: Any, shape: list[int]) -> list[Any]:
-    """Return the elements. The shape is checked first, because it has bounded the memory."""
+    """Flatten nested lists. Raise ValueError unless they have the shape, which bounds memory."""
     items = [plain]
     for length in shape:
         if not all(type(row) is list and len(row) == length for row in items):

@@ -8,7 +8,8 @@ from balancer.wire.encoding import Blob, WireError, decode_payload
 
 
 def pack_value(value: Any) -> bytes:
-    """Return a plain or a typed payload. Raise Unsendable if neither can represent the value."""
+    """Serialise a value: as plain msgpack if possible, else with a description of its types. Raise
+    Unsendable if neither works."""
     try:
         packed: bytes = new_packer[0]().pack(value)
     except NOT_PLAIN:
@@ -28,14 +29,14 @@ def _is_plain(value: Any) -> bool:
 
 
 def pack_typed(value: Any) -> bytes:
-    """Do what ``pack_value`` does, for a value that msgpack has refused."""
+    """Serialise a value that plain msgpack has refused, with a description of its types."""
     from balancer.values.writer import write_payload
 
     return write_payload(value)
 
 
 def unpack_value(payload: Blob) -> Any:
-    """Return the value of a plain or a typed payload, or raise WireError."""
+    """Deserialise a payload, with or without a description of its types, or raise WireError."""
     try:
         return decode_payload(payload)
     except WireError:
@@ -46,12 +47,12 @@ def unpack_value(payload: Blob) -> Any:
 
 
 def unpack_typed(types: bytes, plain: Blob | memoryview) -> Any:
-    """Return the value for the two parts of a typed payload, or raise WireError."""
+    """Deserialise a value from its type description and its plain msgpack, or raise WireError."""
     from balancer.values.reader import read_value
 
     return read_value(types, typed_payload.view_of(plain))
 
 
 def plain_form(value: Any) -> Any:
-    """Return the value as a plain client gets it. Raise Unsendable or WireError."""
+    """Return the value as a msgpack-only client would get it. Raise Unsendable or WireError."""
     return decode_payload(typed_payload.split(pack_value(value))[1])

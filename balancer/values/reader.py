@@ -17,14 +17,16 @@ from balancer.wire.value_paths import at_place
 
 ARRAY_BYTES_LEAST = 256 * 1024 * 1024
 ARRAY_GROWTH_MAX = 16
-"""NumPy pads each text to the width of its array, so a short payload can describe a huge array.
-The arrays of a payload may take ARRAY_BYTES_LEAST, or this multiple of its size."""
+"""The arrays of a payload may take this multiple of its size in memory, or ARRAY_BYTES_LEAST if
+that is more. NumPy pads each text to the width of its array, so a short payload can describe a huge
+array."""
 PROBLEM_CHARS_MAX = 300
 _INVALID = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RecursionError)
 
 
 def read_value(types: bytes, plain: memoryview) -> Any:
-    """Return the value. Raise WireError, with the place, if it does not match its types."""
+    """Rebuild a value from its type description and its plain msgpack. Raise WireError, with the
+    place, if they do not match."""
     reader = _Reader(plain)
     try:
         value = reader.read(decode_payload(types), 0)
@@ -42,14 +44,15 @@ class _Reader:
     def __init__(self, plain: memoryview) -> None:
         self.unpacker = unpacker_of(plain)
         self.steps: list[Any] = []
-        """The keys and indexes that lead to the current part."""
+        """The keys and indexes that lead to the part being read, for error messages."""
         self._plain = plain
         self._array_bytes_left = max(ARRAY_BYTES_LEAST, ARRAY_GROWTH_MAX * len(plain))
         self._keeps_tuples = False
-        """True within an object that is built again. Elsewhere tuples arrive as lists."""
+        """True while the content of a registered class is read. Only there do tuples stay tuples;
+        elsewhere they arrive as lists."""
 
     def read(self, description: Any, depth: int) -> Any:
-        """Return the next part."""
+        """Read the next part of the payload as the type that ``description`` names."""
         if description is None:
             return decode_payload(self._next_packed())
         if depth > DEPTH_MAX:
@@ -134,7 +137,7 @@ def _as_object_array(rows: Any, shape: Any) -> Any:
 
 
 def _expand(runs: list[Any], count: int) -> Iterator[Any]:
-    """Return the description of each of ``count`` items."""
+    """Expand run-length encoded type descriptions to one for each of ``count`` items."""
     counts = runs[::2]
     if len(runs) % 2 or sum(counts) != count or min(counts, default=1) < 1:
         raise ValueError(f"it has {count} items")

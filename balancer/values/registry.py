@@ -1,4 +1,4 @@
-"""The classes that this process has registered. A peer can have no other class of a user built."""
+"""``register_type`` and the registered classes, the only user classes that a peer can send."""
 
 from collections.abc import Callable
 from enum import Enum
@@ -25,7 +25,8 @@ class Registered(NamedTuple):
 by_class: dict[type, Registered] = {}
 by_name: dict[str, Registered] = {}
 new_packer: list[Callable[[], Any]] = [Packer]
-"""Its only item creates a packer that raises TypeError for the objects of registered classes."""
+"""A list with one item, the function that creates a msgpack packer. That packer refuses objects of
+registered classes."""
 
 
 def register_type(
@@ -66,12 +67,12 @@ def register_type(
 
 
 def has_default_form(cls: type) -> bool:
-    """Return True for a dataclass, an enum and a named tuple."""
+    """Return True for a dataclass, enum or named tuple, which need no encode and decode."""
     is_named_tuple = issubclass(cls, tuple) and hasattr(cls, "_fields")
     return is_named_tuple or issubclass(cls, Enum) or hasattr(cls, "__dataclass_fields__")
 
 
 def is_same_definition(one: type, other: type) -> bool:
-    """Return True for one class, even if its module was loaded twice, or also as a script."""
+    """Return True if both are one class, even if its module was loaded twice or as a script."""
     modules = {one.__module__, other.__module__} - {"__main__", "__mp_main__"}
     return one.__qualname__ == other.__qualname__ and len(modules) <= 1

@@ -1,4 +1,4 @@
-"""The plain forms of the standard library's types that are no containers."""
+"""Convert dates, durations, decimals, UUIDs, paths and complex numbers to and from msgpack."""
 
 import re
 from collections.abc import Callable
@@ -22,7 +22,7 @@ _ZONE = re.compile(r"[A-Za-z][\w+-]{0,30}(/[A-Za-z][\w+-]{0,30}){0,3}", re.ASCII
 
 
 def to_plain(value: Any) -> tuple[Any, list[Any] | None] | None:
-    """Return the plain form and the description of a value, or None if it has another type."""
+    """Return a date, path or the like as a msgpack value and a type description, else None."""
     if isinstance(value, datetime | time):
         if value != value:  # pandas.NaT is a datetime
             return None, None
@@ -93,4 +93,5 @@ READERS: dict[str, Callable[..., Any]] = {
     "timedelta": _read_duration,
     "complex": lambda parts: complex(*parts),
 }
-"""Each takes the plain form and the rest of the description."""
+"""The function that rebuilds a value, by the name of its type. It takes the msgpack value and the
+rest of the type description."""

@@ -16,25 +16,25 @@ _METHODS = {
     "getpixel": "the bytes that save() writes",
     "__await__": "the result of await",
 }
-"""What to send in place of an object that has this method. The first match counts."""
+"""Advice on what to send in place of an object with this method. The first match counts."""
 
 
 class Unsendable(Exception):
-    """A part of a value cannot be sent. A client raises an error of type ``kind`` for it."""
+    """Raised if part of a value cannot be serialised. A client raises ``kind`` in its place."""
 
     def __init__(self, problem: str, kind: type[Exception] = TypeError) -> None:
         super().__init__(problem)
         self.problem = problem
         self.kind = kind
         self.steps: list[Any] = []
-        """The keys and indexes that lead to the part."""
+        """The keys and indexes that lead to the part that cannot be sent."""
 
     def __str__(self) -> str:
         return at_place(self.steps, self.problem)
 
 
 def refusal_of(value: Any) -> Unsendable:
-    """Return the error for a value that is no container and has no plain form."""
+    """Return the Unsendable error for a single value, with advice on what to send instead."""
     if isinstance(value, int):
         return Unsendable("an int of more than 64 bits; send str() or a Decimal", OverflowError)
     if isinstance(value, str):

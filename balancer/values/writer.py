@@ -1,4 +1,4 @@
-"""Write a value as plain msgpack, and describe the types that this form lacks."""
+"""Serialise a value as plain msgpack, with a description of the types that msgpack lacks."""
 
 import contextlib
 import dataclasses
@@ -16,7 +16,7 @@ from balancer.wire.typed_payload import head_for
 from balancer.wire.worker_messages import Packer
 
 DEPTH_MAX = 200
-"""How deep a part with a description may lie."""
+"""Deepest nesting of values that need a type description."""
 _ALL_PLAIN = {type(None), bool, int, float, str, bytes, list, dict, tuple}
 
 Description = list[Any] | None
@@ -24,7 +24,7 @@ Description = list[Any] | None
 
 
 def write_payload(value: Any) -> bytes:
-    """Return a typed payload, or a plain one if no part needs a description. Raise Unsendable."""
+    """Serialise a value, with a type description if any part needs one. Raise Unsendable."""
     writer = _Writer()
     try:
         types = writer.write(value, 0)
@@ -43,11 +43,11 @@ class _Writer:
         self._pack_whole = registry.new_packer[0]().pack
         """Packs a part that needs no description, and raises for any other."""
         self._open: set[int] = set()
-        """The ids of the parts that enclose the current one."""
+        """The ids of the containers being written, to detect a value that contains itself."""
         self._is_in_key = False
 
     def write(self, value: Any, depth: int) -> Description:
-        """Append the plain form of a value, and return its description."""
+        """Append the value as plain msgpack, and return the description of its type."""
         if type(value) in _ALL_PLAIN:
             try:
                 self.packed += self._pack_whole(value)
@@ -151,7 +151,7 @@ class _Writer:
 
 
 def _entry_for(cls: type) -> registry.Registered | None:
-    """Return how objects of a class are written under a name, or None if they are not."""
+    """Return a class's registry entry, a default one for dataclasses and the like, or None."""
     if cls in _ALL_PLAIN:
         return None
     for base in cls.__mro__:
@@ -188,7 +188,7 @@ def _in_order(items: Collection[Any]) -> Collection[Any]:
 
 
 def _add_to_runs(runs: list[Any], description: Description) -> None:
-    """Add an item to a list of the form ``count, description, count, description, …``."""
+    """Append a type description to a run-length encoded list: ``count, description, count, …``."""
     if runs and runs[-1] == description:
         runs[-2] += 1
     else:

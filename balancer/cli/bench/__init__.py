@@ -1,1 +1,1 @@
-"""``run_cluster.py bench``: send load to a running cluster and measure the results."""
+"""The command ``bench``: send load to a running cluster and measure the results."""

@@ -1,4 +1,4 @@
-"""The arguments of ``run_cluster.py bench``."""
+"""Parse the arguments of ``bench``, and build the payload that it sends."""
 
 import argparse
 import json
@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 
 class BenchArguments(NamedTuple):
-    """The parsed arguments. ``cluster`` holds the flags that select a cluster and its key."""
+    """The arguments of ``bench``. ``cluster`` has the flags that select a cluster and its key."""
 
     cluster: dict[str, str]
     address: str | None
@@ -120,7 +120,7 @@ def _read_rate(text: str) -> float:
 
 
 def _from_json(text: str) -> bytes:
-    """Return the packed value of ``--request``. The text of a ValueError names the fix."""
+    """Parse the JSON text of ``--request`` and return it as msgpack, or raise ValueError."""
     try:
         value = json.loads(text)
     except (ValueError, RecursionError) as error:
@@ -130,7 +130,7 @@ def _from_json(text: str) -> bytes:
 
 
 def _from_file_or_size(text: str) -> bytes:
-    """Return the packed value of ``--payload``. The text of a ValueError names the fix."""
+    """Return the msgpack payload for ``--payload``, a size or a file, or raise ValueError."""
     if _is_size(text):
         return _packed(bytes(SIZE.read(text)), text)
     try:

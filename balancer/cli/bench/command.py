@@ -31,8 +31,8 @@ _CLEAR = "\r\x1b[K"
 
 
 def bench(argv: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Run the command. Return 0 if every request was answered with status 200, 1 if not, and 130
-    after Ctrl-C."""
+    """Run the benchmark. Return 0 if every request got status 200, 1 if not, and 130 after
+    Ctrl-C."""
     arguments = parse_bench(argv)
     name = select_cluster(arguments.cluster, environ)
     try:
@@ -106,8 +106,8 @@ def _measure(plan: Plan, address: str, cluster: str | None, key: str | None) -> 
 
 @contextlib.contextmanager
 def _interrupting(load: LoadGenerator) -> Iterator[list[int]]:
-    """Stop the load at Ctrl-C, so that the results so far are printed. The list is not empty
-    then."""
+    """Make Ctrl-C stop the load, so that the results so far are printed. Yield a list of the
+    signals received."""
     interrupts: list[int] = []
 
     def stop(number: int, _: object) -> None:
@@ -135,7 +135,7 @@ def _killing(plan: Plan, cluster: str | None, started_at: float) -> Iterator[Wor
 
 
 class Progress:
-    """Redraws one line in place. Writes nothing if ``stream`` is not a terminal."""
+    """A progress line that is redrawn in place. Writes nothing unless ``stream`` is a terminal."""
 
     def __init__(self, stream: TextIO, duration_s: float) -> None:
         self._stream = stream
@@ -168,8 +168,7 @@ class Progress:
 
 
 def progress_line(now_s: float, duration_s: float, stats: RunStats, rate_per_s: float) -> str:
-    """Return the progress, the rate and the failures. The failures come early in the line, so that
-    narrow terminals show them."""
+    """Return the progress line: a bar, the answers, their rate and the failures."""
     done_s = min(now_s, duration_s)
     parts = [
         f"▕{bar(done_s, duration_s, BAR_COLUMNS):<{BAR_COLUMNS}}▏{done_s:.1f}/{duration_s:g} s",

@@ -17,7 +17,7 @@ TICK_S = 0.1
 
 
 class LoadGenerator:
-    """One run against one address."""
+    """Sends requests to one cluster as ``schedule`` says, and records the results in ``stats``."""
 
     def __init__(
         self,

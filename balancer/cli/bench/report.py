@@ -1,4 +1,4 @@
-"""Format the result as plain text of at most 80 columns."""
+"""Format the result of ``bench`` as plain text of at most 80 columns."""
 
 import textwrap
 from collections.abc import Mapping, Sequence
@@ -15,7 +15,8 @@ TITLE_COLUMNS = 13
 HISTOGRAM_ROWS_MAX = 12
 HISTOGRAM_BAR_COLUMNS = 48
 TIMELINE_COLUMNS_MAX = 51
-"""Slightly more than the slots of a run, because the last answers arrive after its end."""
+"""Width of the timeline chart. It exceeds the time slots of a run, because the last answers arrive
+after its end."""
 
 _EIGHTHS = " ▏▎▍▌▋▊▉█"
 _HEIGHTS = " ▁▂▃▄▅▆▇█"
@@ -138,12 +139,12 @@ def bar(value: float, largest: float, width: int) -> str:
 
 
 def heights(values: Sequence[float], largest: float) -> str:
-    """Return one vertical bar for each value. Only 0 gives an empty one."""
+    """Return a sparkline: one vertical bar for each value. Only 0 gives an empty bar."""
     return "".join(_HEIGHTS[max(1, round(v / largest * 8)) if v else 0] for v in values)
 
 
 def _histogram(result: Result) -> list[str]:
-    """Return the histogram of latencies, with one or more classes in each row.
+    """Return the lines of the latency histogram, with one or more buckets in each.
 
     The rare long latencies share one row. Otherwise they would take most of the rows.
     """

@@ -1,4 +1,4 @@
-"""Count the outcomes and latencies of all requests. Callers pass the time; there is no I/O here."""
+"""Count the outcomes and latencies of a benchmark run, and build its result as JSON. No I/O."""
 
 import math
 from bisect import bisect_left
@@ -46,7 +46,7 @@ class Latencies:
         return self._sum_s / self.count if self.count else 0.0
 
     def percentiles_s(self, shares: Sequence[float]) -> list[float]:
-        """Return for each share the lowest latency that this share of requests did not exceed.
+        """Return the latency percentiles for these shares, such as 0.5 and 0.99.
 
         ``shares`` must be in rising order.
         """
@@ -63,9 +63,9 @@ class Latencies:
         return max(1, math.ceil(round(share * self.count, 6)))
 
     def classes(self, limits_s: Sequence[float]) -> Counter[int]:
-        """Return the number of requests in each class, by class number.
+        """Return a histogram: the number of requests in each bucket, by the bucket's index.
 
-        ``limits_s`` are the inclusive upper limits. One more class counts what is above the last.
+        ``limits_s`` are the inclusive upper limits. One more bucket counts what is above the last.
         """
         classes: Counter[int] = Counter()
         for microseconds, count in self._counts.items():
@@ -126,7 +126,7 @@ INTERRUPTED = "interrupted"
 _WORKER_DIED = ("died", "undelivered")
 
 StatusAndReason = tuple[int, str]
-"""Status and reason. The reason of a successful answer is empty."""
+"""The status code and the reason of a reply. The reason of a successful answer is empty."""
 
 
 class RunStats:
@@ -150,7 +150,7 @@ class RunStats:
         self.failovers = 0
         self.failed_tries: Counter[str] = Counter()
         self.caught = 0
-        """Requests that a worker held when it died."""
+        """The number of requests whose worker died while it held them."""
         self.kills = 0
         self.missed_kills: Counter[str] = Counter()
         self.timeline = Timeline(duration_s)
@@ -217,7 +217,7 @@ class Run:
 
 
 def result(run: Run, plan: Plan, schedule: Schedule, stats: RunStats) -> Result:
-    """Return the result as a JSON object.
+    """Return the result of a run as the JSON object that ``--json`` prints.
 
     All keys are always present. Missing values are null, 0 or empty.
     """
@@ -278,7 +278,7 @@ def _latency_ms(latencies: Latencies) -> dict[str, float] | None:
 
 
 def _histogram(latencies: Latencies) -> list[dict[str, Any]]:
-    """Return all classes from the first to the last that is not empty."""
+    """Return the histogram's buckets, from the first to the last that is not empty."""
     classes = latencies.classes(LIMITS_S)
     if not classes:
         return []

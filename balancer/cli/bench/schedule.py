@@ -14,13 +14,13 @@ CONCURRENCY_DEFAULT = 8
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The settings of a run. With ``rate_per_s`` it is an open loop.
+    """The settings of a benchmark run. With ``rate_per_s`` it sends at that rate (open loop).
 
-    Without it, it is a closed loop that keeps ``concurrency`` requests open.
+    Otherwise it keeps ``concurrency`` requests open (closed loop).
     """
 
     payload: bytes
-    """One packed value, the same for all requests."""
+    """The msgpack payload that every request carries."""
     duration_s: float
     timeout_s: float
     concurrency: int = CONCURRENCY_DEFAULT
@@ -32,9 +32,9 @@ BURST_MAX = 64
 """Most requests that are sent before the next check for answers."""
 LATE_S = 0.01
 LATE_SHARE_MAX = 0.01
-"""A schedule counts as kept if at most this share of requests was sent more than LATE_S late."""
+"""Largest share of late requests with which the rate still counts as kept."""
 OVERTIME_S = 0.25
-"""Extra time after the end for sending requests that are still due. The rest is not sent."""
+"""How long after the planned end of a run its overdue requests may still be sent."""
 
 
 class ClosedLoop:
@@ -87,7 +87,7 @@ class OpenLoop:
         return self.sent >= self.planned or now_s >= self._ends_at_s
 
     def unsent_by(self, now_s: float) -> int:
-        """Return how many requests are still not sent although they were due LATE_S ago."""
+        """Return the number of requests that are more than LATE_S overdue and still not sent."""
         expected = math.ceil((now_s - LATE_S) * self._rate_per_s)
         return max(0, min(expected, self.planned) - self.sent)
 

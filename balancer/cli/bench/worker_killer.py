@@ -22,7 +22,7 @@ Worker = Mapping[str, Any]
 
 
 class WorkerKiller:
-    """Kills the workers of the cluster ``name`` in turn. ``record_kills`` passes on the results."""
+    """A thread that kills the workers of a cluster one after another, at fixed intervals."""
 
     def __init__(self, name: str, every_s: float, duration_s: float, started_at: float) -> None:
         self._name = name
@@ -32,7 +32,7 @@ class WorkerKiller:
         self._last = ""
         self._is_stopped = threading.Event()
         self._done: deque[tuple[float, str]] = deque()
-        """The time of each attempt, and its error or "". The main thread removes them."""
+        """The time and the error, if any, of each kill that is not yet recorded."""
         self._thread = threading.Thread(target=self._run, daemon=True)
 
     def start(self) -> None:

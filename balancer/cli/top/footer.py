@@ -66,7 +66,7 @@ def _lines_of_event(event: Message, source_width: int, width: int, lines_max: in
 
 
 def footer(model: Model, width: int, now: float) -> list[Text]:
-    """Return the question to confirm, the current notice, or the available keys."""
+    """Return the bottom lines: a question to confirm, the current notice, or the available keys."""
     if model.unconfirmed is not None:
         command = model.unconfirmed
         asked = f"{command.op} {escaped(command.worker)}? y: yes, any other key: no"
@@ -80,8 +80,7 @@ def footer(model: Model, width: int, now: float) -> list[Text]:
 
 
 def _keys(width: int, known: Sequence[tuple[str, str]]) -> Text:
-    """Return the available keys. On narrow terminals only the last ones are shown, because they are
-    the most important."""
+    """Return the line that lists the keys. A narrow terminal shows only the most important ones."""
     for gap, names in ((GAP, known), (2, known), (2, known[1:]), (2, known[-2:])):
         line = _named(names, gap)
         if line.cell_len <= width - RIGHT_MARGIN:
@@ -116,7 +115,7 @@ _HELP_WIDTH = 22
 
 
 def help_lines() -> list[Text]:
-    """Explain the keys, the worker states and the columns."""
+    """Return the lines of the help screen: the keys, the worker states and the columns."""
     keys = [_line(Text(key, STRONG), meaning) for key, meaning in _HELP_KEYS]
     states = [_line(_coloured(names), meaning) for names, meaning in _HELP_STATES]
     failures = [

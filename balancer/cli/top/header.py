@@ -104,7 +104,7 @@ def _answers(by_status: Mapping[str, int]) -> Text:
 
 
 def pools(model: Model) -> list[Text]:
-    """Return a table that compares the pools and an empty line, or nothing if there is only one."""
+    """Return the lines of a table that compares the pools, or none if there is only one pool."""
     lines = pool_lines(model.status["pools"]) if model.status else []
     table = [Text(" " * MARGIN + line, QUIET * (not place)) for place, line in enumerate(lines)]
     return [*table, Text()] if table else []
@@ -142,7 +142,7 @@ def _graph(
 
 BARS = "▁▂▃▄▅▆▇█"
 _GAP_MIN = 1.75
-"""Points that are more than this many polling intervals apart have a gap between them."""
+"""Distance of two points, in polling intervals, above which a graph shows a gap."""
 
 
 def values_of(
@@ -151,7 +151,7 @@ def values_of(
     interval_s: float,
     width: int,
 ) -> list[float | None]:
-    """Return the last ``width`` values, the latest one last. Missing values are None."""
+    """Return the last ``width`` values of a graph, oldest first, with None for each missed poll."""
     values: list[float | None] = []
     later: Point | None = None
     for point in reversed(points):

@@ -10,7 +10,8 @@ from balancer.control.chart_points import ChartPoints
 
 EVENTS_MAX = 100
 SILENCE_S = 2.5
-"""The launcher replies within a second, even while its balancer does not respond."""
+"""How long a status request may take before ``top`` shows "no answer". The launcher replies within
+a second, even if its balancer does not."""
 NOTICE_S = 12.0
 _FAR = 1_000_000
 
@@ -85,7 +86,7 @@ class Model:
         return self._requested_at is not None
 
     def silent_s(self, now: float) -> float | None:
-        """Return how long the status request has been open, or None if that is not too long."""
+        """Return how long the launcher has not answered, or None if that is at most SILENCE_S."""
         silence_s = 0.0 if self._requested_at is None else now - self._requested_at
         return silence_s if silence_s > SILENCE_S else None
 
@@ -97,12 +98,12 @@ class Model:
     # --- connection and messages ------------------------------------------------------------------
 
     def on_connected(self) -> None:
-        """Forget the events of the last connection: the cluster sends its past events first."""
+        """Reset the state for a new connection. The cluster sends its past events again."""
         self.events.clear()
         self.ended_at = self._requested_at = None
 
     def on_status_requested(self, now: float) -> None:
-        """Start measuring the silence, unless an earlier request is still open."""
+        """Record when the status was requested, unless an earlier request is still open."""
         if self._requested_at is None:
             self._requested_at = now
 

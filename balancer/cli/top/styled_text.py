@@ -9,7 +9,7 @@ from balancer.text.number_format import count, plural
 from balancer.text.printable_text import printable_line
 
 MARGIN = 2
-"""Empty columns on the left. On the right fewer are enough, because few lines are that long."""
+"""Empty columns at the left edge of the screen."""
 RIGHT_MARGIN = 1
 GAP = 3
 
@@ -20,7 +20,7 @@ TROUBLE = "bold red"
 
 
 def pair(label: str, value: str, style: str = "") -> Text:
-    """Return a pale label followed by its value."""
+    """Return a dim label followed by its value."""
     return Text.assemble((f"{label} ", QUIET), (value, style))
 
 
@@ -72,7 +72,7 @@ def fitted(lines: Sequence[Text], width: int, number: int) -> list[Text]:
 
 
 def escaped(text: object) -> str:
-    """Return a text of another process as one line, with control characters escaped.
+    """Return untrusted text as one line, with control characters escaped.
 
     Of several lines, only the first one is returned, with the number of the others.
     """

@@ -9,13 +9,13 @@ import termios
 import time
 
 _ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l\x1b[?2004h\x1b[H\x1b[2J"
-"""Alternate screen, no cursor, no line wrapping, bracketed paste, clear."""
+"""Codes for full-screen mode: alternate screen, no cursor, no wrapping, bracketed paste, clear."""
 _LEAVE = "\x1b[?2004l\x1b[?7h\x1b[?25h\x1b[0m\x1b[?1049l"
 LEAVE_TIMEOUT_S = 1.0
 
 
 class Terminal:
-    """The user's terminal. ``leave`` restores its original state; ``enter`` can follow again."""
+    """The user's terminal, in full-screen mode between ``enter`` and ``leave``."""
 
     def __init__(self, input_fd: int, output_fd: int) -> None:
         self.input_fd = input_fd
@@ -138,11 +138,11 @@ _SEQUENCE = re.compile(r"\[[0-?]*[ -/]*[@-~]|O[ -~]|[^\[O]", re.S)
 _UNFINISHED = re.compile(r"(?:\[[0-?]*[ -/]*|O)?", re.S)
 _PASTE_BEGINS, _PASTE_ENDS = "[200~", _ESCAPE + "[201~"
 PENDING_MAX = 64
-"""Longer than any key's sequence. Input that does not end by then is not a key."""
+"""Longest escape sequence to wait for. Longer input is not a key."""
 
 
 class KeyDecoder:
-    """Returns printable characters as they are, and other known keys by name.
+    """Decodes terminal input into keys: printable characters, or names such as "up".
 
     Unknown keys and pasted text are dropped, so that a paste cannot trigger commands.
     """

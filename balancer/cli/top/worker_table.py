@@ -45,7 +45,7 @@ class Column(NamedTuple):
 
 
 def number(value: float, style: str = "") -> Text:
-    """Return the number as text. 0 is a pale dot, so that other numbers stand out."""
+    """Return a table cell with the number. 0 is a dim dot, so that other numbers stand out."""
     return Text(count(value), style) if value else Text(NOTHING, QUIET)
 
 
@@ -79,7 +79,7 @@ def _request(worker: Worker) -> Text:
 
 
 def _failures(worker: Worker) -> Text:
-    """Return the number of failures. Empty replies are not failures: a handler may return them."""
+    """Return the cell with a worker's failed attempts. Declined requests do not count."""
     return number(sum(worker[kind] for kind in FAILURES if kind != "empty"), WARNING)
 
 
@@ -194,7 +194,7 @@ def _row(fitting: Sequence[Column], worker: Worker | None, is_selected: bool = F
 
 
 def details(model: Model, width: int) -> list[Text]:
-    """Return the selected worker's process, its figures and the full reason of its state."""
+    """Return the lines about the selected worker: its process, its counts and its state."""
     if not model.workers:
         return []
     worker = model.workers[model.selected_place]

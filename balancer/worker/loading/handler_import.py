@@ -19,12 +19,12 @@ GUARDED_NAME_HINT = (
 
 
 class UnguardedScript(BaseException):
-    """A script must not start a cluster while a worker imports it. An ``except Exception`` in the
+    """Raised if a script starts a cluster while a worker imports it. An ``except Exception`` in the
     script does not catch this, so the worker runs nothing that follows."""
 
 
 class UnknownHandler(Exception):
-    """The name does not lead to a usable handler. The text is one line that says how to fix it."""
+    """Raised if ``module:attribute`` names no usable handler. The message names the fix."""
 
 
 def import_handler(spec: str) -> Any:
@@ -58,7 +58,7 @@ def takes_batches(target: Any) -> bool:
 
 
 def routes_of(target: type) -> list[str]:
-    """Return the names of the methods that each serve the route of their name.
+    """Return the routes of a handler class: the names of the methods that serve them.
 
     These are the public methods that take one request, if the class has neither ``__call__`` nor
     ``batch``.
@@ -69,7 +69,7 @@ def routes_of(target: type) -> list[str]:
 
 
 def _explain_missing_routes(target: type) -> None:
-    """Say in the log which public methods need too many arguments for a route."""
+    """Print a note for each public method that takes too many arguments to serve a route."""
     for name, method in _public_methods(target).items():
         if method.__code__.co_argcount > 2 and not _may_take(method, 2):
             fix = "take several values as one list or dict, or begin its name with _"
@@ -140,7 +140,7 @@ def _choices(owner: object, module: ModuleType) -> str:
 
 
 def _guard_hint(module: ModuleType) -> str:
-    """Return the hint if the module is a script, which may define the name for itself only."""
+    """Return a hint about the ``__main__`` guard if the module is a script, else ""."""
     import inspect
 
     try:
@@ -151,7 +151,7 @@ def _guard_hint(module: ModuleType) -> str:
 
 
 def _check_constructor(target: object) -> None:
-    """Raise TypeError, as the call would, for a class that needs arguments."""
+    """Raise TypeError if the handler is a class whose constructor needs arguments."""
     # A metaclass, __new__ or a proxy of the function may supply the arguments.
     if type(target) is not type or attribute_of_class(target, "__new__") is not object.__new__:
         return

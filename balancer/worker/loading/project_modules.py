@@ -1,4 +1,4 @@
-"""Imports in a worker process: the project's own ``workers``, completed by what handlers need.
+"""Import hooks for a project that has its own module ``workers`` or ``balancer``.
 
 A handler may say ``import workers; raise workers.Decline`` beside a ``workers`` of its project, in
 whatever form: a package, a folder without ``__init__.py`` or a module. The project's own names win.
@@ -18,7 +18,7 @@ from balancer.worker.handler import BadRequest, Current, Decline, Retry, current
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 _CHECKOUT = os.path.dirname(_PACKAGE)
 _OURS = [os.path.join(_PACKAGE, "import_names"), _CHECKOUT]
-"""Where this package's own ``workers`` lies: in an installed wheel, or in a checkout."""
+"""Where this package's own ``workers`` may be: in an installed wheel, or in a checkout."""
 _SUPPLIED = {
     "BadRequest": BadRequest,
     "Current": Current,
@@ -33,14 +33,14 @@ class HiddenModule(ImportError):
 
 
 def install() -> None:
-    """Have every later import in this process find the modules as described above."""
+    """Install the import hooks for ``workers`` and ``balancer`` in this process."""
     sys.meta_path.insert(0, _WorkersFinder())
     sys.meta_path.append(_BalancerFinder())
     sys.modules["balancer"].__class__ = _BalancerPackage
 
 
 class _CompletedModule(ModuleType):
-    """The project's ``workers``. Python asks ``__getattr__`` only for what the module lacks."""
+    """A project's own module ``workers``, with our ``Decline`` and so on as fallbacks."""
 
     def __getattr__(self, name: str) -> Any:
         if name in _SUPPLIED and not PathFinder.find_spec(f"workers.{name}", self.__path__):
@@ -50,7 +50,7 @@ class _CompletedModule(ModuleType):
 
 
 class _WorkersFinder:
-    """Finds ``workers`` and ``workers.demo``: the project's own, else those of this package."""
+    """An import finder for ``workers`` and ``workers.demo``: the project's own, else ours."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
@@ -74,7 +74,7 @@ class _WorkersFinder:
 
 
 def _completed(theirs: ModuleSpec) -> ModuleSpec:
-    """Have the import create a ``_CompletedModule``, unless the module is compiled."""
+    """Make a project's ``workers`` load as a ``_CompletedModule``, unless it is compiled."""
     if theirs.loader is None or type(theirs.loader) is SourceFileLoader:
         module = module_from_spec(theirs)  # This gives a folder without __init__.py its loader.
         module.__class__ = _CompletedModule
@@ -85,7 +85,7 @@ def _completed(theirs: ModuleSpec) -> ModuleSpec:
 
 
 class _BalancerFinder:
-    """Explains a missing ``balancer.x`` if the project has a ``balancer`` of its own."""
+    """An import finder that raises HiddenModule if our ``balancer`` hides a project's own."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
@@ -106,7 +106,8 @@ class _BalancerFinder:
 
 
 class _BalancerPackage(ModuleType):
-    """The package ``balancer``. Python asks ``__getattr__`` only for what the package lacks."""
+    """The package ``balancer`` in a worker. A missing attribute raises HiddenModule if the project
+    has its own ``balancer``."""
 
     def __getattr__(self, name: str) -> Any:
         if not name.startswith("_"):

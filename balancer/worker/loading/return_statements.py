@@ -1,5 +1,4 @@
-"""Find out from its code whether a handler can return a value, and whether it is async. No source
-file is needed."""
+"""Inspect a handler's bytecode: can it return a value, is it async, does it yield?"""
 
 import dis
 from collections.abc import Callable, Iterator
@@ -59,7 +58,7 @@ def _returns(call: Any, layers: int) -> Iterator[bool]:
 
 
 def _inside(call: Any) -> list[Any]:
-    """Return the callables that do the work of ``call``; none if it does the work itself."""
+    """Return the callables that a wrapper, partial or method delegates to, if any."""
     attributes = getattr(call, "__dict__", {})
     if isinstance(attributes.get("registry"), MappingProxyType):  # of functools.singledispatch
         return [*attributes["registry"].values()]
@@ -99,5 +98,5 @@ def _returns_of_code(code: CodeType) -> Iterator[bool]:
 _CO_COROUTINE = 0x80
 _CO_GENERATOR, _CO_ASYNC_GENERATOR = 0x20, 0x200
 _CO_LATER = _CO_GENERATOR | 0x100 | _CO_ASYNC_GENERATOR
-"""The flags of generators. A call returns that object, whatever the code returns. The result of a
-coroutine is what its code returns, because the worker waits for it."""
+"""The code flags of generators, whose call returns an object whatever the code returns. Coroutines
+are not among them, because the worker awaits their result."""
