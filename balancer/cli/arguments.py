@@ -133,7 +133,9 @@ def _cluster_parser(command: str) -> argparse.ArgumentParser:
             action="store_true",
             help="print the configuration as a TOML file for --config, and exit",
         )
-        other.add_argument("--version", action=_ShowVersion, help="show the version and exit")
+        version = f"failover-cluster {VERSION}{', compiled' if compiled_check.is_used() else ''}"
+        help = "show the version and exit"
+        other.add_argument("--version", action="version", version=version, help=help)
     if command == "systemd":
         other.add_argument("--user", action="store_true", help="print a unit for systemctl --user")
     other.add_argument("-h", "--help", action="help", help="show this and exit")
@@ -147,15 +149,6 @@ def _add_option(group: argparse._ArgumentGroup, option: Option) -> None:
     else:
         names = [option.short_flag, option.flag] if option.short_flag else [option.flag]
         group.add_argument(*names, metavar=option.kind.metavar, dest=option.name, help=help)
-
-
-class _ShowVersion(argparse.Action):
-    def __init__(self, option_strings: Sequence[str], dest: str, **rest: Any) -> None:
-        super().__init__(option_strings, argparse.SUPPRESS, nargs=0, **rest)
-
-    def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
-        print(f"failover-cluster {VERSION}{', compiled' if compiled_check.is_used() else ''}")
-        parser.exit()
 
 
 class _Parser(argparse.ArgumentParser):
