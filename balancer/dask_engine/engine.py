@@ -1,23 +1,67 @@
-"""Follow the launcher's commands, and tell it the workers' addresses in rounds."""
+"""The Dask process: obey the launcher's commands, and report the workers' addresses in rounds."""
 
+import argparse
 import asyncio
+import logging
+import os
+import socket
+import time
+import warnings
+from collections.abc import Collection, Iterable
 from itertools import count
 from pathlib import Path
 
 from balancer.config.cluster import Config, from_json
 from balancer.control.channel import Message
-from balancer.dask_engine.host import Host
+from balancer.dask_engine.hosts import Host, SchedulerWatch
 from balancer.dask_engine.launcher_link import LauncherLink
-from balancer.dask_engine.placed_worker import PlacedWorker
-from balancer.dask_engine.placement import Placement
+from balancer.dask_engine.placement import PlacedWorker, Placement
 from balancer.dask_engine.project_code import pack
-from balancer.dask_engine.restart import Restart, RestartFailed
-from balancer.dask_engine.scheduler_watch import SchedulerWatch
 from balancer.launcher.context import BAD_CONFIGURATION
+from balancer.process.parent_death import attach_to_launcher
 
 ROUND_S = 0.2
 FIRST_ROUNDS_MAX = 15
 """The first workers wait this many rounds for hosts that are connecting, to spread evenly."""
+
+
+class RestartFailed(Exception):
+    """The text says why, and what to do."""
+
+
+class Restart:
+    """Wait for the replacement of the workers that exist now: the named one, or all."""
+
+    def __init__(self, name: str | None, waiter: float | None, hosts_timeout_s: float) -> None:
+        """``waiter`` identifies the command that waits for the result, if there is one."""
+        self.name = name
+        self.waiter = waiter
+        self._began_at = time.monotonic()
+        self._hosts_timeout_s = hosts_timeout_s
+
+    def is_complete(
+        self, pools: Iterable[Placement], workers: Iterable[PlacedWorker], hosts: Collection[Host]
+    ) -> bool:
+        """Return True if the old workers have ended, and the balancer uses a new one in each slot.
+        Raise RestartFailed if a new one cannot start."""
+        if not hosts and time.monotonic() > self._began_at + self._hosts_timeout_s:
+            raise RestartFailed("there is no Dask worker: start one, then restart again")
+        are_in_use = True
+        for pool in pools:
+            for number in range(1, pool.size + 1):
+                if self._covers(name := f"{pool.name}-{number}"):
+                    started_at, error = pool.failures.get(number, (0.0, ""))
+                    if started_at > self._began_at:
+                        raise RestartFailed(
+                            f"{name} starts on no Dask worker ({error}); running workers keep "
+                            "serving: correct the error, then restart again"
+                        )
+                    are_in_use &= number in pool.current and pool.current[number].is_in_use
+        covered = (worker for worker in workers if self._covers(worker.name))
+        return are_in_use and all(worker.started_at > self._began_at for worker in covered)
+
+    def _covers(self, name: str) -> bool:
+        return self.name in (None, name)
 
 
 class Engine:
@@ -152,3 +196,23 @@ def _change(worker: PlacedWorker, command: Message) -> None:
             worker.send("abort", reason=f"hung in request {request}")
         case {"op": "unneeded", "request": request}:
             worker.send("kill", reason=f"busy with request {request}, which it need not finish")
+
+
+async def _run(connection: socket.socket) -> None:
+    launcher = await LauncherLink.open(connection)
+    await Engine(launcher, await launcher.read_settings()).run()
+    await launcher.close()
+    os._exit(0)  # Dask would wait for a scheduler that may be gone
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m balancer.dask_engine.engine")
+    arguments = attach_to_launcher(parser)
+    # The engine reports lost connections itself, and sends nothing that needs equal versions.
+    logging.disable(logging.ERROR)
+    warnings.filterwarnings("ignore", "Mismatched versions")
+    asyncio.run(_run(socket.socket(fileno=arguments.launcher_fd)))
+
+
+if __name__ == "__main__":
+    main()

@@ -22,7 +22,7 @@ from balancer.core.executor_pool import EXIT_S, Call, ExecutorPool, State, Worke
 from balancer.executor.call_future import CallFuture, WorkerDied, error_of
 from balancer.executor.call_sender import CallSender
 from balancer.executor.pickling import loads
-from balancer.executor.worker_process import Start, WorkerProcess
+from balancer.executor.worker_process import ExecutorWorker, Start
 
 LOG = logging.getLogger("balancer")
 LOOK_EVERY_S = 1.0
@@ -50,7 +50,7 @@ class Manager(threading.Thread):
         super().__init__(name="executor", daemon=True)
         self.open: dict[CallFuture[Any], Call] = {}
         """The calls without an outcome, oldest first. Whoever removes one settles its future."""
-        self.processes: dict[Worker, WorkerProcess] = {}
+        self.processes: dict[Worker, ExecutorWorker] = {}
         self.failure: BaseException | None = None
         """Why no further call can run."""
         self._is_asleep = self._is_closed = self._has_news = self._has_begun = False
@@ -111,7 +111,7 @@ class Manager(threading.Thread):
             if worker is None:
                 return
             try:
-                self.processes[worker] = new = WorkerProcess(self._start, self.sender, worker.slot)
+                self.processes[worker] = new = ExecutorWorker(self._start, self.sender, worker.slot)
                 if self._is_done():  # the thread may have ended meanwhile
                     new.retire()
             except BaseException as error:
@@ -327,7 +327,7 @@ class Manager(threading.Thread):
             elif is_time:
                 process.kill_if_still_frozen()
 
-    def _on_exit(self, worker: Worker, process: WorkerProcess) -> None:
+    def _on_exit(self, worker: Worker, process: ExecutorWorker) -> None:
         while self._receive(worker):
             pass
         cause, stack = process.cause(), process.stack()
@@ -340,7 +340,7 @@ class Manager(threading.Thread):
         elif process.exit_code and self.failure is None:
             LOG.warning("worker %d %s; no call has failed", process.pid, cause)
 
-    def _remove(self, worker: Worker, process: WorkerProcess) -> Call | None:
+    def _remove(self, worker: Worker, process: ExecutorWorker) -> Call | None:
         # A call that was stopped is charged even if it had not begun, or it might never end.
         most = max(0, len(worker.calls) - worker.is_stopped)
         self._pool.on_withdrawn(worker, process.withdraw(most))

@@ -31,7 +31,7 @@ class Start(NamedTuple):
     """The reducers of the joblib backend, for calls and for outcomes."""
 
 
-class WorkerProcess:
+class ExecutorWorker:
     """A ``multiprocessing.Process`` with its channel, its tickets and the pipe for its stack."""
 
     def __init__(self, start: Start, sender: CallSender, slot: int) -> None:
@@ -186,6 +186,6 @@ class _NameWithSetup(str):
         return getitem, ((setup and setup(), str(self)), 1)
 
 
-_all: "weakref.WeakSet[WorkerProcess]" = weakref.WeakSet()
+_all: "weakref.WeakSet[ExecutorWorker]" = weakref.WeakSet()
 # A forked child closes its copies, so that the workers end with their Executor alone.
-os.register_at_fork(after_in_child=lambda: list(map(WorkerProcess.close, list(_all))))
+os.register_at_fork(after_in_child=lambda: list(map(ExecutorWorker.close, list(_all))))

@@ -1,11 +1,12 @@
-"""Tell the log and the service manager that the cluster starts, and that it is ready."""
+"""Announce the start and the readiness of the cluster, in the log and to systemd."""
 
+import contextlib
 import os
+import socket
 
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.service_manager import notify_ready, take_notify_address
 from balancer.process.descriptor_limit import raise_descriptor_limit, shortage_warning
-from balancer.process.event_loop import Alarm
+from balancer.process.event_loop import ResettableTimer
 
 QUIET_START_S = 2.0
 """The log is held back for this long, unless a worker gets ready or a traceback is logged. A start
@@ -27,7 +28,7 @@ class Announcements:
             self._missing.add("worker")
         if context.config.clients_need_key:
             self._missing.add("gateway")
-        self._release_alarm = Alarm(context.loop)
+        self._release_timer = ResettableTimer(context.loop)
         self._has_failed = False
         self._served_pools: set[str] = set()
         """The pools that have had a ready worker."""
@@ -45,7 +46,7 @@ class Announcements:
         self._log(f"'{config.name}' {doing} (pid {os.getpid()}); Ctrl-C stops it")
         if warning := shortage_warning(raise_descriptor_limit(), workers + endpoints):
             self._log(warning, "warning")
-        self._release_alarm.set(QUIET_START_S, self._context.console.release)
+        self._release_timer.set(QUIET_START_S, self._context.console.release)
 
     def on_ready(self, part: str) -> None:
         """Note that the "balancer", the "gateway" or a "worker" is ready."""
@@ -66,7 +67,7 @@ class Announcements:
     def on_failure(self) -> None:
         """Announce nothing more, however long the other processes take to end."""
         self._has_failed = True
-        self._release_alarm.cancel()
+        self._release_timer.cancel()
 
     @property
     def starting_pools(self) -> list[str]:
@@ -79,3 +80,17 @@ class Announcements:
 
     def _log(self, text: str, level: str = "info") -> None:
         self._context.console.write("cluster", text, level, event="cluster")
+
+
+def take_notify_address() -> str:
+    """Return the service manager's address, or an empty text. Child processes do not get it."""
+    return os.environ.pop("NOTIFY_SOCKET", "")
+
+
+def notify_ready(address: str) -> None:
+    """Report the end of the start. The cluster runs on if the report cannot be delivered."""
+    if not address:
+        return
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+        sender.settimeout(1.0)
+        sender.sendto(b"READY=1", "\0" + address[1:] if address.startswith("@") else address)

@@ -8,8 +8,8 @@ from balancer.control.channel import Message
 from balancer.control.runtime_directory import RuntimeDirectory
 from balancer.launcher.log import Console
 from balancer.launcher.services.endpoint_lists import EndpointLists
+from balancer.process.deploy_symlink import DeploySymlink, Release
 from balancer.process.event_loop import Loop
-from balancer.process.release_link import Release, ReleaseLink
 
 POOL_FAILED, BAD_CONFIGURATION, CANNOT_BIND = 1, 2, 3
 """Exit codes of a cluster that has failed."""
@@ -29,7 +29,7 @@ class LauncherContext:
     send_to_balancer: Callable[[Message], None]
     import_path: Sequence[str] = ()
     """Where workers look for modules first. Empty: in the current directory."""
-    release_link: ReleaseLink = field(default_factory=ReleaseLink)
+    deploy_symlink: DeploySymlink = field(default_factory=DeploySymlink)
     endpoints: EndpointLists = field(default_factory=EndpointLists)
 
     @property
@@ -47,4 +47,4 @@ class LauncherContext:
     def release(self) -> Release | None:
         """Return the release for a new worker, or None for the launcher's own. A Python program
         names an ``import_path``, and its workers must run the same code as that program."""
-        return None if self.import_path else self.release_link.target()
+        return None if self.import_path else self.deploy_symlink.target()

@@ -24,16 +24,13 @@ from balancer.launcher.context import (
     LauncherContext,
 )
 from balancer.launcher.log import Console, as_json
-from balancer.launcher.reload.config_reload import Reload
-from balancer.launcher.reload.source_watcher import missing_package
+from balancer.launcher.reload.config_reload import Reload, missing_package
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.services.curve_process import CurveProcess
-from balancer.launcher.services.dashboard_process import DashboardProcess
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.services.dns_process import DnsProcess
-from balancer.launcher.services.http_process import HttpProcess
+from balancer.launcher.services.web_process import DashboardProcess, HttpProcess
 from balancer.launcher.shutdown import Shutdown
-from balancer.launcher.terminal import Terminal
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.process.event_loop import Loop
 from balancer.text.command_name import PROGRAM
@@ -75,6 +72,27 @@ def _print_error(config: Config, text: str, exit_code: int) -> int:
         line = as_json("cluster", text, "error", {})
     print(line, end="", file=sys.stderr)
     return exit_code
+
+
+class Terminal:
+    """The controlling terminal, if there was one at the start."""
+
+    def __init__(self) -> None:
+        self._was_there_at_start = _has_terminal()
+
+    @property
+    def is_gone(self) -> bool:
+        """True if the terminal was closed. The kernel reports that with SIGHUP, which also asks for
+        a reload."""
+        return self._was_there_at_start and not _has_terminal()
+
+
+def _has_terminal() -> bool:
+    try:
+        os.close(os.open("/dev/tty", os.O_RDWR | os.O_NOCTTY))
+    except OSError:
+        return False
+    return True
 
 
 class Launcher:

@@ -1,4 +1,4 @@
-"""The log writer. It writes the lines of all processes and never blocks its caller."""
+"""The cluster's log, which has the lines of all processes, and the feed of its events."""
 
 import json
 import os
@@ -7,16 +7,126 @@ import signal
 import sys
 import threading
 import time
+from collections import defaultdict, deque
+from collections.abc import Callable
 from datetime import UTC, datetime
+from heapq import merge
+from itertools import chain, count
+from operator import itemgetter
 from typing import Any
 
-from balancer.launcher.commands.event_feed import Feed
-from balancer.launcher.log_buffer import LogBuffer
 from balancer.process.parent_death import own_descriptors
 from balancer.text.printable_text import marked_lines, printable_block, printable_line
 
 LINE_CHARACTERS_MAX = 8192
 _WHY_DROPPED = "the buffer was full; print less, or read the log faster"
+
+
+LINES_MAX = 10_000
+OUTPUT_CHARACTERS_MAX = 4_000_000
+LAST_LINES = 200
+"""Lines of each process that a full buffer keeps. They hold the stack of a crash."""
+_NumberedLine = tuple[int, str]
+
+
+EVENTS_MAX = 1000
+"""Number of events that are kept about requests, and again about everything else."""
+_OF_REQUESTS = {"try_failed", "failed_over", "refused", "handler_error", "malformed", "left_out"}
+Record = dict[str, Any]
+_COLOURS = {"warning": "33", "error": "31"}
+"""Yellow and red as SGR codes (ECMA-48). Other levels keep the terminal's own colour."""
+
+
+class Feed:
+    """Keep recent events and pass new ones to subscribers.
+
+    A subscriber's callback must not block, because a slow subscriber must not delay the launcher.
+    """
+
+    def __init__(self) -> None:
+        self.on_watched: Callable[[], None] = lambda: None
+        """Called when the first subscriber is added and when the last one is removed."""
+        self._of_requests: deque[tuple[int, Record]] = deque(maxlen=EVENTS_MAX)
+        self._others: deque[tuple[int, Record]] = deque(maxlen=EVENTS_MAX)
+        """Kept separately, so that thousands of request events do not displace the events about
+        workers."""
+        self._number = 0
+        self._subscribers: list[Callable[[Record], None]] = []
+
+    @property
+    def is_watched(self) -> bool:
+        return bool(self._subscribers)
+
+    def publish(self, record: Record) -> None:
+        self._number += 1
+        # An event from the balancer may lack this field, and the launcher must not fail because of
+        # that.
+        kept = self._of_requests if record.get("event") in _OF_REQUESTS else self._others
+        kept.append((self._number, record))
+        for callback in list(self._subscribers):
+            callback(record)
+
+    def latest(self, number: int) -> list[Record]:
+        """Return the latest events, oldest first."""
+        both = merge(self._of_requests, self._others, key=itemgetter(0))
+        return [record for _, record in both][-number:] if number > 0 else []
+
+    def subscribe(self, callback: Callable[[Record], None]) -> None:
+        self._subscribers.append(callback)
+        if len(self._subscribers) == 1:
+            self.on_watched()
+
+    def unsubscribe(self, callback: Callable[[Record], None]) -> None:
+        """Remove a subscriber. Do nothing if it is not subscribed."""
+        if callback in self._subscribers:
+            self._subscribers.remove(callback)
+            if not self._subscribers:
+                self.on_watched()
+
+
+class LogBuffer:
+    """Hold lines, and count those for which there is no room.
+
+    The cluster's own lines and the output of processes have separate limits. So a worker that never
+    stops printing cannot hide the death of another worker.
+    """
+
+    def __init__(self) -> None:
+        self.dropped = 0
+        self._numbers = count()
+        self._own: list[_NumberedLine] = []
+        self._output: list[_NumberedLine] = []
+        self._output_characters = 0
+        self._last_output: defaultdict[str, deque[_NumberedLine]] = defaultdict(deque)
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self._own or self._output)
+
+    def add_own(self, line: str) -> None:
+        """Add a line of the cluster itself. Drop it if there is no room."""
+        if len(self._own) < LINES_MAX:
+            self._own.append((next(self._numbers), line))
+        else:
+            self.dropped += 1
+
+    def add_output(self, source: str, line: str) -> None:
+        """Add a line that a process has printed. Drop an older one of it if there is no room."""
+        numbered = next(self._numbers), line
+        if len(self._output) < LINES_MAX and self._output_characters < OUTPUT_CHARACTERS_MAX:
+            self._output.append(numbered)
+            self._output_characters += len(line)
+            return
+        last = self._last_output[source]
+        last.append(numbered)
+        if len(last) > LAST_LINES:
+            last.popleft()
+            self.dropped += 1
+
+    def text(self) -> str:
+        """Return the kept lines in the order in which they were added."""
+        kept = chain(self._own, self._output, *self._last_output.values())
+        return "".join(line for _, line in sorted(kept))
 
 
 class Console:
@@ -121,10 +231,6 @@ def _as_text(source: str, text: str, level: str, fields: dict[str, Any]) -> str:
     now = datetime.now().strftime("%H:%M:%S.%f")[:-3]
     head = f"{now} {printable_line(source):<11}"
     return "".join(f"{head} {shortened(line)}\n" for line in marked_lines(text))
-
-
-_COLOURS = {"warning": "33", "error": "31"}
-"""Yellow and red as SGR codes (ECMA-48). Other levels keep the terminal's own colour."""
 
 
 def _as_coloured_text(source: str, text: str, level: str, fields: dict[str, Any]) -> str:

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from balancer.control.channel import Channel, Message
 from balancer.launcher.context import LauncherContext
 from balancer.process.child_process import NoProcess, Process, python
-from balancer.process.event_loop import Alarm
+from balancer.process.event_loop import ResettableTimer
 from balancer.process.restart_policy import DELAY_MAX_S, RestartPolicy, describe_delay
 
 PING_INTERVAL_S = 1.0
@@ -61,9 +61,9 @@ class SupervisedProcess:
         self._ping_sent_at: float | None = None
         """None while no ping is unanswered."""
         self._missed_pings = 0
-        self._restart_alarm = Alarm(context.loop)
-        self._heartbeat_alarm = Alarm(context.loop)
-        self._kill_alarm = Alarm(context.loop)
+        self._restart_timer = ResettableTimer(context.loop)
+        self._heartbeat_timer = ResettableTimer(context.loop)
+        self._kill_timer = ResettableTimer(context.loop)
 
     @property
     def pid(self) -> int | None:
@@ -71,7 +71,7 @@ class SupervisedProcess:
 
     def start(self) -> None:
         """Start the process if it is wanted, and neither runs nor waits for its restart."""
-        if not self.is_wanted or self.process is not None or self._restart_alarm.due_at is not None:
+        if not self.is_wanted or self.process is not None or self._restart_timer.due_at is not None:
             return
         self._ready_at, self._ping_sent_at, self._missed_pings = None, None, 0
         try:
@@ -105,7 +105,7 @@ class SupervisedProcess:
         if self.process is not None:
             self.send(message)
             self.process.signal(signal.SIGCONT)  # it may be frozen
-            self._kill_alarm.set(grace_s, self.kill)
+            self._kill_timer.set(grace_s, self.kill)
 
     def kill(self) -> None:
         """Kill the process and start no other."""
@@ -120,7 +120,7 @@ class SupervisedProcess:
             return
         self._channel.read_rest()
         self.process = self._channel = self.ping_s = None
-        self._heartbeat_alarm.cancel()
+        self._heartbeat_timer.cancel()
         self._on_ended(process)
         if self.is_wanted and (delay_s := self._next_delay_s()) is None:
             self._on_failing(str(process.exit_cause))
@@ -169,7 +169,7 @@ class SupervisedProcess:
         self.restarts += 1
         when = describe_delay(delay_s)
         self._log(f"{cause}; restarting {when}, {self.effect_of_restart}", "warning")
-        self._restart_alarm.set(delay_s, self.start)
+        self._restart_timer.set(delay_s, self.start)
 
     # --- heartbeat --------------------------------------------------------------------------------
 
@@ -179,7 +179,7 @@ class SupervisedProcess:
             self._ping_sent_at = time.monotonic()
             self.send({"op": "pulse"})
         self._missed_pings += 1
-        self._heartbeat_alarm.set(PING_INTERVAL_S, self._check_heartbeat)
+        self._heartbeat_timer.set(PING_INTERVAL_S, self._check_heartbeat)
 
     def _check_heartbeat(self) -> None:
         assert self.process is not None

@@ -87,7 +87,7 @@ class Loop:
                 self._signal_handlers[number]()
 
 
-class Alarm:
+class ResettableTimer:
     """A timer that can be set repeatedly. As with alarm(2), a new setting replaces the last one."""
 
     def __init__(self, loop: Loop) -> None:

@@ -33,9 +33,9 @@ NO_HEARTBEAT_TIMEOUT = """
 import sys
 
 if "balancer.server" in sys.orig_argv:
-    from balancer.server.links import worker_socket
+    from balancer.server.links import worker_heartbeat
 
-    worker_socket.HEARTBEAT_TIMEOUT_MS = 600_000
+    worker_heartbeat.HEARTBEAT_TIMEOUT_MS = 600_000
 """
 
 

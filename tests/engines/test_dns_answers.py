@@ -5,7 +5,7 @@ from itertools import count, pairwise
 
 import pytest
 
-from balancer.launcher.services.dns_answers import KnownAddresses
+from balancer.launcher.services.dns_lookups import KnownAddresses
 
 
 def addresses(number):

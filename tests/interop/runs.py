@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import msgpack
 import zmq
 
-from balancer.server.links.worker_socket import HEARTBEAT_IVL_MS, HEARTBEAT_TIMEOUT_MS
+from balancer.server.links.worker_heartbeat import HEARTBEAT_IVL_MS, HEARTBEAT_TIMEOUT_MS
 from tests.interop.jobs import result_of
 from tests.interop.peers import Peer
 from tests.support.clients import plain_client

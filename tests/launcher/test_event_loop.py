@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from balancer.process import event_loop
-from balancer.process.event_loop import Alarm, Loop
+from balancer.process.event_loop import Loop, ResettableTimer
 from tests.support.waiting import PATIENCE_S, wait_until
 
 
@@ -64,7 +64,7 @@ def test_a_cancelled_timer_is_silent_and_nobody_waits_for_it(loop: Loop) -> None
 
 def test_an_alarm_that_is_set_again_runs_only_the_last_callback(loop: Loop) -> None:
     calls: list[str] = []
-    alarm = Alarm(loop)
+    alarm = ResettableTimer(loop)
     assert alarm.due_at is None
     alarm.set(0.01, lambda: calls.append("replaced"))
     alarm.set(0.03, lambda: calls.append("last"))
@@ -74,7 +74,7 @@ def test_an_alarm_that_is_set_again_runs_only_the_last_callback(loop: Loop) -> N
 
 
 def test_a_cancelled_alarm_is_not_due(loop: Loop) -> None:
-    alarm = Alarm(loop)
+    alarm = ResettableTimer(loop)
     alarm.set(60.0, lambda: None)
     alarm.cancel()
     assert alarm.due_at is None

@@ -10,8 +10,7 @@ from datetime import datetime
 
 import pytest
 
-from balancer.launcher.log import LINE_CHARACTERS_MAX, Console, as_json, shortened
-from balancer.launcher.log_buffer import LINES_MAX
+from balancer.launcher.log import LINE_CHARACTERS_MAX, LINES_MAX, Console, as_json, shortened
 from tests.support.waiting import PATIENCE_S, wait_until
 
 PIPE_BYTES = 1 << 16

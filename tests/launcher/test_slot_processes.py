@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from typing import Any
 
-from balancer.launcher.workers.slot_processes import SlotProcesses
+from balancer.launcher.workers.worker_slot import SlotProcesses
 
 
 class Recorded:

@@ -7,7 +7,7 @@ import pytest
 from balancer import Cluster, Executor
 from balancer.config import worker_count
 from balancer.config.cluster import from_options
-from balancer.launcher.workers import worker_environment
+from balancer.launcher.workers.arguments_and_environment import worker_environment
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.system
@@ -22,7 +22,7 @@ def sixteen_cores(monkeypatch):
 
 def environment(*workers, **env):
     config = from_options([{"handler": "a:b", "workers": n, "env": env} for n in workers], {})
-    return worker_environment.worker_environment(config, config.pools[0], 1)
+    return worker_environment(config, config.pools[0], 1)
 
 
 @pytest.mark.parametrize(("workers", "threads"), [([1], "16"), ([2, 3], "3"), ([17], "1")])

@@ -3,7 +3,7 @@
 import pytest
 
 from balancer.server.clients import client_connection, connections
-from balancer.server.links import worker_socket
+from balancer.server.links import worker_heartbeat, worker_socket
 from tests.support.waiting import NEVER_S
 
 
@@ -12,4 +12,4 @@ def no_timeouts(monkeypatch):
     monkeypatch.setattr(connections, "GREETING_TIMEOUT_S", NEVER_S)
     monkeypatch.setattr(client_connection, "READS_WITHIN_S", NEVER_S)
     monkeypatch.setattr(worker_socket, "HANDSHAKE_IVL_MS", int(NEVER_S * 1000))
-    monkeypatch.setattr(worker_socket, "HEARTBEAT_TIMEOUT_MS", int(NEVER_S * 1000))
+    monkeypatch.setattr(worker_heartbeat, "HEARTBEAT_TIMEOUT_MS", int(NEVER_S * 1000))

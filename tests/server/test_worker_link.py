@@ -29,7 +29,7 @@ from balancer.core.events import (
 )
 from balancer.net.keys import silence
 from balancer.net.unix_stream import Stream
-from balancer.server.links import worker_socket
+from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.server.links.link import Link
 from balancer.server.links.stream_link import StreamLink
 from balancer.wire import encoding, size_limits, worker_messages
@@ -294,14 +294,14 @@ def test_a_killed_process_is_lost_without_a_timeout(dial: Dial, is_busy: bool) -
 
 
 def test_the_heartbeats_allow_no_more_silence_than_the_manual_says() -> None:
-    assert worker_socket.SILENCE_MAX_S <= 2
+    assert worker_heartbeat.SILENCE_MAX_S <= 2
 
 
 def test_a_worker_that_answers_no_heartbeat_is_lost(
     dial: Dial, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(worker_socket, "HEARTBEAT_IVL_MS", 10)
-    monkeypatch.setattr(worker_socket, "HEARTBEAT_TIMEOUT_MS", 50)
+    monkeypatch.setattr(worker_heartbeat, "HEARTBEAT_IVL_MS", 10)
+    monkeypatch.setattr(worker_heartbeat, "HEARTBEAT_TIMEOUT_MS", 50)
     monkeypatch.setattr(silence, "has_counters", lambda: False)  # as on macOS
     with serving(old_worker(3)) as address:
         began_at = time.monotonic()

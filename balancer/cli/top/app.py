@@ -15,7 +15,7 @@ from balancer.cli.top.model import EVENTS_MAX, Model
 from balancer.cli.top.terminal import KeyDecoder, Terminal
 from balancer.control.channel import Channel, Message
 from balancer.control.queries import NotRunning, connect
-from balancer.process.event_loop import Alarm, Loop
+from balancer.process.event_loop import Loop, ResettableTimer
 
 ESCAPE_S = 0.05
 """A terminal sends the rest of a key's escape sequence within this time."""
@@ -47,7 +47,7 @@ class App:
         self._console = Console(
             file=StringIO(), force_terminal=True, legacy_windows=False, highlight=False
         )
-        self._escape_timer, self._draw_timer = Alarm(loop), Alarm(loop)
+        self._escape_timer, self._draw_timer = ResettableTimer(loop), ResettableTimer(loop)
         self._may_draw_at = 0.0
         self._exit_code: int | None = None
 

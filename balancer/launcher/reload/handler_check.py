@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from balancer.config.cluster import Config
-from balancer.launcher.workers.worker_environment import environments_by_handler
+from balancer.launcher.workers.arguments_and_environment import environments_by_handler
 from balancer.process.child_process import NoProcess, Process, python
+from balancer.process.deploy_symlink import Release
 from balancer.process.event_loop import Loop
-from balancer.process.release_link import Release
 from balancer.process.worker_reports import Report, ReportReader
 
 EXIT_GRACE_S = 1.0

@@ -16,7 +16,7 @@ class DaskProcess(SupervisedProcess):
     """The supervised Dask engine, which runs with the option ``on``. The workers end with it."""
 
     name = "dask"
-    module = "balancer.dask_engine"
+    module = "balancer.dask_engine.engine"
     effect_of_restart = "with new workers"
 
     def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor, fail: Fail) -> None:

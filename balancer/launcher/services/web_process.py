@@ -1,12 +1,16 @@
-"""Supervise the processes that serve HTTP."""
+"""The launcher's side of the HTTP gateway and the dashboard: their addresses and settings."""
 
 import contextlib
 import socket
+from typing import Any
 
 from balancer.control.channel import Message
 from balancer.launcher.context import CANNOT_BIND, Fail, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
+from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.web.address import Address, CannotBind, listen, parse_address, send_listener
+
+TOKEN_FILE = "dashboard.token"
 
 
 class WebProcess(SupervisedProcess):
@@ -85,3 +89,90 @@ class WebProcess(SupervisedProcess):
     def _give_up(self, error: str) -> None:
         self.is_wanted = False
         self._fail(error, CANNOT_BIND)
+
+
+class HttpProcess(WebProcess):
+    """The process that passes HTTP requests on to the balancer."""
+
+    name = "http"
+    module = "balancer.web.gateway"
+    flag = "--http"
+    stop_grace_s = 2.0
+
+    def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor, fail: Fail) -> None:
+        super().__init__(context, context.config.http, fail)
+        self._supervisor = supervisor
+        self._is_draining = False
+        self._told: Message = {}
+        """The latest description of the cluster that was sent."""
+
+    def configuration(self) -> Message:
+        self._told = self._cluster()
+        return {
+            "name": self._context.config.name,
+            "bind": self._context.balancer_address,
+            "import_path": [*self._context.import_path],
+            "cluster": self._told,
+            "is_draining": self._is_draining,
+        }
+
+    def update(self) -> None:
+        """Tell the gateway which pools, routes and limits there are, if that has changed."""
+        if self.pid is not None and self._told != (cluster := self._cluster()):
+            self._told = cluster
+            self.send({"op": "update", "cluster": cluster})
+
+    def drain(self) -> None:
+        """Have new requests refused, because the cluster is about to stop."""
+        if not self._is_draining:
+            self._is_draining = True
+            self.send({"op": "drain"})
+
+    def _cluster(self) -> Message:
+        config = self._supervisor.config_with_routes()
+        loading = self._supervisor.loading_pools
+        pools: list[dict[str, Any]] = []
+        for pool, configured in zip(config.pools, self._context.config.pools, strict=True):
+            is_ready = pool.name not in loading
+            pools.append(
+                {
+                    "name": pool.name,
+                    "handler": pool.handler,
+                    "routes": [*pool.routes] if is_ready else [*configured.routes],
+                    "is_ready": is_ready,
+                }
+            )
+        return {
+            "pools": pools,
+            "deadline_s": config.limits.deadline_s,
+            "deadline_max_s": config.limits.deadline_max_s,
+            "max_body_bytes": config.limits.max_body_bytes,
+            "queue_limit_bytes": config.limits.queue_limit_bytes,
+        }
+
+
+class DashboardProcess(WebProcess):
+    """The process that serves the page about the cluster and its metrics."""
+
+    name = "dashboard"
+    module = "balancer.web.dashboard"
+    flag = "--dashboard"
+
+    def __init__(self, context: LauncherContext, fail: Fail) -> None:
+        config = context.config
+        super().__init__(context, config.dashboard, fail)
+        self._token: str | None = None
+        """Token that authorizes changes to the cluster; None if the page is read-only."""
+        if config.dashboard is not None and config.dashboard_admin:
+            import secrets  # Loads OpenSSL, which would delay the start of every cluster.
+
+            self._token = secrets.token_urlsafe(24)
+
+    def configuration(self) -> Message:
+        return {"name": self._context.config.name, "token": self._token}
+
+    def announcement(self, url: str) -> str:
+        if self._token is None:
+            return super().announcement(url)
+        path = self._context.directory.write_secret(TOKEN_FILE, self._token)
+        return f"on {url}; its buttons want the token in {path}"

@@ -5,9 +5,9 @@ import time
 from typing import Any, Protocol
 
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.workers.worker_arguments import STOP_SIGNAL, worker_arguments
+from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL, worker_arguments
 from balancer.process.child_process import ABORT_GRACE_S, Process, python
-from balancer.process.event_loop import Alarm
+from balancer.process.event_loop import ResettableTimer
 from balancer.process.restart_policy import RestartCause
 from balancer.process.worker_reports import Report, ReportReader
 
@@ -83,7 +83,7 @@ class WorkerProcess:
         self._observer = observer
         self._in_rotation_at: float | None = None
         self._links_lost = 0
-        self._alarm = Alarm(context.loop)
+        self._timer = ResettableTimer(context.loop)
         """One is enough, because the process waits for one thing at a time."""
         self._stream_path = context.directory.stream_path(endpoint)
         selector = context.loop.selector
@@ -101,7 +101,7 @@ class WorkerProcess:
             directory=directory,
         )
         self._reports = ReportReader(self._process.connection, selector, self._on_report)
-        self._alarm.set(context.config.startup_timeout_s, self._on_startup_timeout)
+        self._timer.set(context.config.startup_timeout_s, self._on_startup_timeout)
 
     @property
     def pid(self) -> int:
@@ -134,12 +134,12 @@ class WorkerProcess:
     def expect_rotation(self) -> None:
         """Kill the process if it is not in rotation within ``startup_timeout``. The older process
         waits for its successor, and that wait must have an end."""
-        self._alarm.set(self._context.config.startup_timeout_s, self._on_startup_timeout)
+        self._timer.set(self._context.config.startup_timeout_s, self._on_startup_timeout)
 
     def on_in_rotation(self) -> None:
         """Handle the balancer's report that the worker has answered over its link."""
         if not self.is_spoilt:  # else the alarm limits its end
-            self._alarm.cancel()
+            self._timer.cancel()
         self.was_ever_in_rotation = True
         self._in_rotation_at = time.monotonic()
 
@@ -148,7 +148,7 @@ class WorkerProcess:
             self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
         elif report["event"] == "worn" and "ends" in report:
             self.is_spoilt, self.recycle_reason = True, report["why"]
-            self._alarm.set(self._context.config.stop_grace_s, lambda: self.kill(report["why"]))
+            self._timer.set(self._context.config.stop_grace_s, lambda: self.kill(report["why"]))
         elif report["event"] == "worn":
             delay_s = SIGTERM_TO_ALL_S if "signal" in report else 0.0
             self._context.loop.after(delay_s, lambda: self.request_recycling(report["why"]))
@@ -156,7 +156,7 @@ class WorkerProcess:
             self.boot_error = report["error"]
             self._observer.on_boot_error(self, report)
         elif not self.is_stopping:
-            self._alarm.cancel()
+            self._timer.cancel()
             self.booted_at = time.monotonic()
             self.routes = tuple(report.get("routes", "").split())
             self._observer.on_booted(self)
@@ -201,7 +201,7 @@ class WorkerProcess:
         self.held_request = request
         self.is_linked = False
         self._process.abort()
-        self._alarm.set(ABORT_GRACE_S, lambda: self.kill(reason, RestartCause.HUNG))
+        self._timer.set(ABORT_GRACE_S, lambda: self.kill(reason, RestartCause.HUNG))
 
     def on_unneeded(self, request: str | None) -> None:
         """Handle the balancer's report that the worker need not finish its request: kill it."""
@@ -223,7 +223,7 @@ class WorkerProcess:
             self._settle()
         elif not self.kill_reason and not self.is_stopping and not self.is_spoilt:
             self._links_lost = 1 if lasted_s >= LINK_LONG_ENOUGH_S else self._links_lost + 1
-            self._alarm.set(LOST_LINK_GRACE_S, self._on_still_alive)
+            self._timer.set(LOST_LINK_GRACE_S, self._on_still_alive)
 
     def _on_still_alive(self) -> None:
         """Kill a process that is alive without its link, but only if the broken link is its own
@@ -247,7 +247,7 @@ class WorkerProcess:
                 self._process.signal(signal.SIGCONT)  # it may be frozen
             grace_s = self._context.config.stop_grace_s
             reason = f"it did not stop within {grace_s:g} s (--stop-grace allows more)"
-            self._alarm.set(grace_s, lambda: self.kill(reason))
+            self._timer.set(grace_s, lambda: self.kill(reason))
         self.is_stopping = True
 
     def kill(self, reason: str, restart_cause: RestartCause = RestartCause.BY_HAND) -> None:
@@ -273,7 +273,7 @@ class WorkerProcess:
         if not self.is_linked or self.is_stopping:
             self._settle()
         else:
-            self._alarm.set(HELD_REQUEST_TIMEOUT_S, self._settle)
+            self._timer.set(HELD_REQUEST_TIMEOUT_S, self._settle)
 
     def _cause_of_exit(self) -> RestartCause:
         if self.booted_at is None:
@@ -283,7 +283,7 @@ class WorkerProcess:
     def _settle(self) -> None:
         """Report the end of the process. It is known by now which request it held, if it ever will
         be."""
-        self._alarm.cancel()
+        self._timer.cancel()
         self._observer.on_ended(self)
 
     def _send(self, op: str, **fields: Any) -> None:

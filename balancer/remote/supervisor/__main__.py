@@ -13,12 +13,12 @@ from balancer.net.keys.key_file import KeyFile, KeyFileError
 from balancer.net.listener import CannotBind, Listener
 from balancer.process.event_loop import Loop
 from balancer.remote.supervisor.connections import Connections
-from balancer.remote.supervisor.launched_supervisor import (
+from balancer.remote.supervisor.supervisor import (
     LaunchedSupervisor,
+    Supervisor,
     end_by_signal,
     send_report,
 )
-from balancer.remote.supervisor.supervisor import Supervisor
 from balancer.worker.exit_codes import EXIT_BAD_ARGUMENTS, EXIT_BOOT_ERROR
 
 

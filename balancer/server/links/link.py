@@ -24,7 +24,7 @@ from balancer.core.events import (
 )
 from balancer.net.keys.silence import CHECK_INTERVAL_S, Silence
 from balancer.net.zmq_socket import Part, ZmqSocket, has_message
-from balancer.server.links import worker_socket
+from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
 from balancer.wire.encoding import Blob
@@ -88,7 +88,7 @@ class Link:
         """The last task was certainly not delivered."""
         self._exit_cause: str | None = None
         """How the worker's process ended, once the launcher has reported it."""
-        self.counts_bytes = worker_socket.counts_bytes(endpoint, capabilities)
+        self.counts_bytes = worker_heartbeat.counts_bytes(endpoint, capabilities)
         """True if ``watch_silence`` detects a lost host."""
         self._silence: Silence | None = None
         self._socket, self._monitor = worker_socket.connect(
@@ -254,7 +254,7 @@ class Link:
         ``read`` reports them."""
         for event, value in self._monitor.read():
             if event == zmq.EVENT_CONNECTED and self.counts_bytes:
-                self._silence = Silence(value, worker_socket.SILENCE_MAX_S)
+                self._silence = Silence(value, worker_heartbeat.SILENCE_MAX_S)
             else:
                 self._on_monitor_event(event)
 

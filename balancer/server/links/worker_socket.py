@@ -3,22 +3,18 @@
 Each socket option has a measured reason. IMMEDIATE=0: with 1, libzmq drops replies that have
 arrived but were not read when the worker dies. RECONNECT_IVL is an hour, because a queued task must
 not reach the worker's successor. REQ_RELAXED is off, because a late reply would be taken for the
-reply to the next request. Heartbeats detect frozen processes and vanished hosts. Only a timeout
-detects a busy loop.
+reply to the next request.
 """
 
 import zmq
 
-from balancer.net.keys import silence
 from balancer.net.keys.curve import protect_client
 from balancer.net.zmq_socket import Monitor
+from balancer.server.links import worker_heartbeat
 from balancer.server.links.worker_diagnosis import NO_LISTENER
 from balancer.wire import size_limits
 from balancer.wire.zmtp.worker_handshake import Capabilities
 
-HEARTBEAT_IVL_MS = 500
-HEARTBEAT_TIMEOUT_MS = 1500
-SILENCE_MAX_S = (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000
 HANDSHAKE_IVL_MS = 1000
 CURVE_HANDSHAKE_IVL_MS = 1500
 """CURVE needs one more round trip. This is less than the time after which a worker logs a peer."""
@@ -36,13 +32,6 @@ LOSS_CAUSES: dict[int, str] = {
 """The monitor has one other event, which means that the worker can get tasks."""
 
 
-def counts_bytes(address: str, capabilities: Capabilities) -> bool:
-    """Return True if a link to this address detects a lost host by TCP's byte counters. libzmq's
-    own timeout does not tell a lost host from a worker that has crashed."""
-    is_tcp = address.startswith("tcp://")
-    return is_tcp and capabilities.answers_heartbeats and silence.has_counters()
-
-
 def connect(
     context: zmq.Context[zmq.Socket[bytes]],
     address: str,
@@ -58,8 +47,8 @@ def connect(
         _configure_for_network(request, secret)
     usable = zmq.EVENT_HANDSHAKE_SUCCEEDED if capabilities.sends_ready else zmq.EVENT_CONNECTED
     events = int(usable) | sum(LOSS_CAUSES)
-    if counts_bytes(address, capabilities):
-        request.heartbeat_timeout = silence.FRAME_TIMEOUT_MS
+    worker_heartbeat.enable(request, address, capabilities)
+    if worker_heartbeat.counts_bytes(address, capabilities):
         events |= int(zmq.EVENT_CONNECTED)  # it tells the link the descriptor to watch
     try:
         monitor = Monitor(context, request, events)
@@ -87,6 +76,3 @@ def _configure(request: zmq.Socket[bytes], capabilities: Capabilities, max_body_
     request.maxmsgsize = size_limits.worker_frame_bytes_max(max_body_bytes)
     # Without READY, tasks are sent during the handshake, and their own timeout applies.
     request.handshake_ivl = HANDSHAKE_IVL_MS if capabilities.sends_ready else 0
-    if capabilities.answers_heartbeats:
-        request.heartbeat_ivl = HEARTBEAT_IVL_MS
-        request.heartbeat_timeout = HEARTBEAT_TIMEOUT_MS

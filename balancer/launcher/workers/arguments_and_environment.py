@@ -1,14 +1,21 @@
-"""The command line of a worker process."""
+"""The command line and the environment variables with which a worker process starts."""
 
+import os
 import signal
 import sys
 
 from balancer.config.cluster import Config
+from balancer.config.options import OPTIONS
+from balancer.config.pools import Pool
+from balancer.config.worker_count import thread_limits
 
 STOP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
 """Signal that tells a worker to stop. It is not SIGTERM, because a service manager sends that to
 workers, too, and they are needed until the balancer has answered everything. Hardly any library
 uses this one."""
+_KEPT = ("name", "bind", "config", "runtime_dir")
+"""With these options, a command that a handler runs finds the cluster."""
+_REMOVED = {"CLUSTER_HANDLERS", *(one.variable for one in OPTIONS if one.name not in _KEPT)}
 
 
 def worker_arguments(
@@ -29,3 +36,16 @@ def limit_arguments(config: Config) -> list[str]:
     if config.max_rss_bytes is not None:
         arguments += ["--max-rss", str(config.max_rss_bytes)]
     return arguments
+
+
+def worker_environment(config: Config, pool: Pool, number: int) -> dict[str, str]:
+    """Return the environment of the pool's worker with this number, counted from 1."""
+    inherited = {name: value for name, value in os.environ.items() if name not in _REMOVED}
+    chosen = inherited | pool.variables_of(number) | {"WORKER_NUMBER": str(number)}
+    return chosen | thread_limits(chosen, sum(one.workers for one in config.pools))
+
+
+def environments_by_handler(config: Config) -> dict[str, dict[str, str]]:
+    """Return the environment of the first worker of each handler."""
+    pools = reversed(config.pools)
+    return {pool.handler: worker_environment(config, pool, 1) for pool in pools if pool.handler}

@@ -2,7 +2,7 @@
 
 import sys
 
-from balancer.process.release_link import ReleaseLink
+from balancer.process.deploy_symlink import DeploySymlink
 from tests.support.cluster import command_here
 
 
@@ -15,7 +15,7 @@ def test_a_new_release_runs_with_its_own_interpreter(tmp_path, monkeypatch):
     monkeypatch.chdir(link)
     monkeypatch.setenv("PWD", str(link))
     monkeypatch.setattr(sys, "executable", str(tmp_path / "old/python"))
-    followed = ReleaseLink()
+    followed = DeploySymlink()
     link.unlink()
     assert followed.target() is None
     link.symlink_to("new")

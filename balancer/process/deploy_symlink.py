@@ -18,7 +18,7 @@ class Release(NamedTuple):
     executable: str
 
 
-class ReleaseLink:
+class DeploySymlink:
     """The path with a link that led to the working directory at the start, if there was one."""
 
     def __init__(self) -> None:
