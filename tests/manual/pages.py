@@ -26,8 +26,8 @@ class Block:
 
     @property
     def starts_a_cluster(self) -> bool:
-        started = re.search(r"(?:^failover-cluster|run_cluster\.py)(?: (\S+))?", self.text, re.M)
-        return started is not None and started[1] not in COMMANDS
+        started = re.findall(r"(?:^failover-cluster|run_cluster\.py)(?: (\S+))?", self.text, re.M)
+        return any(word not in COMMANDS for word in started)
 
     @property
     def runs_for_minutes(self) -> bool:

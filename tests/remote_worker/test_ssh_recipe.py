@@ -47,14 +47,14 @@ def test_the_worker_answers_and_ends_with_ssh(tmp_path):
     [block] = [one for one in page("balancer/docs/machines.md").blocks if "ssh -tt" in one.text]
     subprocess.run(["sh", "-c", block.text], cwd=tmp_path, check=True)
     write_ssh(tmp_path)
-    python = tmp_path / "venv/python"
-    write_program(python, f"env PYTHONPATH={PROJECT} {sys.executable}")
+    program = tmp_path / "venv/failover-cluster"
+    write_program(program, f"env PYTHONPATH={PROJECT} {sys.executable} -m run_cluster")
     write_keys(tmp_path / "cluster.key", SECRET)
     port = free_port()
     command = ["sh", "ssh-worker.sh", "other", tmp_path, "tests.remote_worker.jobs:Jobs", str(port)]
     environment = {"PATH": f"{tmp_path}/bin:{os.defpath}"}
     with (
-        running([*command, python], cwd=tmp_path, env=environment, stdin=subprocess.DEVNULL),
+        running([*command, program], cwd=tmp_path, env=environment, stdin=subprocess.DEVNULL),
         cluster_for(tmp_path, f"tcp://127.0.0.1:{port}") as cluster,
     ):
         wait_for_links(cluster, 1)
