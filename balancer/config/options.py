@@ -311,7 +311,7 @@ OPTIONS: tuple[Option, ...] = (
         DURATION,
         TIME,
         "stream_idle_s",
-        "how long a worker waits for the client of its stream to ask for the next piece",
+        "how long a worker waits for the client of its stream to ask for the next chunk",
     ),
     _limit(
         "hedge_after",
