@@ -108,12 +108,15 @@ def behind(module: str) -> Open:
     return open_balancer
 
 
-def ours(*options: str) -> Open:
+def ours(*options: str, through_client: bool = False) -> Open:
     """Our own cluster: its launcher, its balancer and its workers all count."""
 
     @contextmanager
     def open_cluster(setting: Setting) -> Iterator[Running]:
-        with _cluster(setting, *options) as cluster, _loaded(cluster) as running:
+        with (
+            started_cluster(setting, *options) as cluster,
+            _loaded(cluster, through_client=through_client) as running,
+        ):
             yield running
 
     return open_cluster
@@ -123,7 +126,7 @@ def ours(*options: str) -> Open:
 def open_watched(setting: Setting) -> Iterator[Running]:
     """Our own with everybody looking on; of those only its dashboard is counted."""
     port = free_port()
-    with _cluster(setting, "--dashboard", f"127.0.0.1:{port}") as cluster:
+    with started_cluster(setting, "--dashboard", f"127.0.0.1:{port}") as cluster:
         cluster.wait_for_log("dashboard   on")
         with onlookers(cluster, port), _loaded(cluster) as running:
             yield running
@@ -134,7 +137,7 @@ def open_with_key(setting: Setting) -> Iterator[Running]:
     """Our own with CURVE between client and cluster."""
     with tempfile.TemporaryDirectory() as folder:
         key = write_keys(Path(folder, "cluster.key"), new_secret())
-        with _cluster(setting, "--key", key) as cluster, _loaded(cluster, key) as running:
+        with started_cluster(setting, "--key", key) as cluster, _loaded(cluster, key) as running:
             yield running
 
 
@@ -160,7 +163,7 @@ def with_endpoints(*, has_key: bool) -> Open:
 
 
 @contextmanager
-def _cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
+def started_cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
     cluster = Cluster(setting.job, "-w", str(setting.workers), *options)
     cluster.start()
     with closing(cluster):
@@ -170,16 +173,21 @@ def _cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
 
 
 @contextmanager
-def _loaded(cluster: Cluster, key: str = "") -> Iterator[Running]:
+def _loaded(cluster: Cluster, key: str = "", *, through_client: bool = False) -> Iterator[Running]:
     pids = sorted(process_tree(cluster.launcher.pid))
     [balancer_pid] = children_of(cluster.launcher.pid, "balancer.server")
     worker_pids = children_of(cluster.launcher.pid, "balancer.worker")
-    with dealer(cluster.address, key=key) as load:
+    address = cluster.address
+    with client_load(address, "client") if through_client else dealer(address, key=key) as load:
         yield Running(load, pids, cluster.address, balancer_pid, worker_pids)
 
 
 def dealer(*endpoints: str, key: str = "") -> AbstractContextManager[Peer]:
     return peer("tests.benchmarks.dealer_load", json.dumps(endpoints), key)
+
+
+def client_load(address: str, way: str) -> AbstractContextManager[Peer]:
+    return peer("tests.benchmarks.client_load", address, way)
 
 
 def within(kind: str) -> Open:
@@ -230,6 +238,8 @@ CONTESTANTS: dict[str, Open] = {
     "pebble": within("pebble"),
     "strict": ours(),
     "batch": ours(*BATCH_OPTIONS),
+    "client": ours(through_client=True),
+    "client+batch": ours(*BATCH_OPTIONS, through_client=True),
     "watched": open_watched,
     "key": open_with_key,
     "tcp": with_endpoints(has_key=False),

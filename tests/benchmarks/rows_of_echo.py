@@ -66,7 +66,7 @@ ROWS = [
         "echo of 100 bytes, 4 workers",
         (RATE, *LATENCIES, CPU),
         measure_echo,
-        EVERYBODY,
+        (*EVERYBODY, "client", "client+batch"),
     ),
     Row(
         "payloads",

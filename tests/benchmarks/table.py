@@ -11,6 +11,7 @@ proxy     libzmq's own proxy in C between them, as blind
 loop      the textbook's balancer: one request at a time to each worker, no promises
 executor  concurrent.futures.ProcessPoolExecutor; pool: multiprocessing.Pool; pebble: ProcessPool
 strict    this project; batch: this project with --batch-max 32
+client    strict, called through Client instead of a bare socket; client+batch: the same for batch
 strict/it how many times a contestant's own figure strict's is: more req/s and less CPU are better
 """
 
