@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, ClassVar, Generic, TypedDict, TypeVar
 
-from balancer.client.connection.reconnect_policy import losses_max
 from balancer.text.printable_text import quoted
 from balancer.text.units import SECONDS_MAX, checked_seconds
 from balancer.values.payloads import pack_value, unpack_typed
@@ -23,6 +22,19 @@ LOST = "The connection to the balancer was lost."
 WELCOME_BYTES = 64 * 1024
 """A larger payload is sent only after the balancer has told its max_body. Compared with the time
 for sending such a payload, the wait for the answer to a hello is short."""
+
+
+LOSSES_MAX = 3
+LARGE_BYTES = 16 * 1024 * 1024
+LARGE_LOSSES_MAX = 2
+"""A balancer closes the connection of a message above its hard limit. A call that large therefore
+ends one loss earlier; otherwise it would use up the allowed losses of all other calls in flight."""
+
+
+def losses_max(payload_bytes: int) -> int:
+    """Return the number of lost connections after which a call ends."""
+    return LARGE_LOSSES_MAX if payload_bytes > LARGE_BYTES else LOSSES_MAX
+
 
 DRAINING = b"draining"
 REFUSAL_BYTES = 1024

@@ -12,9 +12,8 @@ from balancer.client.calls import Call, CallOptions, Request
 from balancer.client.connection.dialer import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.map_window import WINDOW, Plan, storing
-from balancer.client.named_calls import CallableByName, SuggestsNamedCalls
+from balancer.client.named_calls import CallableByName, NeedsWith, SuggestsNamedCalls
 from balancer.client.streams import StreamSteps, pieces_of
-from balancer.client.wrong_statements import NeedsWith
 from balancer.errors import error_for, outcome
 from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply

@@ -1,20 +1,22 @@
 """The client's command line: requests as arguments, as lines of standard input, or at a prompt."""
 
 import argparse
+import base64
+import codecs
 import contextlib
 import io
 import json
+import math
 import os
 import signal
 import sys
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
 from typing import Any, NoReturn
 
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, Client
-from balancer.client.key_arguments import add_key_options
-from balancer.client.reply_text import body_text, json_text, reply_details, reply_json
 from balancer.text.printable_text import (
     excerpt,
     printable_block,
@@ -24,6 +26,7 @@ from balancer.text.printable_text import (
 )
 from balancer.text.text_files import check_line, lookalike_hint, read_lines
 from balancer.text.units import format_duration_s, parse_duration_s
+from balancer.values.payloads import plain_form
 from balancer.wire.reply import Reply
 
 EXIT_FAILED = 1
@@ -240,3 +243,106 @@ def _accept_any_text() -> None:
     for stream in (sys.stdin, sys.stdout, sys.stderr):
         assert isinstance(stream, io.TextIOWrapper)
         stream.reconfigure(errors="surrogateescape" if stream is sys.stdin else "backslashreplace")
+
+
+def add_key_options(parser: argparse.ArgumentParser, environ: Mapping[str, str]) -> None:
+    """Add the options that set ``key_file`` and ``session_key``."""
+    parser.add_argument(
+        "--key-file",
+        metavar="FILE",
+        type=lambda text: None if text == "off" else text,
+        default=environ.get("CLUSTER_KEY", "").rstrip("\r\n") or None,
+        help="the key file of the cluster, or 'off' (default: $CLUSTER_KEY)",
+    )
+    parser.add_argument(
+        "--session-key",
+        metavar="KEY",
+        help="requests with the same key go to the same worker, if possible",
+    )
+    parser.add_argument(
+        "--key",
+        action=_EitherKey,
+        help="--key-file if KEY ends in .key or names a key file, otherwise --session-key",
+    )
+
+
+class _EitherKey(argparse.Action):
+    def __call__(self, _: Any, namespace: Any, values: Any, option_string: Any = None) -> None:
+        is_file = values.endswith(".key") or _is_key_file(os.path.expanduser(values))
+        setattr(namespace, "key_file" if is_file else "session_key", values)
+
+
+def _is_key_file(path: str) -> bool:
+    """Return True also for a key file that cannot be used, so that the client reports it and does
+    not connect without encryption."""
+    if not os.path.isfile(path):
+        return False
+    from balancer.net.keys.key_file import FILE_BYTES_MAX, FORMAT
+
+    with suppress(OSError), open(path, "rb") as file:
+        return FORMAT.encode() in file.read(FILE_BYTES_MAX).replace(b"\0", b"")  # also UTF-16
+    return True
+
+
+def body_text(body: Any) -> str:
+    """Return a str unchanged, and any other value as JSON."""
+    return printable_block(body if isinstance(body, str) else _json(body, (", ", ": ")))
+
+
+def json_text(value: Any) -> str:
+    """Return one line of JSON. Bytes are written as base64, dates and the like in their plain
+    form, and other values that JSON lacks, such as NaN, as their repr."""
+    return printable_block(_json(value, (",", ":")))
+
+
+def _json(value: Any, separators: tuple[str, str]) -> str:
+    try:
+        # JSON is UTF-8. In any other encoding only its ASCII form is valid.
+        is_unicode = codecs.lookup(sys.stdout.encoding).name.startswith("utf")
+        return json.dumps(_plain(value), ensure_ascii=not is_unicode, separators=separators)
+    except RecursionError:
+        return '"(nested too deeply to be printed)"'
+
+
+def _plain(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {_plain_key(key): _plain(item) for key, item in value.items()}
+    if type(value) in (list, tuple):
+        return [_plain(item) for item in value]
+    if isinstance(value, bytes):
+        return base64.b64encode(value).decode()
+    if isinstance(value, float) and not math.isfinite(value):
+        return repr(value)  # JSON has no such number
+    if value is None or isinstance(value, str | int | float):
+        return value
+    plain = plain_form(value)
+    return repr(value) if type(plain) is type(value) else _plain(plain)
+
+
+def _plain_key(key: Any) -> str | int | float | None:
+    plain = _plain(key)
+    return repr(plain) if isinstance(plain, list) else plain
+
+
+def reply_json(reply: Reply) -> str:
+    """Return the whole reply as one line of JSON, without its empty fields."""
+    # The body keeps its place, but is neither copied nor compared: it may be deep, or an array.
+    shallow = reply if reply.body is None else replace(reply, body=True)
+    fields = {name: value for name, value in asdict(shallow).items() if value not in ("", None, ())}
+    if reply.status == 200:
+        fields["body"] = reply.body
+        del fields["may_have_run"]
+    return json_text(fields)
+
+
+def reply_details(reply: Reply) -> str:
+    """Return one line with the status, the worker, the attempts and why each of them failed."""
+    parts = [f"status {reply.status}"]
+    parts += [reply.reason] if reply.reason else []
+    parts += [f"worker {reply.worker}"] if reply.worker else []
+    parts += [f"sticky {reply.sticky}"] if reply.sticky else []
+    parts += [f"attempts {reply.attempts}"]
+    parts += [f"tried {t.worker}: {t.why} ({t.ms} ms)" for t in reply.tried]
+    parts += ["may have run"] if reply.may_have_run else []
+    parts += [f"retry after {reply.retry_after_ms} ms"] if reply.retry_after_ms else []
+    return printable_block(f"  [{', '.join(parts)}]")

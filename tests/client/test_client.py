@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 
 from balancer.client import Client, calls
+from balancer.client.calls import LOSSES_MAX
 from balancer.client.connection import thread_connection
-from balancer.client.connection.reconnect_policy import LOSSES_MAX
 from balancer.client.connection.thread_connection import SLEEP_MAX_S, Waiter
 from balancer.core.events import FailedTry, Reason, Why
 from balancer.errors import (

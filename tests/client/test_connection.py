@@ -10,7 +10,7 @@ import zmq
 from balancer.client.calls import GRACE_S, Request
 from balancer.client.connection.call_queue import CallQueue
 from balancer.client.connection.connection import Connection
-from balancer.client.connection.reconnect_policy import FORGET_DRAINING_S, ReconnectPolicy
+from balancer.client.connection.dialer import FORGET_DRAINING_S, ReconnectPolicy
 from balancer.core.events import Reason
 from tests.client.fake_balancer import balancing, refused, silence
 from tests.support.waiting import NEVER_S, wait_until

@@ -38,8 +38,7 @@ from balancer.client.calls import (
     timed_out_reply,
     unreachable_reply,
 )
-from balancer.client.connection.call_deadlines import CallDeadlines
-from balancer.client.connection.call_queue import CallQueue
+from balancer.client.connection.call_queue import CallDeadlines, CallQueue
 from balancer.client.connection.dealer import Dealer
 from balancer.client.connection.dialer import Dialer, KeyPath
 from balancer.wire.reply import Reply, read_welcome

@@ -13,8 +13,7 @@ from balancer.web.gateway.disconnects import while_connected
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.http_request import BodyMemory, read_options, read_payload
 from balancer.web.gateway.http_response import Refusal, to_response
-from balancer.web.gateway.piece_formats import accepted_format
-from balancer.web.gateway.piece_response import PieceResponse
+from balancer.web.gateway.piece_response import PieceResponse, accepted_format
 from balancer.wire.reply import Reply
 
 

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.handler_source import Description, describe
 from balancer.web.gateway.http_request import HEADERS
-from balancer.web.gateway.piece_formats import PIECE_FORMATS
+from balancer.web.gateway.piece_response import PIECE_FORMATS
 
 ANY_TEXT = "text"
 """The name of the parameter that stands for the ``*`` of a route."""

@@ -1,7 +1,8 @@
 """Send a result in pieces, each as soon as the cluster has it and the HTTP client can take it."""
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing, suppress
+from typing import NamedTuple
 
 from starlette.requests import ClientDisconnect
 from starlette.types import Receive, Scope, Send
@@ -15,8 +16,26 @@ from balancer.web.gateway.http_response import (
     not_json_reply,
     reply_headers,
 )
-from balancer.web.gateway.piece_formats import PieceFormat
 from balancer.wire.reply import Reply
+
+
+class PieceFormat(NamedTuple):
+    media_type: str
+    piece: bytes
+    """Becomes a piece of the response, with one line of JSON in place of ``%b``."""
+    error: bytes
+    """As ``piece``, for the error that ends a stream."""
+
+
+EVENTS = PieceFormat("text/event-stream", b"data: %b\n\n", b"event: error\ndata: %b\n\n")
+LINES = PieceFormat("application/x-ndjson", b"%b\n", b"%b\n")
+PIECE_FORMATS = (EVENTS, LINES)
+
+
+def accepted_format(accept_headers: Iterable[str]) -> PieceFormat | None:
+    """Return the format that the client asks for by its name, or None if it names none."""
+    accepted = ",".join(accept_headers).lower()
+    return next((one for one in PIECE_FORMATS if one.media_type in accepted), None)
 
 
 class PieceResponse:
