@@ -23,7 +23,7 @@ from balancer.client.calls import CallOptions, Request
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S
 from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, LoopConnection
 from balancer.client.connection.dialer import KeyPath
-from balancer.client.map_window import WINDOW, Plan, storing
+from balancer.client.map_window import WINDOW, Plan, prepare_map
 from balancer.client.named_calls import CallableByName, NeedsAsyncWith, SuggestsNamedCalls
 from balancer.client.streams import StreamSteps, async_pieces_of
 from balancer.errors import error_for, outcome
@@ -149,29 +149,15 @@ class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
         The arguments and exceptions are those of ``Client.map``. ``payloads`` may also be an
         asynchronous iterable.
         """
-        # Checked here, because a plan may multiply it.
-        timeout_s = self._timeout_s if timeout is None else checked_seconds("timeout", timeout)
-        plan: Plan[Request] = Plan(
+        plan, pack, unanswered = prepare_map(
+            self._timeout_s if timeout is None else timeout,
             window=window,
-            timeout_s=timeout_s,
             once=once,
             keep_going=return_exceptions,
             ordered=ordered,
+            **options,
         )
-        pack = Request.packer(
-            keep_errors=return_exceptions, timeout_s=plan.timeout_s, once=once, **options
-        )
-
-        def submit(request: Request) -> AsyncCall:
-            return self._connection.submit(request)  # ``self`` here keeps the client alive
-
-        unanswered: dict[int, Any] | None = None
-        if not ordered:
-            unanswered = {}
-            pack = storing(pack, unanswered)
-        forget = self._connection.forget
-        steps = AsyncMap(plan, payloads, pack=pack, submit=submit, forget=forget)
-        return steps.answers(return_exceptions, unanswered)
+        return _Map(self, plan, payloads, pack).answers(return_exceptions, unanswered)
 
     @CallableByName
     def stream(
@@ -263,24 +249,21 @@ class _Source:
             await asyncio.gather(self._fetch, return_exceptions=True)
 
 
-class AsyncMap:
-    """One running ``map``. The caller iterates over ``answers()``."""
+class _Map:
+    """One running ``AsyncClient.map``. The caller iterates over ``answers()``."""
 
     def __init__(
         self,
+        client: AsyncClient,
         plan: Plan[Request],
         payloads: Iterable[Any] | AsyncIterable[Any],
-        *,
         pack: Callable[[Any], Request | Exception],
-        submit: Callable[[Request], AsyncCall],
-        forget: Callable[[AsyncCall], None],
     ) -> None:
+        self._client = client  # a client that is garbage-collected closes its connection
         self._plan = plan
         self._wake_up = asyncio.Event()
         self._source = _Source(payloads, self._wake_up.set)
         self._pack = pack
-        self._submit = submit
-        self._forget = forget
         self._in_flight: dict[AsyncCall, int] = {}
         self._ended: deque[AsyncCall] = deque()
 
@@ -293,49 +276,41 @@ class AsyncMap:
             while not self._plan.is_done:
                 self._wake_up.clear()
                 is_payload_missing = self._send_next()
-                self._read_ended()
+                if self._ended:
+                    self._read_ended(self._ended.popleft())
                 for number, reply in self._plan.answers():
                     result = outcome(reply, return_exceptions)
                     yield result if payloads is None else (payloads.pop(number), result)
-                if is_payload_missing or self._plan.must_wait(monotonic()):
+                if not self._ended and (is_payload_missing or self._plan.must_wait(monotonic())):
                     await self._wait()
         finally:
             for call in self._in_flight:
-                self._forget(call)
+                self._client._connection.forget(call)
             await self._source.close()
 
     def _send_next(self) -> bool:
         """Send what the plan allows now. Return True if it waits for the next payload."""
-        is_payload_missing = False
-        if self._plan.wants_item(monotonic()):
+        plan, now, is_payload_missing = self._plan, monotonic(), False
+        if plan.wants_item(now):
             payloads = self._source.take()
             if payloads:
-                request = self._pack(payloads[0])
-                if isinstance(request, Exception):
-                    self._plan.add_failed(request)
-                else:
-                    self._plan.add(request)
+                plan.add(self._pack(payloads[0]))
             elif payloads is None:
                 is_payload_missing = True
             else:
-                self._plan.complete()
-        while (item := self._plan.next_to_send(monotonic())) is not None:
-            number, request = item
-            self._send(number, request)
+                plan.complete()
+        while (item := plan.next_to_send(monotonic())) is not None:
+            submit = self._client._connection.submit
+            call = submit(item[1], self._on_call_ended, is_burst=bool(self._ended))
+            self._in_flight[call] = item[0]
         return is_payload_missing
-
-    def _send(self, number: int, request: Request) -> None:
-        call = self._submit(request)
-        self._in_flight[call] = number
-        call.owner.add_done_callback(lambda _: self._on_call_ended(call))
 
     def _on_call_ended(self, call: AsyncCall) -> None:
         self._ended.append(call)
         self._wake_up.set()
 
-    def _read_ended(self) -> None:
-        while self._ended:
-            call = self._ended.popleft()
+    def _read_ended(self, call: AsyncCall) -> None:
+        if call in self._in_flight:  # an interrupt may have it reported twice
             self._plan.timeout_s = call.timeout_s
             self._plan.ended(self._in_flight.pop(call), call.reply(), monotonic())
 

@@ -1,9 +1,9 @@
 """One call of a client: its options, its frames and its reply."""
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import lru_cache
 from typing import Any, ClassVar, Generic, TypedDict, TypeVar
 
 from balancer.text.printable_text import quoted
@@ -73,7 +73,7 @@ class CallOptions(TypedDict, total=False):
 _OPTIONS = ("timeout", "once", "id", *CallOptions.__annotations__)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which would triple the time to create one
 class Request:
     """A request with its payload already packed, so that it can be sent more than once."""
 
@@ -119,12 +119,14 @@ class Request:
             _check_id(id)
         elif once:
             id = os.urandom(ID_BYTES)
-        timeout_s = checked_seconds("timeout", timeout_s)
+        if timeout_s is not DEFAULT_TIMEOUT_S:
+            timeout_s = checked_seconds("timeout", timeout_s)
         if try_timeout is not None:
             try_timeout = checked_seconds("try_timeout", try_timeout)
-        for name, text in (("route", route), ("key", key)):
-            if text is not None and not isinstance(text, str):
-                raise TypeError(f"{name} must be a str, not {quoted(text)}")
+        if route is not None and not isinstance(route, str):
+            raise TypeError(f"route must be a str, not {quoted(route)}")
+        if key is not None and not isinstance(key, str):
+            raise TypeError(f"key must be a str, not {quoted(key)}")
         if priority is not None and (type(priority) is not int or priority not in PRIORITIES):
             raise ValueError(f"priority must be 0 (served first), 1 or 2, not {quoted(priority)}")
         try:
@@ -133,30 +135,6 @@ class Request:
             text = f"payload cannot be packed as msgpack: {error}"
             raise error.kind(text) from error.__cause__
         return cls(packed, timeout_s, once, try_timeout, priority, route, key, id)
-
-    @classmethod
-    def packer(cls, *, keep_errors: bool, **options: Any) -> "Callable[[Any], Request | Exception]":
-        """Return a function that packs one payload after the other with these options.
-
-        With ``keep_errors`` it returns the error of a payload that msgpack cannot carry. Raise
-        TypeError or ValueError if an option is invalid.
-        """
-        cls.pack(None, **options)
-
-        def pack(payload: Any) -> Request | Exception:
-            try:
-                return cls.pack(payload, **options)
-            except (TypeError, ValueError, OverflowError) as error:
-                if not keep_errors:
-                    raise
-                return error
-
-        return pack
-
-    @property
-    def try_timeout_ms(self) -> int | None:
-        """Return the time for each worker in whole milliseconds, at least 1."""
-        return None if self.try_timeout_s is None else max(1, int(self.try_timeout_s * 1000))
 
     def timeout_with(self, deadline_s: float) -> float:
         """Return the seconds that the request may take in a cluster with this ``deadline``."""
@@ -228,18 +206,13 @@ class Call(Generic[Owner]):
 
     def frames(self, now: float) -> list[bytes]:
         """Encode the call with the time that is left at ``now``."""
-        request, encode = self.request, client_request.encode_header
-        if request.extra is not None:
-            encode = partial(encode, **request.extra)
-        header = encode(
-            timeout_ms=max(1, int((self.deadline - now) * 1000)),
-            try_timeout_ms=request.try_timeout_ms,
-            once=request.once or None,
-            priority=request.priority,
-            route=request.route,
-            key=request.key,
-            id=request.request_id,
-        )
+        request = self.request
+        timeout_ms = round((self.deadline - now) * 1000) or 1
+        options = request.try_timeout_s, request.once, request.priority, request.route, request.key
+        if request.request_id is None and request.extra is None:
+            header = _repeated_header(timeout_ms, *options)
+        else:
+            header = _header(timeout_ms, *options, id=request.request_id, **request.extra or {})
         return [self.id, b"", header, request.payload]
 
     def was_refused(self, answer: bytes) -> bool:
@@ -282,6 +255,29 @@ class Call(Generic[Owner]):
             # it.
             return replace(reply, may_have_run=True)
         return reply
+
+
+def _header(
+    timeout_ms: int,
+    try_timeout_s: float | None,
+    once: bool,
+    priority: int | None,
+    route: str | None,
+    key: str | None,
+    **others: Any,
+) -> bytes:
+    return client_request.encode_header(
+        timeout_ms=timeout_ms,
+        try_timeout_ms=None if try_timeout_s is None else max(1, int(try_timeout_s * 1000)),
+        once=once or None,
+        priority=priority,
+        route=route,
+        key=key,
+        **others,
+    )
+
+
+_repeated_header = lru_cache(maxsize=64)(_header)
 
 
 def read_drain_refusal(answer: bytes) -> Reply | None:

@@ -11,7 +11,7 @@ from balancer.client.calls import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
 from balancer.client.calls import Call, CallOptions, Request
 from balancer.client.connection.dialer import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
-from balancer.client.map_window import WINDOW, Plan, storing
+from balancer.client.map_window import WINDOW, Plan, prepare_map
 from balancer.client.named_calls import CallableByName, NeedsWith, SuggestsNamedCalls
 from balancer.client.streams import StreamSteps, pieces_of
 from balancer.errors import error_for, outcome
@@ -147,15 +147,7 @@ class Client(NeedsWith, SuggestsNamedCalls):
         )
 
     def _exchange(self, request: Request) -> Reply:
-        waiter = Waiter()
-        try:
-            call = self._connection.submit(request, waiter)
-            self._connection.wait(waiter)
-        except BaseException:
-            # A signal handler raised an exception, so the answer is no longer needed.
-            self._connection.forget(waiter)
-            raise
-        return call.reply()
+        return self._connection.exchange(request).reply()
 
     @CallableByName
     def map(
@@ -185,23 +177,17 @@ class Client(NeedsWith, SuggestsNamedCalls):
         Raises TypeError, ValueError or OverflowError as ``call`` does, and ValueError if ``window``
         is below 1.
         """
-        # Checked here, because a plan may multiply it.
-        timeout_s = self._timeout_s if timeout is None else checked_seconds("timeout", timeout)
-        plan: Plan[Request] = Plan(
+        plan, pack, unanswered = prepare_map(
+            self._timeout_s if timeout is None else timeout,
             window=window,
-            timeout_s=timeout_s,
             once=once,
             keep_going=return_exceptions,
             ordered=ordered,
+            **options,
         )
-        pack = Request.packer(
-            keep_errors=return_exceptions, timeout_s=plan.timeout_s, once=once, **options
-        )
-        if ordered:
-            replies = self._run_plan(plan, map(pack, payloads))
+        replies = self._run_plan(plan, map(pack, payloads))
+        if unanswered is None:
             return (outcome(reply, return_exceptions) for _, reply in replies)
-        unanswered: dict[int, Any] = {}
-        replies = self._run_plan(plan, map(storing(pack, unanswered), payloads))
         return ((unanswered.pop(n), outcome(reply, return_exceptions)) for n, reply in replies)
 
     @CallableByName
@@ -259,8 +245,6 @@ class Client(NeedsWith, SuggestsNamedCalls):
             request = next(requests, None)
             if request is None:
                 plan.complete()
-            elif isinstance(request, Exception):
-                plan.add_failed(request)
             else:
                 plan.add(request)
         while (item := plan.next_to_send(now)) is not None:

@@ -21,6 +21,8 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Generic, TypeVar
 
+from balancer.client.calls import Request
+from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
 
 WINDOW = 64
@@ -43,19 +45,6 @@ _OVERLOADED = {
 }
 
 Payload = TypeVar("Payload")
-Packed = TypeVar("Packed")
-
-
-def storing(pack: Callable[[Any], Packed], payloads: dict[int, Any]) -> Callable[[Any], Packed]:
-    """Return a function that packs as ``pack`` does, and also stores each payload in ``payloads``
-    by the number of its item."""
-    numbers = count()
-
-    def pack_and_store(payload: Any) -> Packed:
-        payloads[next(numbers)] = payload
-        return pack(payload)
-
-    return pack_and_store
 
 
 @dataclass(slots=True, eq=False)
@@ -137,15 +126,13 @@ class Plan(Generic[Payload]):
         """Return the time at which sending resumes, or infinity if it is not paused."""
         return self._resumes_at if now < self._resumes_at else math.inf
 
-    def add(self, payload: Payload) -> None:
-        """Add the next item."""
-        heappush(self._to_send, self._added)
-        self._items[self._added] = _Item(payload)
-        self._added += 1
-
-    def add_failed(self, error: Exception) -> None:
-        """Add an item that cannot be sent. The error takes the place of its answer."""
-        self._answers[self._added] = error
+    def add(self, payload: Payload | Exception) -> None:
+        """Add the next item. An exception is an item that cannot be sent; it becomes the answer."""
+        if isinstance(payload, Exception):
+            self._answers[self._added] = payload
+        else:
+            heappush(self._to_send, self._added)
+            self._items[self._added] = _Item(payload)
         self._added += 1
 
     def complete(self) -> None:
@@ -154,7 +141,7 @@ class Plan(Generic[Payload]):
 
     def next_to_send(self, now: float) -> tuple[int, Payload] | None:
         """Return the next item to send and its number, for ``ended``; None if there is none."""
-        if not self._can_send(now):
+        if not self._to_send or not self._can_send(now):
             return None
         number = heappop(self._to_send)
         item = self._items[number]
@@ -236,3 +223,29 @@ class Plan(Generic[Payload]):
         if self._is_growing_fast or self._good_answers >= self.window:
             self._good_answers = 0
             self.window = min(self.window + 1, self._window_max)
+
+
+def prepare_map(
+    timeout: float, *, window: int, once: bool, keep_going: bool, ordered: bool, **options: Any
+) -> tuple[Plan[Request], Callable[[Any], Request | Exception], dict[int, Any] | None]:
+    """Check the arguments of a ``map``. Return its plan and the function that packs its payloads.
+    Unless it is ``ordered``, also return the dict in which that function stores them by number."""
+    timeout_s = checked_seconds("timeout", timeout)  # before the plan multiplies it
+    plan: Plan[Request] = Plan(
+        window=window, timeout_s=timeout_s, once=once, keep_going=keep_going, ordered=ordered
+    )
+    options.update(timeout_s=plan.timeout_s, once=once)
+    Request.pack(None, **options)
+    numbers, unanswered = count(), None if ordered else dict[int, Any]()
+
+    def pack(payload: Any) -> Request | Exception:
+        if unanswered is not None:
+            unanswered[next(numbers)] = payload
+        try:
+            return Request.pack(payload, **options)
+        except (TypeError, ValueError, OverflowError) as error:
+            if not keep_going:
+                raise
+            return error
+
+    return plan, pack, unanswered

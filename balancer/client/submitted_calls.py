@@ -8,9 +8,9 @@ import math
 import threading
 from collections import OrderedDict
 from collections.abc import Callable
-from concurrent.futures import wait
+from concurrent.futures import InvalidStateError, wait
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
 from balancer.client.calls import DEFAULT_PRIORITY, IN_FLIGHT_MAX, PRIORITIES, UNSENT, Call, Request
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
@@ -41,41 +41,38 @@ class CallFuture(GuardedFuture[Any]):
 
     def set_reply(self, reply: Reply) -> None:
         """Set the result or the exception, unless the future was cancelled."""
-        if not self.set_running_or_notify_cancel():
-            return
-        if reply.status == 200:
-            self.set_result(reply.body)
-        else:
-            self.set_exception(error_for(reply))
-
-
-class _Open(NamedTuple):
-    """A call whose future is not set yet."""
-
-    future: CallFuture
-    client: object
-    """Kept here, because a client that is garbage-collected closes its connection."""
+        try:
+            if reply.status == 200:
+                self.set_result(reply.body)
+            else:
+                self.set_exception(error_for(reply))
+        except InvalidStateError:
+            self.set_running_or_notify_cancel()  # this wakes those that wait for the future
 
 
 class _Unsent:
     """The calls that are not sent yet: by priority, and in their order within one."""
 
     def __init__(self) -> None:
-        self._by_priority: tuple[OrderedDict[Waiter, Request], ...] = tuple(
-            [OrderedDict() for _ in PRIORITIES]
-        )
+        self._by_priority: list[OrderedDict[Waiter, Request]] = [OrderedDict() for _ in PRIORITIES]
 
     def add(self, waiter: Waiter, request: Request) -> None:
         priority = DEFAULT_PRIORITY if request.priority is None else request.priority
         self._by_priority[priority][waiter] = request
 
     def first(self) -> tuple[Waiter, Request] | None:
-        """Return the next call to send, which stays here."""
-        return next((next(iter(calls.items())) for calls in self._by_priority if calls), None)
+        """Return the next call to send, without removing it."""
+        for calls in self._by_priority:
+            for call in calls.items():
+                return call
+        return None
 
     def remove(self, waiter: Waiter) -> bool:
         """Remove a call. Return False if it is not here."""
-        return any(calls.pop(waiter, None) is not None for calls in self._by_priority)
+        for calls in self._by_priority:  # noqa: SIM110  (a generator takes twice as long)
+            if calls.pop(waiter, None) is not None:
+                return True
+        return False
 
     def remove_all(self) -> list[Waiter]:
         waiters = [waiter for calls in self._by_priority for waiter in calls]
@@ -91,8 +88,9 @@ class SubmittedCalls:
         self._connection = connection
         self._waiter = Waiter()
         """The thread's waiter. Each call has one of its own, with the same inbox."""
-        self._open: dict[Waiter, _Open] = {}
-        """Entries are removed after their futures were set."""
+        self._open: dict[Waiter, tuple[CallFuture, object]] = {}
+        """The futures that are not set yet. Each keeps its client alive, because a client that is
+        garbage-collected closes its connection."""
         self._lock = InterruptibleLock()
         """Protects the following attributes."""
         self._unsent = _Unsent()
@@ -109,7 +107,7 @@ class SubmittedCalls:
         self._connection.check_open()
         waiter = Waiter(self._waiter.inbox)
         future = CallFuture(partial(self._cancel, waiter))
-        self._open[waiter] = _Open(future, client)
+        self._open[waiter] = future, client
         try:
             self._lock.run(self._add, waiter, request)
         except BaseException:
@@ -119,10 +117,10 @@ class SubmittedCalls:
 
     def wait_for_all(self) -> None:
         """Wait until all calls have ended."""
-        futures = [one.future for one in list(self._open.values())]
+        futures = [future for future, _ in list(self._open.values())]
         while unset := [future for future in futures if not future.done()]:
             wait(unset)
-            futures = [one.future for one in list(self._open.values())]  # others may have come
+            futures = [future for future, _ in list(self._open.values())]  # others may have come
 
     def _cancel(self, waiter: Waiter) -> None:
         """Stop the call of a future that was cancelled."""
@@ -137,7 +135,7 @@ class SubmittedCalls:
         """Set the future of a call, unless it was set before."""
         submitted = self._open.get(waiter)
         if submitted is not None:
-            submitted.future.set_reply(reply)
+            submitted[0].set_reply(reply)
             self._open.pop(waiter, None)
 
     # --- under the lock -------------------------------------------------------------------------
@@ -191,7 +189,7 @@ class SubmittedCalls:
     def _next_ended(self) -> Call[Waiter] | None:
         """Return the next call that has ended, or None if no call is in flight."""
         if self._in_flight:
-            return self._connection.wait(self._waiter)
+            return self._waiter.take() or self._connection.wait(self._waiter)
         self._is_idle = True
         call = None if self._in_flight else self._waiter.sleep(math.inf)
         self._is_idle = False

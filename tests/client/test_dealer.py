@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 import zmq
 
-from balancer.client.connection.dealer import Dealer
+from balancer.client.connection.libzmq_dealer import LibzmqDealer
 from tests.client.alarms import Interrupted
 from tests.support.waiting import wait_until
 
@@ -18,7 +18,7 @@ def dealer():
     with zmq.Context() as context, context.socket(zmq.DEALER) as balancer:
         balancer.linger = 0
         balancer.bind("inproc://balancer")
-        with closing(Dealer(context, "inproc://balancer", None)) as dealer:
+        with closing(LibzmqDealer(context, "inproc://balancer", None)) as dealer:
             balancer.send_multipart(ANSWER)
             wait_until(lambda: dealer.has_news(wants_to_send=False))
             yield dealer

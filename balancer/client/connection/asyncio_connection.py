@@ -5,7 +5,7 @@ import contextlib
 import itertools
 import math
 import weakref
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from heapq import heappop, heappush
 from time import monotonic
 from typing import Any
@@ -18,12 +18,12 @@ from balancer.client.calls import (
     Call,
     Request,
 )
-from balancer.client.connection.connection import Connection
+from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dialer import KeyPath
 from balancer.wire.reply import Reply
 
-AsyncCall = Call[asyncio.Future[None]]
-"""The call's owner is a future, which is done when the call has ended."""
+AsyncCall = Call[Any]
+"""The owner is a future that is done when the call has ended, or a function that is called then."""
 CallTask = asyncio.Task[Any]
 
 
@@ -74,9 +74,14 @@ class _Places:
 class LoopConnection:
     """The connection behind ``AsyncClient``. It belongs to the event loop of the first call."""
 
-    def __init__(self, address: str | Sequence[str], key: KeyPath = None) -> None:
-        """Start to connect. Raise TypeError or ValueError if an address is invalid."""
-        self._connection: Connection[asyncio.Future[None]] = Connection(address, monotonic(), key)
+    def __init__(
+        self, address: str | Sequence[str], key: KeyPath = None, *, may_be_plain: bool = False
+    ) -> None:
+        """Start to connect. Raise TypeError or ValueError if an address is invalid. Only a loop
+        that is never blocked for long may set ``may_be_plain``: see ``Connection``."""
+        self._connection: Connection[Any] = Connection(
+            address, monotonic(), key, may_be_plain=may_be_plain
+        )
         self.streams = self._connection.streams
         self._loop: asyncio.AbstractEventLoop | None = None
         self._watched: tuple[int, ...] = ()
@@ -84,29 +89,41 @@ class LoopConnection:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
         self._is_advancing = False
+        self._advanced_at = -math.inf
         self._places = _Places(IN_FLIGHT_MAX)
         self._tasks: set[CallTask] = set()
         """The tasks of submitted calls that have not ended."""
 
-    def check_open(self) -> None:
-        """Raise RuntimeError if the connection is closed, belongs to another loop or process, or if
-        no event loop is running."""
+    def check_open(self) -> asyncio.AbstractEventLoop:
+        """Return the running event loop. Raise RuntimeError if there is none, or if the connection
+        is closed or belongs to another loop or process."""
         loop = asyncio.get_running_loop()
         self._connection.check_process()
         if self._loop not in (None, loop):
             raise RuntimeError("the client belongs to another event loop: create one for each loop")
         if self._connection.is_closed:
             raise RuntimeError(USED_AFTER_CLOSE)
+        return loop
 
-    def submit(self, request: Request) -> AsyncCall:
-        """Send a request. The caller must ``forget`` the call in the end.
+    def submit(
+        self,
+        request: Request,
+        on_end: Callable[[AsyncCall], None] | None = None,
+        *,
+        is_burst: bool = False,
+    ) -> AsyncCall:
+        """Send a request. Await the call's ``owner``, unless ``on_end`` is given. The caller must
+        ``forget`` a call that it no longer waits for. ``is_burst`` says that more requests follow.
 
         Raises RuntimeError if the connection is closed or belongs to another loop or process.
         """
-        self.check_open()
-        self._loop = loop = asyncio.get_running_loop()
-        call = self._connection.submit(request, loop.create_future(), monotonic())
-        self._advance()
+        self._loop = loop = self.check_open()
+        now = monotonic()
+        call = self._connection.submit(request, on_end or loop.create_future(), now)
+        if is_burst and now < self._advanced_at + BURST_S:
+            self._set_timer(-math.inf)
+        else:
+            self._advance()
         return call
 
     def forget(self, call: AsyncCall) -> None:
@@ -157,7 +174,7 @@ class LoopConnection:
         self._connection.close()
         if self._connection.is_foreign or (self._loop is not None and self._loop.is_closed()):
             return  # no task can wait any more
-        self._complete_futures()
+        self._tell_owners()
         self._update_readers()
         if self._timer is not None:
             self._timer.cancel()
@@ -182,7 +199,8 @@ class LoopConnection:
     def _advance(self) -> None:
         self._is_advancing = True
         self._connection.advance(monotonic())
-        self._complete_futures()
+        self._advanced_at = monotonic()
+        self._tell_owners()
         self._update_readers()
         self._is_advancing = False
         if self._connection.has_news():
@@ -190,12 +208,15 @@ class LoopConnection:
         else:
             self._set_timer(self._connection.next_deadline())
 
-    def _complete_futures(self) -> None:
-        """Complete the futures of all calls that have ended."""
+    def _tell_owners(self) -> None:
+        """Tell the owners of all calls that have ended."""
         ended = self._connection.ended
         while ended:
-            if not ended[0].owner.done():  # it is done if the call was cancelled just now
-                ended[0].owner.set_result(None)
+            owner = ended[0].owner
+            if callable(owner):
+                owner(ended[0])
+            elif not owner.done():  # it is done if the call was cancelled just now
+                owner.set_result(None)
             ended.popleft()
 
     def _update_readers(self) -> None:
@@ -204,9 +225,12 @@ class LoopConnection:
             return
         for descriptor in self._watched:
             self._loop.remove_reader(descriptor)
+            self._loop.remove_writer(descriptor)
         self._watched = self._connection.filenos()
         for descriptor in self._watched:
             self._loop.add_reader(descriptor, self._advance)
+        for descriptor in self._connection.blocked:
+            self._loop.add_writer(descriptor, self._advance)
         self._watched_generation = self._connection.generation
 
     def _set_timer(self, when: float) -> None:

@@ -62,11 +62,6 @@ class CallQueue(Generic[Owner]):
         self._holds_all = lacks_deadline or (self._holds_all and bool(self.held))
         (self.held if self._holds_all or request.needs_welcome else self.unsent)[call.id] = call
 
-    def remove(self, call: Call[Owner]) -> None:
-        """Remove a call, if it is queued."""
-        self.unsent.pop(call.id, None)
-        self.held.pop(call.id, None)
-
     def reset(self, calls: Iterable[Call[Owner]]) -> None:
         """Start again for a new connection: queue the ``calls`` that no socket carries."""
         held: dict[bytes, Call[Owner]] = {}

@@ -14,10 +14,11 @@ So does a call without a timeout, which may take the cluster's deadline.
 The balancer of a stopping cluster refuses new requests and still answers those it has accepted. Its
 connection is kept for these answers, and a new one is opened for all other calls. The same is done
 with a connection on which a signal handler interrupted the sending of a message, and with one
-whose key has a successor.
+whose key was replaced.
 """
 
 import itertools
+import math
 from collections import deque
 from collections.abc import Sequence
 from os import getpid
@@ -39,25 +40,40 @@ from balancer.client.calls import (
     unreachable_reply,
 )
 from balancer.client.connection.call_queue import CallDeadlines, CallQueue
-from balancer.client.connection.dealer import Dealer
+from balancer.client.connection.dealer import HEARTBEAT_INTERVAL_S, Dealer, PlainDealer
 from balancer.client.connection.dialer import Dialer, KeyPath
 from balancer.wire.reply import Reply, read_welcome
 
+BURST_S = 0.001
+"""How long requests may be collected for one ``advance``, while their caller is busy with replies
+that have already arrived. One write for many requests saves time here and in the balancer."""
+
 
 class Connection(Generic[Owner]):
-    """A connection that only one thread uses at a time.
+    """A client's connection to a balancer. It reconnects, and sends unanswered calls again. It is
+    not thread-safe.
 
     Call ``advance`` when a descriptor of ``filenos`` is readable, when ``next_deadline`` has come,
     or when ``has_news`` returns True. Sleep in between.
     """
 
-    def __init__(self, address: str | Sequence[str], now: float, key: KeyPath = None) -> None:
+    def __init__(
+        self,
+        address: str | Sequence[str],
+        now: float,
+        key: KeyPath = None,
+        *,
+        may_be_plain: bool = False,
+    ) -> None:
         """Start to connect. Raise TypeError or ValueError if an address or the key is invalid.
-        Whether a balancer is running shows later."""
-        self._dialer = Dialer(address, key, now)
-        self._reconnect, self._sockets = self._dialer.policy, self._dialer.sockets
+
+        With ``may_be_plain``, a balancer on this machine is reached without libzmq. The caller must
+        then also poll ``blocked`` for output, and never stay away for long while ``is_busy``.
+        """
+        self._dialer = Dialer(address, key, now, may_be_plain=may_be_plain)
+        self._reconnect = self._dialer.policy
         self._pid = getpid()
-        self._check_silence_at = None if key is None else now
+        self._check_silence_at = now if key is not None or may_be_plain else math.inf
         self._ids = itertools.count(1)
         self._calls: dict[bytes, Call[Owner]] = {}
         self._queue: CallQueue[Owner] = CallQueue()
@@ -72,16 +88,25 @@ class Connection(Generic[Owner]):
         self.streams: set[int] = set()
         """The ``id()`` of the first request of each open stream. A stream ends with its socket."""
         self.is_closed = False
+        self.blocked: tuple[int, ...] = ()
+        """The descriptors to poll for output."""
         self.generation = 1
-        """Changes with the sockets. A new one may have the descriptor number of an old one."""
+        """Changes with the sockets and ``blocked``. A new socket may reuse an old descriptor."""
         self._dealer: Dealer | None = self._dialer.open_first(now)
 
     # --- questions of the event loop ------------------------------------------------------------
 
     def filenos(self) -> tuple[int, ...]:
         """Return the descriptors to poll for input."""
-        dealers = [*self._retired] if self._dealer is None else [self._dealer, *self._retired]
-        return tuple(fileno for dealer in dealers for fileno in dealer.filenos())
+        return tuple(fileno for dealer in self._dealers() for fileno in dealer.filenos())
+
+    def _dealers(self) -> list[Dealer]:
+        return [*self._retired] if self._dealer is None else [self._dealer, *self._retired]
+
+    @property
+    def is_busy(self) -> bool:
+        """Return True if calls are open, or a socket has not written everything yet."""
+        return bool(self._calls or self.blocked) or self.has_news()
 
     def has_news(self) -> bool:
         """Return True if ``advance`` has work to do although no descriptor is readable."""
@@ -96,8 +121,8 @@ class Connection(Generic[Owner]):
     def next_deadline(self) -> float:
         """Return when ``advance`` must be called even if nothing arrives; it may be infinite."""
         end_at = self._deadlines.next_at()
-        if self._check_silence_at is not None and self._calls:
-            end_at = min(end_at, self._check_silence_at)
+        if self._calls and self._check_silence_at < end_at:
+            end_at = self._check_silence_at
         if self._dealer is None and self._queue:
             return min(end_at, self._reconnect.next_at)
         if self._dealer is not None and not self._dealer.is_ready and self._calls:
@@ -130,7 +155,8 @@ class Connection(Generic[Owner]):
     def forget(self, call: Call[Owner]) -> None:
         """Drop a call. Its answer, if one arrives, is ignored."""
         self._calls.pop(call.id, None)
-        self._queue.remove(call)
+        self._queue.unsent.pop(call.id, None)
+        self._queue.held.pop(call.id, None)
 
     def calls_of(self, owner: Owner) -> list[Call[Owner]]:
         """Return the open calls of this owner."""
@@ -147,7 +173,7 @@ class Connection(Generic[Owner]):
         """Read, reconnect, send and expire calls, without blocking. Then look into ``ended``."""
         if self.is_closed:
             return
-        if self._check_silence_at is not None and now >= self._check_silence_at:
+        if now >= self._check_silence_at:
             self._check_silence(now)
         if self._retired:
             for dealer in list(self._retired):
@@ -165,24 +191,36 @@ class Connection(Generic[Owner]):
                 self._queue.send_unsent(self._dealer, now)
             if self._queue.cancelled:
                 self._queue.send_cancelled(self._dealer)
-        for call in self._deadlines.due(now):
-            self._end(call, self._expired(call))
+        if self._dealer is not None:
+            self._dealer.flush()
+        if self.blocked or self._retired or (self._dealer is not None and self._dealer.is_blocked):
+            self._update_blocked()
+        if self._deadlines.next_at() <= now:
+            for call in self._deadlines.due(now):
+                self._end(call, self._expired(call))
+
+    def _update_blocked(self) -> None:
+        blocked = tuple(dealer.filenos()[0] for dealer in self._dealers() if dealer.is_blocked)
+        if blocked != self.blocked:
+            self.blocked, self.generation = blocked, self.generation + 1
 
     def close(self) -> None:
         """Close the sockets and end all open calls."""
         self.is_closed = True
         for call in list(self._calls.values()):
             self._end(call, lost_reply(call, CLOSED))
-        self._retired, self._dealer = {}, None
+        plain = [dealer for dealer in self._dealers() if isinstance(dealer, PlainDealer)]
+        self._retired, self._dealer, self.blocked = {}, None, ()
         self.generation += 1
-        self._sockets.end()
+        for dealer in plain:
+            dealer.close()
+        self._dialer.end()
 
     # --- replies --------------------------------------------------------------------------------
 
     def _read_current(self, dealer: Dealer, now: float) -> None:
         """Read from the current socket. Replace it if it is lost, refuses calls or is half sent."""
         drains = self._receive(dealer)
-        dealer.read_events()
         if dealer.is_broken or (not dealer.is_ready and now >= self._reconnect.times_out_at):
             # A reply may have arrived just before the connection ended.
             self._receive(dealer)
@@ -209,7 +247,7 @@ class Connection(Generic[Owner]):
     def _read_retired(self, dealer: Dealer) -> None:
         """Read from a socket that gets no more calls. Close it when all its calls have ended."""
         self._receive(dealer)
-        dealer.read_events()
+        dealer.flush()
         if dealer.is_broken:
             self._receive(dealer)
             self._handle_loss(dealer)
@@ -253,12 +291,13 @@ class Connection(Generic[Owner]):
     # --- connecting -----------------------------------------------------------------------------
 
     def _check_silence(self, now: float) -> None:
-        from balancer.net.keys.silence import (
-            CHECK_INTERVAL_S,  # a client without a key starts faster
-        )
+        interval_s: float = HEARTBEAT_INTERVAL_S
+        if self._dialer.has_key:
+            from balancer.net.keys.silence import CHECK_INTERVAL_S  # others start faster
 
-        self._check_silence_at = now + CHECK_INTERVAL_S
-        for dealer in filter(None, [self._dealer, *self._retired]):
+            interval_s = CHECK_INTERVAL_S
+        self._check_silence_at = now + interval_s
+        for dealer in self._dealers():
             dealer.check_silence()
 
     def _retire(self, dealer: Dealer) -> None:
@@ -295,4 +334,4 @@ class Connection(Generic[Owner]):
         if dealer is self._dealer:
             self._dealer = None
         self.generation += 1
-        self._sockets.close(dealer)
+        self._dialer.close(dealer)

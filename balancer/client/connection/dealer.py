@@ -1,306 +1,206 @@
-"""The DEALER socket of one connection to a balancer, with the monitor that reports its end.
+"""The socket of one connection to a balancer: its interface, and the plain socket.
 
-The options have measured reasons. IMMEDIATE is 0 and RECONNECT_IVL is an hour. With 1 and -1,
-libzmq discards replies that have arrived but were not read when the connection ends. Nothing may be
-sent before the handshake is done: libzmq keeps such messages and may deliver them to the next
-balancer, long after the caller gave up. Heartbeats detect a frozen balancer.
+A plain socket speaks ZMTP itself. It is faster than libzmq, which passes each message through a
+thread of its own. But it reads and writes only while its methods are called.
 """
 
-import os
-from collections.abc import Callable, Iterator, Sequence
-from types import MethodType
+import errno
+import socket
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
 
-import zmq
-from zmq.backend import Socket
-
-from balancer.net.zmq_socket import Monitor, has_message
+from balancer.wire.zmtp.zmtp_client import OPENING, encode_message
+from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
+from balancer.wire.zmtp.zmtp_heads import COMMAND, MORE, encode_command
 
 REPLY_BYTES_MAX = 1024 * 1024 * 1024
 """Far above any sensible max_body: no reply that the balancer accepts may end the connection."""
-_NEVER_RECONNECT_MS = 3_600_000
-_MESSAGES_PER_TURN = 1000
-_HEARTBEAT_IVL_MS = 1000
-_HEARTBEAT_TIMEOUT_MS = 3000
-
-# Plain numbers, because arithmetic with pyzmq's enumerations costs more than the calls themselves.
-_CAN_READ = int(zmq.POLLIN)
-_CAN_READ_OR_SEND = int(zmq.POLLIN | zmq.POLLOUT)
-_MORE = int(zmq.RCVMORE)
-_ANSWER_FRAMES = 3
+REPLY_FRAMES = 3
 """The call's id, an empty frame and the answer."""
-_LAST_FRAME = int(zmq.NOBLOCK)
-_OTHER_FRAME = int(zmq.NOBLOCK | zmq.SNDMORE)
+HEARTBEAT_INTERVAL_S = 1
+HEARTBEAT_TIMEOUT_S = 3
 
-_EVENTS = (
-    zmq.EVENT_HANDSHAKE_SUCCEEDED
-    | zmq.EVENT_DISCONNECTED
-    | zmq.EVENT_CLOSED
-    | zmq.EVENT_CONNECT_RETRIED
-    | zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
-    | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
-    | zmq.EVENT_HANDSHAKE_FAILED_AUTH
-)
-_OTHER_MECHANISM = zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL, zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH
+_BALANCER_OPENING = GREETING + encode_ready(b"ROUTER")
+_PING = encode_command(b"PING", bytes(2))
+_LONG = 2
+"""The flag of a frame whose size has 8 bytes."""
+_READ_BYTES = 64 * 1024
+_READS_PER_TURN = 256
+_OUTPUT_BYTES_MAX = 64 * 1024
+_SEND_FLAGS = (getattr(socket, "MSG_NOSIGNAL", 0),)
 
-
-class _Monitor(Monitor):
-    def has_news(self) -> bool:
-        """Return True if there is an event to read."""
-        return has_message(self._pair)
+SocketAddress = tuple[socket.AddressFamily, str | tuple[str, int]]
 
 
-class Dealer:
-    """One socket for one connection. Once ``is_broken`` is True, read the remaining messages, close
-    the socket and open another one."""
+class Dealer(ABC):
+    """A DEALER socket for one connection. Once ``is_broken`` is True, read the remaining messages,
+    close the socket and open another one."""
 
-    def __init__(self, context: zmq.SyncContext, address: str, secret: bytes | None) -> None:
-        """Start to connect, with CURVE if there is a secret. Raise ZMQError if the address is
-        invalid."""
-        self.address, self.secret = address, secret
-        self.refusal = ""
-        """The reason, if the handshake has failed because of a key."""
-        self.is_ready = False
-        self._is_lost = False
-        self._is_silent: Callable[[], bool] | None = None
-        # The following attributes are for signal handlers that raise an exception, as for Ctrl-C.
-        # Each is set before a step and cleared after it, so that an interrupted step is noticed
-        # later.
-        self.is_half_sent = False
-        """A message was sent only in part. Nothing more can be sent, but answers still arrive."""
-        self._is_reading = False
-        self._frames: list[bytes] = []
-        """The frames of the message that is being read or that the caller still handles."""
-        self._has_lost_message = False
-        """A message was lost, and it is unknown which."""
-        self._socket = context.socket(zmq.DEALER)
-        # These bypass pyzmq's wrapper, which doubles the cost of each frame.
-        self._send: Callable[[bytes, int], None] = MethodType(Socket.send, self._socket)
-        self._recv: Callable[[int], bytes] = MethodType(Socket.recv, self._socket)
-        self._set_options(self._socket)
-        self._socket.ipv6 = "[" in address  # by default, libzmq finds only IPv4 addresses
-        try:
-            events = _EVENTS if secret is None else _EVENTS | zmq.EVENT_CONNECTED
-            self._monitor = _Monitor(context, self._socket, events)
-        except BaseException:  # such as too many open files
-            self._socket.close(0)
-            raise
-        try:
-            if secret is not None:
-                self._protect(secret)
-            self._socket.connect(address)
-            # Connecting clears pending wake-ups, including the monitor's, so look once now.
-            self.read_events()
-        except BaseException:
-            self.close()
-            raise
+    address: str
+    secret: bytes | None = None
+    refusal = ""
+    """The reason, if the handshake has failed because of a key."""
+    needs_libzmq = False
+    """The peer has begun a handshake that this socket could not finish."""
+    is_ready = False
+    """The handshake is done."""
+    is_broken = False
+    """The connection has ended or can no longer be trusted."""
+    is_half_sent = False
+    """A signal handler interrupted ``send``. Nothing more can be sent, but answers still arrive."""
+    is_blocked = False
+    """Output is waiting: call ``flush`` when the first of the ``filenos`` is writable."""
 
-    def _set_options(self, dealer: zmq.Socket[bytes]) -> None:
-        dealer.linger = 0
-        dealer.immediate = 0
-        dealer.reconnect_ivl = _NEVER_RECONNECT_MS
-        dealer.connect_timeout = 1000
-        dealer.handshake_ivl = 1000
-        dealer.heartbeat_ivl = _HEARTBEAT_IVL_MS
-        dealer.heartbeat_timeout = _HEARTBEAT_TIMEOUT_MS
-        dealer.maxmsgsize = REPLY_BYTES_MAX
+    @abstractmethod
+    def filenos(self) -> tuple[int, ...]:
+        """Return the descriptors to poll for input."""
 
-    def _protect(self, secret: bytes) -> None:
-        from balancer.net.keys.curve import protect_client  # a client without a key starts faster
-        from balancer.net.keys.silence import FRAME_TIMEOUT_MS, has_counters
+    @abstractmethod
+    def has_news(self, *, wants_to_send: bool) -> bool:
+        """Return True if there is work to do although the descriptors may not become readable."""
 
-        protect_client(self._socket, secret)
-        self._socket.handshake_ivl = 2000  # CURVE needs more round trips
-        if has_counters():
-            self._socket.heartbeat_timeout = FRAME_TIMEOUT_MS
-            # An idle client makes no checks. The kernel then detects a host that is cut off.
-            self._socket.tcp_maxrt = _HEARTBEAT_TIMEOUT_MS
+    @abstractmethod
+    def messages(self) -> Iterator[Sequence[bytes]]:
+        """Yield the messages that have arrived, and update ``is_ready`` and ``is_broken``. If the
+        caller is interrupted, the same message is yielded again."""
 
-    def _watch_silence(self, descriptor: int) -> None:
-        from balancer.net.keys.silence import Silence, has_counters
+    @abstractmethod
+    def send(self, frames: Sequence[bytes]) -> bool:
+        """Queue a message for ``flush``, and clear ``is_half_sent``. Return False if the socket has
+        no room; the caller then clears ``is_half_sent`` after it has recorded that."""
 
-        if has_counters():
-            limit_s = (_HEARTBEAT_IVL_MS + _HEARTBEAT_TIMEOUT_MS) / 1000
-            self._is_silent = Silence(descriptor, limit_s).check
+    @abstractmethod
+    def flush(self) -> None:
+        """Write as much of the queued messages as the kernel accepts."""
 
+    @abstractmethod
     def check_silence(self) -> None:
-        """Set ``is_broken`` if a connection with a key has been silent for too many checks."""
-        self.read_events()
-        if self._is_silent is not None and not self.is_broken:
-            self._is_lost = self._is_silent()
+        """Set ``is_broken`` if the balancer has been silent during too many of these checks."""
 
-    @property
-    def is_broken(self) -> bool:
-        """Return True if the connection has ended or can no longer be trusted."""
-        return self._is_lost or self._has_lost_message
+    @abstractmethod
+    def close(self) -> None:
+        """Close the socket."""
 
-    def filenos(self) -> tuple[int, int]:
-        """Return the descriptors of the socket and of its monitor."""
-        return self._socket.fileno(), self._monitor.fileno()
+
+class PlainDealer(Dealer):
+    """A DEALER without libzmq, for a balancer on this machine that needs no key.
+
+    A signal handler may raise an exception after any call, and the result would be lost. So each
+    system call is made by unpacking a ``map``: Python runs no handler before the result is used.
+    That is also why this has a decoder of its own, which keeps no state beside the input.
+    """
+
+    def __init__(self, address: str, socket_address: SocketAddress) -> None:
+        """Start to connect. Raise OSError if no descriptor is left."""
+        self.address = address
+        self._input, self._output = bytearray(), bytearray(OPENING)
+        self._has_new_input = False
+        self._silent_checks = 0
+        family, target = socket_address
+        self._socket = socket.socket(family)
+        self._socket.setblocking(False)
+        if family != socket.AF_UNIX:
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.is_broken = self._socket.connect_ex(target) not in (0, errno.EINPROGRESS)
+        self.flush()
+
+    def filenos(self) -> tuple[int]:
+        return (self._socket.fileno(),)
 
     def has_news(self, *, wants_to_send: bool) -> bool:
-        """Return True if there is work to do although the descriptors may not become readable.
+        can_write = (wants_to_send and self.is_ready) or bool(self._output)
+        return self.is_broken or self._has_new_input or (can_write and not self.is_blocked)
 
-        Sending and reading clear pending wake-ups. Check this after either, before you sleep.
-        """
-        if self.is_broken or self._frames or self._is_reading:
-            return True
-        wanted = _CAN_READ_OR_SEND if wants_to_send and self.is_ready else _CAN_READ
-        return self._has_event(wanted)
+    def messages(self) -> Iterator[Sequence[bytes]]:
+        self._read()
+        data, at = self._input, 0
+        frames: list[bytes] = []
+        if not self.is_ready:
+            self._read_handshake()
+        while self.is_ready and at + 2 <= len(data):
+            flags, start, size_bytes = data[at], at + 2, data[at + 1]
+            if flags & _LONG:
+                start = at + 9
+                size_bytes = int.from_bytes(data[at + 1 : start])
+                self.is_broken |= size_bytes > REPLY_BYTES_MAX
+            at = start + size_bytes
+            if at > len(data):
+                break
+            frame = bytes(memoryview(data)[start:at] if flags & _LONG else data[start:at])
+            if not flags & COMMAND:
+                frames.append(frame)
+                if flags & MORE:
+                    continue
+                if len(frames) < REPLY_FRAMES:
+                    self.is_broken = True  # a balancer never sends fewer frames
+                    break
+                yield frames
+                frames = []
+            elif frame.startswith(b"\x04PING"):  # from a proxy with heartbeats
+                self._output += encode_command(b"PONG", frame[7:])
+            if not frames:  # libzmq may send a command between the frames of a message
+                del data[:at]
+                at = 0
+        self._has_new_input = False
 
-    def _has_event(self, wanted: int) -> bool:
-        return bool(int(self._socket.getsockopt(zmq.EVENTS)) & wanted)
+    def _read(self) -> None:
+        """Read until nothing is left. The end of the connection may follow the last reply, and no
+        request must be sent on such a connection."""
+        for _ in range(_READS_PER_TURN):
+            try:
+                [data] = map(self._socket.recv, (_READ_BYTES,))
+            except BlockingIOError:
+                return
+            except OSError as error:
+                self._handle_error(error)
+                return
+            if not data:
+                self.is_broken = True
+                return
+            self._input += data
+            self._has_new_input, self._silent_checks = True, 0
 
-    def read_events(self) -> None:
-        """Read the monitor's events and update ``is_ready`` and ``is_broken``."""
-        if self._has_lost_message or not self._monitor.has_news():
-            return
-        self._has_lost_message = True
-        for event, detail in self._monitor.read():
-            if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
-                self.is_ready = True
-            elif event == zmq.EVENT_CONNECTED:
-                self._watch_silence(detail)
-            else:
-                self.refusal = self.refusal or self._read_refusal(event, detail)
-                self._is_lost = True
-        self._has_lost_message = False
-
-    def _read_refusal(self, event: int, detail: int) -> str:
-        if (event, detail) == _OTHER_MECHANISM:
-            return "unexpected_key" if self.secret else "missing_key"
-        return "wrong_key" if self.secret and event == zmq.EVENT_HANDSHAKE_FAILED_AUTH else ""
+    def _read_handshake(self) -> None:
+        self.needs_libzmq = bool(self._input)
+        if self._input.startswith(_BALANCER_OPENING):
+            del self._input[: len(_BALANCER_OPENING)]
+            self.is_ready, self.needs_libzmq = True, False
+        elif not _BALANCER_OPENING.startswith(self._input):
+            self.is_broken = True  # another version, mechanism or socket type
 
     def send(self, frames: Sequence[bytes]) -> bool:
-        """Send a message. Return False if the socket has no room and nothing was sent.
-
-        In that case ``is_half_sent`` stays set. The caller clears it after it has recorded the
-        result.
-        """
-        last = len(frames) - 1
-        self.is_half_sent = True
-        for number, frame in enumerate(frames):
-            try:
-                self._send(frame, _OTHER_FRAME if number < last else _LAST_FRAME)
-            except zmq.Again:
-                # After the first frame, this means that the connection ended during the message.
-                self._has_lost_message = number > 0
+        if len(self._output) > _OUTPUT_BYTES_MAX:
+            self.flush()
+            if self._output:
                 return False
+        self._output += encode_message(frames)
         self.is_half_sent = False
         return True
 
-    def messages(self) -> Iterator[Sequence[bytes]]:
-        """Yield the messages that have arrived, up to _MESSAGES_PER_TURN. Then check ``has_news``
-        for more.
-
-        If an interrupted message has lost its end, only its first frame is yielded.
-        """
-        if self._is_reading:
-            self._finish_interrupted_read()
-        for _ in range(_MESSAGES_PER_TURN):
-            if self._has_lost_message:
-                return
-            if not self._frames:
-                if not self._has_event(_CAN_READ):
-                    return
-                self._is_reading = True
-                self._read_frames()
-                self._is_reading = False
-            yield self._frames
-            self._frames = []
-
-    def _read_frames(self) -> None:
-        frames, recv = self._frames, self._recv
+    def flush(self) -> None:
+        if not self._output:
+            return
         try:
-            # Checking for more frames after each one would cost more than reading them.
-            while len(frames) < _ANSWER_FRAMES:
-                frames.append(recv(_LAST_FRAME))
-        except zmq.Again:
-            self._has_lost_message = True  # a balancer never sends fewer frames
-        self._read_rest()
+            [sent_bytes] = map(self._socket.send, (self._output,), _SEND_FLAGS)
+            del self._output[:sent_bytes]
+            if self.is_blocked:  # the balancer reads, and a PING would wait behind this
+                self._silent_checks = 0
+        except OSError as error:
+            self._handle_error(error)
+        self.is_blocked = len(self._output) > 0
 
-    def _read_rest(self) -> None:
-        while self._socket.getsockopt(_MORE):
-            self._frames.append(self._recv(_LAST_FRAME))
+    def _handle_error(self, error: OSError) -> None:
+        if error.errno is None:  # a signal handler raised it, for example as TimeoutError
+            raise error
+        if error.errno not in (errno.EAGAIN, errno.ENOTCONN):  # macOS, while it connects
+            self.is_broken = True
 
-    def _finish_interrupted_read(self) -> None:
-        """Finish reading a message that a signal handler interrupted. Its latest frame may have
-        been received and then lost."""
-        frames = self._frames
-        has_more = bool(self._socket.getsockopt(_MORE))
-        if not frames:
-            self._has_lost_message = has_more  # otherwise no frame had been received yet
-        elif has_more:
-            self._read_rest()
-            if len(frames) == _ANSWER_FRAMES - 1:
-                frames.insert(1, b"")
-        elif len(frames) < _ANSWER_FRAMES:
-            del frames[1:]
-        self._is_reading = False
+    def check_silence(self) -> None:
+        if self._silent_checks > HEARTBEAT_TIMEOUT_S / HEARTBEAT_INTERVAL_S:
+            self.is_broken = True
+        elif self._silent_checks and self.is_ready:
+            self._output += _PING
+        self._silent_checks += 1
 
     def close(self) -> None:
-        self._monitor.close()
-        self._socket.close(0)
-
-
-_abandoned: list[zmq.Context[zmq.Socket[bytes]]] = []
-_inherited: "list[Sockets]" = []
-"""Kept here, because the garbage collector would otherwise report unclosed sockets."""
-
-
-class Sockets:
-    """The open sockets of one client. Only one thread uses this at a time."""
-
-    def __init__(self) -> None:
-        self._pid = os.getpid()
-        self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
-        self._open: set[Dealer] = set()
-        self._is_interrupted = False
-        """True while a socket is opened or closed; it stays True if that was interrupted."""
-
-    @property
-    def is_foreign(self) -> bool:
-        """Return True if this process is a fork of the one that opened the sockets. ZeroMQ sockets
-        do not survive a fork (https://github.com/zeromq/libzmq/issues/3223)."""
-        return os.getpid() != self._pid
-
-    def open(self, address: str, secret: bytes | None) -> Dealer:
-        """Open a socket and start to connect. Raise ZMQError if the address is invalid or no file
-        descriptor is left."""
-        if self._is_interrupted:
-            self._abandon()
-        self._is_interrupted = True
-        try:
-            dealer = Dealer(self._context, address, secret)
-        except zmq.ZMQError:
-            self._is_interrupted = False
-            raise
-        self._open.add(dealer)
-        self._is_interrupted = False
-        return dealer
-
-    def close(self, dealer: Dealer) -> None:
-        """Close one socket."""
-        was_interrupted, self._is_interrupted = self._is_interrupted, True
-        self._open.discard(dealer)
-        dealer.close()
-        self._is_interrupted = was_interrupted
-
-    def end(self) -> None:
-        """Close all sockets and the context.
-
-        In a forked process nothing can be closed, because the descriptors belong to the threads of
-        the parent process.
-        """
-        if self.is_foreign:
-            _inherited.append(self)
-            return
-        for dealer in list(self._open):
-            self.close(dealer)
-        if self._is_interrupted:
-            self._abandon()
-        self._context.destroy(0)  # not term(), which blocks forever if a socket is still open
-
-    def _abandon(self) -> None:
-        _abandoned.append(self._context)
-        self._context = zmq.Context()
-        self._is_interrupted = False
+        self._socket.close()

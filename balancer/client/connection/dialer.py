@@ -1,29 +1,34 @@
-"""Open the connections of a client: to each address in turn, and there with each secret in turn."""
+"""Open the connections of a client: to which address, when, with which secret and socket."""
 
+import contextlib
 import os
 import random
+import re
+import socket
+import sys
 from collections.abc import Sequence
-
-import zmq
+from typing import TYPE_CHECKING
 
 from balancer.client.calls import describe_refusals
-from balancer.client.connection.dealer import Dealer, Sockets
+from balancer.client.connection.dealer import Dealer, PlainDealer, SocketAddress
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted
+
+if TYPE_CHECKING:
+    from balancer.client.connection.libzmq_dealer import LibzmqSockets
 
 KeyPath = str | os.PathLike[str] | None
 KEY_CHECK_INTERVAL_S = 1.0
 REFUSED_KEY_PAUSE_S = 5.0
 """Time until a new key is tried again at a cluster that did not have it yet."""
-
-
 TIMEOUT_S = 2.5
-"""A connection without a handshake after this time is closed, whatever its monitor reports."""
+"""A connection without a handshake after this time is closed."""
 PAUSE_MIN_S = 0.02
 PAUSE_MAX_S = 0.2
 DRAINING_PAUSE_MIN_S = 0.05
 DRAINING_PAUSE_MAX_S = 1.0
-"""Bounds of the pause between two attempts to find the successor of a stopping cluster."""
+"""Bounds of the pause between two attempts to find the replacement of a stopping cluster."""
 FORGET_DRAINING_S = 5.0
+_PATH_BYTES_MAX = 103 if sys.platform == "darwin" else 107
 HINT = "give an address such as 'tcp://127.0.0.1:5555', or several of them in a list"
 
 
@@ -83,10 +88,28 @@ def _as_list(address: str | Sequence[str]) -> list[str]:
     return list(address)
 
 
-class Dialer:
-    """Chooses the address and the secret, and keeps track of refused handshakes."""
+def _local_address(address: str) -> SocketAddress | None:
+    """Return the socket address of an ordinary ipc or loopback address. Return None for any other,
+    so that libzmq interprets or refuses it."""
+    if found := re.fullmatch(r"ipc://(?:@([^\0]+)|([^\0@*][^\0]*))", address):
+        path = found[2] or f"\0{found[1]}"
+        return (socket.AF_UNIX, path) if len(os.fsencode(path)) <= _PATH_BYTES_MAX else None
+    found = re.fullmatch(r"tcp://(127[.0-9]+|localhost|\[::1\]):([1-9][0-9]{0,4})", address)
+    if found and int(found[2]) < 65536:
+        host = found[1].strip("[]").replace("localhost", "127.0.0.1")
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        with contextlib.suppress(OSError):
+            socket.inet_pton(family, host)
+            return family, (host, int(found[2]))
+    return None
 
-    def __init__(self, address: str | Sequence[str], key: KeyPath, now: float) -> None:
+
+class Dialer:
+    """Opens and closes the sockets of one client, and keeps track of refused handshakes."""
+
+    def __init__(
+        self, address: str | Sequence[str], key: KeyPath, now: float, *, may_be_plain: bool
+    ) -> None:
         """Raise TypeError or ValueError if there is no address, or the key file cannot be used."""
         self.policy = ReconnectPolicy(address, now)
         self._keys = None
@@ -94,11 +117,17 @@ class Dialer:
             from balancer.net.keys.key_file import KeyFile  # a client without a key starts faster
 
             self._keys = KeyFile(key)
-        self.sockets = Sockets()
+        first, *others = self.policy.addresses
+        self.has_key = key is not None and (bool(others) or not first.startswith("ipc:"))
+        # With several addresses, an idle client must notice a frozen balancer, and only libzmq
+        # sends heartbeats then.
+        may_be_plain = may_be_plain and not others and not self.has_key
+        self._plain_address = _local_address(first) if may_be_plain else None
+        self._libzmq: LibzmqSockets | None = None
         self.refusals: dict[str, str] = {}
         """The reason for each address that has refused its latest handshake."""
         self._refused_secrets: set[bytes | None] = set()
-        """Those that the current address has refused."""
+        """The secrets that the current address has refused."""
         self._refusals_in_a_row = 0
         self._is_first = True
         self._check_key_at = now
@@ -107,10 +136,10 @@ class Dialer:
         """Start to connect. Raise ValueError if one of the addresses is invalid."""
         try:
             for other in self.policy.addresses[1:]:
-                self.sockets.close(self._open(other))
+                self.close(self._open(other))
             return self._open(self.policy.next_address(now))
-        except zmq.ZMQError as error:
-            self.sockets.end()
+        except OSError as error:
+            self.end()
             names = excerpt(" or ".join(self.policy.addresses), PATH_CHARACTERS_MAX)
             why = excerpt(str(error.strerror))  # it repeats the address
             raise ValueError(f"cannot connect to {names} ({why}): {HINT}") from error
@@ -122,7 +151,9 @@ class Dialer:
         self._is_first = False
         try:
             return self._open(self.policy.next_address(now))
-        except zmq.ZMQError:  # for example too many open files, which may pass
+        except OSError as error:  # for example too many open files, which may pass
+            if error.errno is None:  # a signal handler raised it
+                raise
             self.policy.schedule(now)
             return None
 
@@ -130,6 +161,9 @@ class Dialer:
         """Schedule the connection after this one. Return True if all addresses have just refused
         the handshake, so that calls need not wait."""
         self.policy.schedule(now)
+        if dealer.needs_libzmq:
+            self._plain_address = None
+            self.policy.repeat_address(now)
         if not dealer.refusal:
             self.refusals.pop(dealer.address, None)
             self._forget_refusals()
@@ -160,11 +194,30 @@ class Dialer:
         self._check_key_at = now + KEY_CHECK_INTERVAL_S
         return False
 
+    def close(self, dealer: Dealer) -> None:
+        """Close one socket."""
+        if self._libzmq is None or isinstance(dealer, PlainDealer):
+            dealer.close()
+        else:
+            self._libzmq.close(dealer)
+
+    def end(self) -> None:
+        """Close all sockets of libzmq, and their context."""
+        if self._libzmq is not None:
+            self._libzmq.end()
+
     def _open(self, address: str) -> Dealer:
+        if self._plain_address is not None:
+            return PlainDealer(address, self._plain_address)
+        if self._libzmq is None:
+            # A client with a plain socket starts faster.
+            from balancer.client.connection.libzmq_dealer import LibzmqSockets
+
+            self._libzmq = LibzmqSockets()
         secrets = self._secrets_for(address)
         untried = [secret for secret in secrets if secret not in self._refused_secrets]
         # The last line is the new key during a change, so its connection is not dropped later.
-        return self.sockets.open(address, (untried or secrets)[-1])
+        return self._libzmq.open(address, (untried or secrets)[-1])
 
     def _secrets_for(self, address: str) -> Sequence[bytes | None]:
         return [None] if self._keys is None or address.startswith("ipc:") else self._keys.secrets()

@@ -1,8 +1,11 @@
-"""One connection shared by many threads, without a background thread.
+"""One connection shared by many threads.
 
 One of the waiting threads, the leader, polls the sockets for all of them and passes the others
 their answers. When the leader has its own answer, it wakes another thread, which takes over. A
 single thread leads itself, so its calls need neither a second thread nor a thread switch.
+
+The caller of a map or a stream may be away while its calls are open. A background thread then leads
+in its place, because a balancer keeps only so much for a client that does not read.
 
 A signal handler may raise an exception at any moment in the main thread. Both locks are released
 even then, see ``InterruptibleLock``. A waiting thread checks every second whether there is a
@@ -13,18 +16,21 @@ import contextlib
 import math
 import os
 import select
+import threading
 from collections.abc import Sequence
 from queue import Empty, SimpleQueue
-from time import monotonic
+from time import monotonic, sleep
 
 from balancer.client.calls import USED_AFTER_CLOSE, Call, Request
-from balancer.client.connection.connection import Connection
+from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dialer import KeyPath
 from balancer.client.interruptible_lock import InterruptibleLock
 
 SLEEP_MAX_S = 1.0
 """A signal that arrives between Python's last check and the start of the sleep does not end the
 sleep. Ctrl-C is then noticed after this time at the latest."""
+AWAY_S = 0.05
+"""The background thread leads when no other does, and none has sent anything for this long."""
 
 
 class Waiter:
@@ -61,7 +67,9 @@ class SharedConnection:
         for end in self._pipe:
             os.set_blocking(end, False)
         try:
-            self._connection: Connection[Waiter] = Connection(address, monotonic(), key)
+            self._connection: Connection[Waiter] = Connection(
+                address, monotonic(), key, may_be_plain=True
+            )
         except BaseException:
             self._close_pipe()
             raise
@@ -77,17 +85,37 @@ class SharedConnection:
         """The time until which the leader sleeps; None while it is awake."""
         self._must_close = False
         """A signal handler called ``close()`` when the connection could not be closed."""
+        self._advanced_at = self._used_at = -math.inf
+        """When the sockets were last served, and when a request was last submitted."""
+        self._has_background = False
 
-    def submit(self, request: Request, waiter: Waiter) -> Call[Waiter]:
-        """Send a request. Then call ``wait``, and ``forget`` if the thread stops waiting before its
-        calls have ended.
+    def exchange(self, request: Request) -> Call[Waiter]:
+        """Send a request, and return its call when that has ended. Raise as ``submit`` does."""
+        waiter = Waiter()
+        try:
+            call = self.submit(request, waiter, stays=True)
+            self.wait(waiter)
+        except BaseException:
+            # A signal handler raised an exception, so the answer is no longer needed.
+            self.forget(waiter)
+            raise
+        if self._connection.blocked:  # the rest of a request must not wait for the next call
+            self._start_background()
+        return call
+
+    def submit(self, request: Request, waiter: Waiter, *, stays: bool = False) -> Call[Waiter]:
+        """Send a request. Then call ``wait``, at once if the caller ``stays``. Call ``forget`` if
+        the thread stops waiting before its calls have ended.
 
         Raises RuntimeError if the connection is closed, or belongs to another process.
         """
         self._connection.check_process()
         if self._must_close:
             self.close()
-        return self._state_lock.run(self._submit, request, waiter)
+        call = self._state_lock.run(self._submit, request, waiter)
+        if not stays and not self._has_background:
+            self._start_background()
+        return call
 
     def wait(self, waiter: Waiter, until: float = math.inf) -> Call[Waiter] | None:
         """Return one of the waiter's calls as soon as one has ended, or None at ``until``."""
@@ -104,14 +132,15 @@ class SharedConnection:
             try:
                 self._followers.pop(waiter, None)
             finally:
-                if self._leader is None:
+                if self._followers and self._leader is None:
                     self._wake_follower()
 
     def forget(self, waiter: Waiter) -> None:
         """Drop all calls of this waiter."""
         if self._connection.is_foreign:
             return  # a thread that does not exist here may hold the lock
-        self._state_lock.run(self._forget, waiter)
+        if self._state_lock.run(self._forget, waiter):
+            self._start_background()
 
     def cancel(self, waiter: Waiter) -> None:
         """End all calls of this waiter, and ask the balancer to stop their work."""
@@ -144,14 +173,18 @@ class SharedConnection:
     def _submit(self, request: Request, waiter: Waiter) -> Call[Waiter]:
         if self._connection.is_closed:
             raise RuntimeError(USED_AFTER_CLOSE)
-        now = monotonic()
+        now = self._used_at = monotonic()
         call = self._connection.submit(request, waiter, now)
-        self._advance(now)
+        is_burst = now < self._advanced_at + BURST_S and not waiter.inbox.empty()
+        if not is_burst or self._sleeps_until is not None:
+            self._advance(now)
         return call
 
-    def _forget(self, waiter: Waiter) -> None:
+    def _forget(self, waiter: Waiter) -> bool:
+        """Drop the waiter's calls. Return True if the sockets still have work to do."""
         for call in self._connection.calls_of(waiter):
             self._connection.forget(call)
+        return bool(self._connection.blocked) or self._connection.has_news()
 
     def _cancel(self, waiter: Waiter) -> None:
         for call in self._connection.calls_of(waiter):
@@ -159,8 +192,10 @@ class SharedConnection:
         self._advance(monotonic())
 
     def _advance(self, now: float) -> None:
+        self._advanced_at = now
         self._connection.advance(now)
-        self._deliver()
+        if self._connection.ended:
+            self._deliver()
         if self._sleeps_until is not None and self._must_wake_leader(self._sleeps_until):
             self._wake_leader()
 
@@ -198,6 +233,35 @@ class SharedConnection:
             with contextlib.suppress(BlockingIOError):
                 os.write(self._pipe[1], b"\0")
 
+    # --- the background thread ------------------------------------------------------------------
+
+    def _start_background(self) -> None:
+        if self._has_background:
+            return
+        try:
+            self._has_background = True
+            threading.Thread(target=self._run_background, name="client", daemon=True).start()
+        except BaseException as error:
+            self._has_background = False
+            # Python starts no thread while it exits. The callers then do all the work.
+            if not isinstance(error, RuntimeError) or "new thread" not in str(error):
+                raise
+
+    def _run_background(self) -> None:
+        waiter = Waiter()
+        sleep(AWAY_S)
+        while self._state_lock.run(self._needs_background):
+            if self._leader is None and self._used_at + AWAY_S <= monotonic():
+                self.wait(waiter, monotonic() + AWAY_S)
+            else:
+                sleep(AWAY_S)
+        if self._must_close:  # the garbage collector has interrupted this thread
+            self.close()
+
+    def _needs_background(self) -> bool:
+        self._has_background = self._connection.is_busy and not self._must_close
+        return self._has_background
+
     # --- leading --------------------------------------------------------------------------------
 
     def _lead(self, waiter: Waiter, until: float) -> None:
@@ -225,10 +289,13 @@ class SharedConnection:
 
     def _prepare_sleep(self, until: float) -> "tuple[select.poll, float]":
         connection = self._connection
+        connection.check_process()  # a fork would read the replies to its parent
         if self._polled_generation != connection.generation or self._sleeps_until is not None:
             self._poll = select.poll()
             for descriptor in (*self._pipe[:1], *connection.filenos()):
                 self._poll.register(descriptor, select.POLLIN)
+            for descriptor in connection.blocked:
+                self._poll.register(descriptor, select.POLLIN | select.POLLOUT)
             self._polled_generation = connection.generation
         until = min(until, connection.next_deadline())
         self._sleeps_until = until

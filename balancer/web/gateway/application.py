@@ -7,8 +7,8 @@ from starlette.requests import Request as HttpRequest
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from balancer.client.calls import PlainRequest, Request
-from balancer.web.gateway.cluster_clients import ClusterClients
 from balancer.web.gateway.cluster_paths import ClusterPaths
+from balancer.web.gateway.connection_pool import ConnectionPool
 from balancer.web.gateway.disconnects import while_connected
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.http_request import BodyMemory, read_options, read_payload
@@ -21,7 +21,7 @@ class Application:
     """Answers every request that the guard lets pass."""
 
     def __init__(
-        self, clients: ClusterClients, paths: ClusterPaths, documentation: Documentation
+        self, clients: ConnectionPool, paths: ClusterPaths, documentation: Documentation
     ) -> None:
         self._clients = clients
         self._paths = paths

@@ -11,8 +11,8 @@ from balancer.control.channel import Message
 from balancer.web.access import Access
 from balancer.web.connection_limits import LimitedProtocol, Server
 from balancer.web.gateway.application import Application
-from balancer.web.gateway.cluster_clients import ClusterClients
 from balancer.web.gateway.cluster_paths import ClusterPaths
+from balancer.web.gateway.connection_pool import ConnectionPool
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.guards import guarded
@@ -54,7 +54,7 @@ async def serve(
 ) -> None:
     """Serve until the launcher says stop or is gone."""
     paths = ClusterPaths(configuration["cluster"])
-    clients = ClusterClients(configuration["bind"])
+    clients = ConnectionPool(configuration["bind"])
     documentation = Documentation(
         configuration["name"],
         paths,

@@ -43,7 +43,7 @@ class PieceResponse:
     known how the stream ends. An error after that is the last piece."""
 
     def __init__(self, replies: AsyncGenerator[Reply, None], format: PieceFormat) -> None:
-        """``replies`` are those of ``ClusterClients.stream``. They are closed in the end."""
+        """``replies`` are those of ``ConnectionPool.stream``. They are closed in the end."""
         self._replies = replies
         self._format = format
         self._headers: dict[str, str] = {}

@@ -1,0 +1,289 @@
+"""A client's sockets of libzmq: for keys, other machines and peers other than our balancer.
+
+The options have measured reasons. IMMEDIATE is 0 and RECONNECT_IVL is an hour. With 1 and -1,
+libzmq discards replies that have arrived but were not read when the connection ends. Nothing may be
+sent before the handshake is done: libzmq keeps such messages and may deliver them to the next
+balancer, long after the caller gave up. Heartbeats detect a frozen balancer.
+"""
+
+import os
+from collections.abc import Callable, Iterator, Sequence
+from types import MethodType
+
+import zmq
+from zmq.backend import Socket
+
+from balancer.client.connection.dealer import (
+    HEARTBEAT_INTERVAL_S,
+    HEARTBEAT_TIMEOUT_S,
+    REPLY_BYTES_MAX,
+    REPLY_FRAMES,
+    Dealer,
+)
+from balancer.net.zmq_socket import Monitor, has_message
+
+_NEVER_RECONNECT_MS = 3_600_000
+_MESSAGES_PER_TURN = 1000
+
+# Plain numbers, because arithmetic with pyzmq's enumerations costs more than the calls themselves.
+_CAN_READ = int(zmq.POLLIN)
+_CAN_READ_OR_SEND = int(zmq.POLLIN | zmq.POLLOUT)
+_MORE = int(zmq.RCVMORE)
+_LAST_FRAME = int(zmq.NOBLOCK)
+_OTHER_FRAME = int(zmq.NOBLOCK | zmq.SNDMORE)
+
+_EVENTS = (
+    zmq.EVENT_HANDSHAKE_SUCCEEDED
+    | zmq.EVENT_DISCONNECTED
+    | zmq.EVENT_CLOSED
+    | zmq.EVENT_CONNECT_RETRIED
+    | zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
+    | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
+    | zmq.EVENT_HANDSHAKE_FAILED_AUTH
+)
+_OTHER_MECHANISM = zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL, zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH
+
+
+class _Monitor(Monitor):
+    def has_news(self) -> bool:
+        """Return True if there is an event to read."""
+        return has_message(self._pair)
+
+
+class LibzmqDealer(Dealer):
+    """A DEALER of libzmq, with the monitor that reports its handshake and its end."""
+
+    def __init__(self, context: zmq.SyncContext, address: str, secret: bytes | None) -> None:
+        """Start to connect, with CURVE if there is a secret. Raise ZMQError if the address is
+        invalid."""
+        self.address, self.secret = address, secret
+        self._is_silent: Callable[[], bool] | None = None
+        # The following attributes are for signal handlers that raise an exception, as for Ctrl-C.
+        # Each is set before a step and cleared after it, so that an interrupted step is noticed
+        # later.
+        self._is_reading = False
+        self._frames: list[bytes] = []
+        """The frames of the message that is being read or that the caller still handles."""
+        self._has_lost_message = False
+        """A message was lost, and it is unknown which."""
+        self._socket = context.socket(zmq.DEALER)
+        # These bypass pyzmq's wrapper, which doubles the cost of each frame.
+        self._send: Callable[[bytes, int], None] = MethodType(Socket.send, self._socket)
+        self._recv: Callable[[int], bytes] = MethodType(Socket.recv, self._socket)
+        self._set_options(self._socket)
+        self._socket.ipv6 = "[" in address  # by default, libzmq finds only IPv4 addresses
+        try:
+            events = _EVENTS if secret is None else _EVENTS | zmq.EVENT_CONNECTED
+            self._monitor = _Monitor(context, self._socket, events)
+        except BaseException:  # such as too many open files
+            self._socket.close(0)
+            raise
+        try:
+            if secret is not None:
+                self._protect(secret)
+            self._socket.connect(address)
+            # Connecting clears pending wake-ups, including the monitor's, so look once now.
+            self._read_events()
+        except BaseException:
+            self.close()
+            raise
+
+    def _set_options(self, dealer: zmq.Socket[bytes]) -> None:
+        dealer.linger = 0
+        dealer.immediate = 0
+        dealer.reconnect_ivl = _NEVER_RECONNECT_MS
+        dealer.connect_timeout = 1000
+        dealer.handshake_ivl = 1000
+        dealer.heartbeat_ivl = HEARTBEAT_INTERVAL_S * 1000
+        dealer.heartbeat_timeout = HEARTBEAT_TIMEOUT_S * 1000
+        dealer.maxmsgsize = REPLY_BYTES_MAX
+
+    def _protect(self, secret: bytes) -> None:
+        from balancer.net.keys.curve import protect_client  # a client without a key starts faster
+        from balancer.net.keys.silence import FRAME_TIMEOUT_MS, has_counters
+
+        protect_client(self._socket, secret)
+        self._socket.handshake_ivl = 2000  # CURVE needs more round trips
+        if has_counters():
+            self._socket.heartbeat_timeout = FRAME_TIMEOUT_MS
+            # An idle client makes no checks. The kernel then detects a host that is cut off.
+            self._socket.tcp_maxrt = HEARTBEAT_TIMEOUT_S * 1000
+
+    def _watch_silence(self, descriptor: int) -> None:
+        from balancer.net.keys.silence import Silence, has_counters
+
+        if has_counters():
+            limit_s = HEARTBEAT_INTERVAL_S + HEARTBEAT_TIMEOUT_S
+            self._is_silent = Silence(descriptor, limit_s).check
+
+    def check_silence(self) -> None:
+        self._read_events()
+        if self._is_silent is not None and not (self.is_broken or self._has_lost_message):
+            self.is_broken = self._is_silent()
+
+    def filenos(self) -> tuple[int, int]:
+        return self._socket.fileno(), self._monitor.fileno()
+
+    def has_news(self, *, wants_to_send: bool) -> bool:
+        # Sending and reading clear pending wake-ups, so the socket itself must be asked.
+        if self.is_broken or self._has_lost_message or self._frames or self._is_reading:
+            return True
+        wanted = _CAN_READ_OR_SEND if wants_to_send and self.is_ready else _CAN_READ
+        return self._has_event(wanted)
+
+    def _has_event(self, wanted: int) -> bool:
+        return bool(int(self._socket.getsockopt(zmq.EVENTS)) & wanted)
+
+    def _read_events(self) -> None:
+        """Read the monitor's events and update ``is_ready`` and ``is_broken``."""
+        if self._has_lost_message or not self._monitor.has_news():
+            return
+        self._has_lost_message = True
+        for event, detail in self._monitor.read():
+            if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
+                self.is_ready = True
+            elif event == zmq.EVENT_CONNECTED:
+                self._watch_silence(detail)
+            else:
+                self.refusal = self.refusal or self._read_refusal(event, detail)
+                self.is_broken = True
+        self._has_lost_message = False
+
+    def _read_refusal(self, event: int, detail: int) -> str:
+        if (event, detail) == _OTHER_MECHANISM:
+            return "unexpected_key" if self.secret else "missing_key"
+        return "wrong_key" if self.secret and event == zmq.EVENT_HANDSHAKE_FAILED_AUTH else ""
+
+    def send(self, frames: Sequence[bytes]) -> bool:
+        last = len(frames) - 1
+        self.is_half_sent = True
+        for number, frame in enumerate(frames):
+            try:
+                self._send(frame, _OTHER_FRAME if number < last else _LAST_FRAME)
+            except zmq.Again:
+                # After the first frame, this means that the connection ended during the message.
+                self.is_broken |= number > 0
+                return False
+        self.is_half_sent = False
+        return True
+
+    def flush(self) -> None:
+        """Do nothing: libzmq's thread writes the messages."""
+
+    def messages(self) -> Iterator[Sequence[bytes]]:
+        yield from self._read_messages()
+        self._read_events()
+        self.is_broken |= self._has_lost_message
+
+    def _read_messages(self) -> Iterator[Sequence[bytes]]:
+        """Yield up to _MESSAGES_PER_TURN messages. If an interrupted message has lost its end, only
+        its first frame is yielded."""
+        if self._is_reading:
+            self._finish_interrupted_read()
+        if not self._frames and not self._has_event(_CAN_READ):
+            return
+        for _ in range(_MESSAGES_PER_TURN):
+            if self._has_lost_message:
+                return
+            if not self._frames:
+                self._is_reading = True
+                self._read_frames()
+                self._is_reading = False
+                if not self._frames:
+                    return
+            yield self._frames
+            self._frames = []
+
+    def _read_frames(self) -> None:
+        frames, recv = self._frames, self._recv
+        try:
+            # Checking for more frames after each one would cost more than reading them.
+            while len(frames) < REPLY_FRAMES:
+                frames.append(recv(_LAST_FRAME))
+        except zmq.Again:
+            self._has_lost_message = bool(frames)  # a balancer never sends fewer frames
+            return
+        self._read_rest()
+
+    def _read_rest(self) -> None:
+        while self._socket.getsockopt(_MORE):
+            self._frames.append(self._recv(_LAST_FRAME))
+
+    def _finish_interrupted_read(self) -> None:
+        """Finish reading a message that a signal handler interrupted. Its latest frame may have
+        been received and then lost."""
+        frames = self._frames
+        has_more = bool(self._socket.getsockopt(_MORE))
+        if not frames:
+            self._has_lost_message = has_more  # otherwise no frame had been received yet
+        elif has_more:
+            self._read_rest()
+            if len(frames) == REPLY_FRAMES - 1:
+                frames.insert(1, b"")
+        elif len(frames) < REPLY_FRAMES:
+            del frames[1:]
+        self._is_reading = False
+
+    def close(self) -> None:
+        self._monitor.close()
+        self._socket.close(0)
+
+
+_abandoned: list[zmq.Context[zmq.Socket[bytes]]] = []
+"""Contexts that are never terminated. If a signal handler raises an exception while a socket is
+opened or closed, the context's I/O thread may be blocked for good, and so would its termination."""
+_inherited: "list[LibzmqSockets]" = []
+"""Kept here, because the garbage collector would otherwise report unclosed sockets."""
+
+
+class LibzmqSockets:
+    """The ZeroMQ context of one client, with its open sockets."""
+
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+        self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+        self._open: set[Dealer] = set()
+        self._is_interrupted = False
+        """True while a socket is opened or closed; it stays True if that was interrupted."""
+
+    def open(self, address: str, secret: bytes | None) -> Dealer:
+        """Open a socket and start to connect. Raise OSError if the address is invalid or no file
+        descriptor is left."""
+        if self._is_interrupted:
+            self._abandon()
+        self._is_interrupted = True
+        try:
+            dealer = LibzmqDealer(self._context, address, secret)
+        except zmq.ZMQError as error:
+            self._is_interrupted = False
+            raise OSError(error.errno, error.strerror) from error
+        self._open.add(dealer)
+        self._is_interrupted = False
+        return dealer
+
+    def close(self, dealer: Dealer) -> None:
+        """Close one socket."""
+        was_interrupted, self._is_interrupted = self._is_interrupted, True
+        self._open.discard(dealer)
+        dealer.close()
+        self._is_interrupted = was_interrupted
+
+    def end(self) -> None:
+        """Close all sockets and the context.
+
+        In a forked process nothing can be closed, because the descriptors belong to the threads of
+        the parent process (https://github.com/zeromq/libzmq/issues/3223).
+        """
+        if os.getpid() != self._pid:
+            _inherited.append(self)
+            return
+        for dealer in list(self._open):
+            self.close(dealer)
+        if self._is_interrupted:
+            self._abandon()
+        self._context.destroy(0)  # not term(), which blocks forever if a socket is still open
+
+    def _abandon(self) -> None:
+        _abandoned.append(self._context)
+        self._context = zmq.Context()
+        self._is_interrupted = False
