@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from balancer.client.connection import thread_connection
+from balancer.client.connection import dialer, thread_connection
 from tests.support.waiting import NEVER_S
 
 
@@ -18,3 +18,10 @@ def pool():
 def no_periodic_wakeup(monkeypatch):
     """A waiting thread wakes every second, which would hide that nobody woke it."""
     monkeypatch.setattr(thread_connection, "SLEEP_MAX_S", NEVER_S)
+
+
+@pytest.fixture(params=["plain", "libzmq"])
+def both_sockets(request, monkeypatch):
+    """Run a test with the socket of a local ``Client``, and with that of a remote one."""
+    if request.param == "libzmq":
+        monkeypatch.setattr(dialer, "_local_address", lambda address: None)

@@ -45,6 +45,8 @@ from tests.client.fake_balancer import (
 from tests.support.ports import free_address, free_port
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.usefixtures("both_sockets")
+
 
 def shuffled(asked: Asked) -> Answer:
     """Answers that overtake each other."""

@@ -30,6 +30,8 @@ from tests.client.fake_balancer import (
 )
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.usefixtures("both_sockets")
+
 INTERRUPTS = 300
 
 

@@ -4,6 +4,7 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from balancer.core.events import ClientId
@@ -12,7 +13,7 @@ from balancer.server.clients.connections import drain_connections
 from balancer.wire.zmtp.zmtp_frames import FRAMING
 from balancer.wire.zmtp.zmtp_handshake import Peer
 from tests.server.dealer import GREETING, READY
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 ENVELOPE = b"\x01\0"
 REQUEST = ENVELOPE + FRAMING.write(0, 1) + b"x"
@@ -95,3 +96,14 @@ def test_what_was_kept_for_a_slow_client_is_sent_when_it_reads() -> None:
         ours.close()
         thread.join()
     assert received[0].endswith(ANSWER * count)
+
+
+def test_an_idle_client_that_has_all_its_answers_is_not_waited_for() -> None:
+    """A ``Client`` without libzmq notices the end of its connection only at its next call."""
+    with told() as (client, ours), ThreadPoolExecutor(1) as pool:
+        draining = pool.submit(drain_connections, [ours], NEVER_S)
+        try:
+            assert read_all(client).endswith(ANSWER)
+            draining.result(PATIENCE_S)
+        finally:
+            client.close()

@@ -224,8 +224,10 @@ class LoopConnection:
         if self._loop is None or self._watched_generation == self._connection.generation:
             return
         for descriptor in self._watched:
+            # With a closed descriptor, asyncio forgets both of its callbacks but raises an error.
+            with contextlib.suppress(OSError):
+                self._loop.remove_writer(descriptor)
             self._loop.remove_reader(descriptor)
-            self._loop.remove_writer(descriptor)
         self._watched = self._connection.filenos()
         for descriptor in self._watched:
             self._loop.add_reader(descriptor, self._advance)

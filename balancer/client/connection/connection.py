@@ -261,7 +261,7 @@ class Connection(Generic[Owner]):
     def _receive(self, dealer: Dealer) -> bool:
         """Read all replies. Return True if a call was refused because the cluster is stopping."""
         drains = False
-        for frames in dealer.messages():
+        for frames in dealer.messages(wants_to_send=bool(self._queue)):
             call = self._calls.get(frames[0])
             if call is None:
                 if frames[0] == HELLO_ID and dealer is self._dealer:

@@ -10,8 +10,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 
 from balancer.wire.zmtp.zmtp_client import OPENING, encode_message
+from balancer.wire.zmtp.zmtp_frames import COMMAND, MORE, encode_command
 from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
-from balancer.wire.zmtp.zmtp_heads import COMMAND, MORE, encode_command
 
 REPLY_BYTES_MAX = 1024 * 1024 * 1024
 """Far above any sensible max_body: no reply that the balancer accepts may end the connection."""
@@ -60,7 +60,7 @@ class Dealer(ABC):
         """Return True if there is work to do although the descriptors may not become readable."""
 
     @abstractmethod
-    def messages(self) -> Iterator[Sequence[bytes]]:
+    def messages(self, *, wants_to_send: bool = False) -> Iterator[Sequence[bytes]]:
         """Yield the messages that have arrived, and update ``is_ready`` and ``is_broken``. If the
         caller is interrupted, the same message is yielded again."""
 
@@ -111,8 +111,8 @@ class PlainDealer(Dealer):
         can_write = (wants_to_send and self.is_ready) or bool(self._output)
         return self.is_broken or self._has_new_input or (can_write and not self.is_blocked)
 
-    def messages(self) -> Iterator[Sequence[bytes]]:
-        self._read()
+    def messages(self, *, wants_to_send: bool = False) -> Iterator[Sequence[bytes]]:
+        self._read(to_the_end=wants_to_send)
         data, at = self._input, 0
         frames: list[bytes] = []
         if not self.is_ready:
@@ -143,9 +143,9 @@ class PlainDealer(Dealer):
                 at = 0
         self._has_new_input = False
 
-    def _read(self) -> None:
-        """Read until nothing is left. The end of the connection may follow the last reply, and no
-        request must be sent on such a connection."""
+    def _read(self, *, to_the_end: bool) -> None:
+        """Read what has arrived. The end of the connection may follow the last reply, and only one
+        more read shows it. That is needed before a request is sent."""
         for _ in range(_READS_PER_TURN):
             try:
                 [data] = map(self._socket.recv, (_READ_BYTES,))
@@ -159,6 +159,8 @@ class PlainDealer(Dealer):
                 return
             self._input += data
             self._has_new_input, self._silent_checks = True, 0
+            if len(data) < _READ_BYTES and not to_the_end:
+                return
 
     def _read_handshake(self) -> None:
         self.needs_libzmq = bool(self._input)

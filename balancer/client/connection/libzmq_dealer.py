@@ -170,7 +170,7 @@ class LibzmqDealer(Dealer):
     def flush(self) -> None:
         """Do nothing: libzmq's thread writes the messages."""
 
-    def messages(self) -> Iterator[Sequence[bytes]]:
+    def messages(self, *, wants_to_send: bool = False) -> Iterator[Sequence[bytes]]:
         yield from self._read_messages()
         self._read_events()
         self.is_broken |= self._has_lost_message

@@ -1,9 +1,11 @@
 """The life of client connections: accept them, end the silent ones, log refusals, and close them
 without losing the last replies."""
 
+import fcntl
 import selectors
 import socket
 import sys
+import termios
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
@@ -22,6 +24,7 @@ from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.zmtp_handshake import Peer
 
 GREETING_TIMEOUT_S = 2.0
+QUIET_S = 0.02
 UNREAD_ANSWERS_MAX = 65_536
 """After this many unread replies, no more requests are read from the client. The limit is high
 because some clients send thousands of requests before they read the first reply. With a lower
@@ -149,7 +152,8 @@ def _end_unless_readable(client: socket.socket) -> None:
 
 def drain_connections(connections: Iterable[ClientConnection], linger_s: float) -> None:
     """Send all queued replies and wait until the clients have disconnected, at most ``linger_s``.
-    The caller closes the connections afterwards.
+    The caller closes the connections afterwards. An idle client may never disconnect, so the wait
+    also ends when all replies are delivered and nothing has arrived for QUIET_S.
 
     Data that clients send meanwhile is read and dropped. If a socket is closed with unread data,
     the kernel resets the connection, and replies in transit are lost (RFC 2525, 2.17).
@@ -162,8 +166,21 @@ def drain_connections(connections: Iterable[ClientConnection], linger_s: float) 
             if not connection.is_write_blocked:
                 connection.finish()
         while selector.get_map() and (left_s := ends_at - monotonic()) > 0:
-            for key, _ in selector.select(left_s):
+            events = selector.select(min(left_s, QUIET_S))
+            if not events and all(_has_delivered(key.data) for key in selector.get_map().values()):
+                return
+            for key, _ in events:
                 _drain(key.data, selector)
+
+
+def _has_delivered(connection: ClientConnection) -> bool:
+    """Return True if the client's side has accepted all replies. Only Linux tells this."""
+    try:
+        queued = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
+    except OSError:
+        return False
+    # TCP counts the end of the stream as a byte.
+    return not connection.is_write_blocked and int.from_bytes(queued, sys.byteorder) <= 1
 
 
 def _drain(connection: ClientConnection, selector: selectors.BaseSelector) -> None:

@@ -9,9 +9,13 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from balancer.client.calls import PlainRequest, Request
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool
-from balancer.web.gateway.disconnects import while_connected
 from balancer.web.gateway.documentation import Documentation
-from balancer.web.gateway.http_request import BodyMemory, read_options, read_payload
+from balancer.web.gateway.http_request import (
+    BodyMemory,
+    read_options,
+    read_payload,
+    while_connected,
+)
 from balancer.web.gateway.http_response import Refusal, to_response
 from balancer.web.gateway.piece_response import PieceResponse, accepted_format
 from balancer.wire.reply import Reply

@@ -6,11 +6,12 @@ import gzip
 import io
 import json
 import zlib
-from collections.abc import Iterator
+from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar
 
 from starlette.requests import ClientDisconnect, Request
+from starlette.types import Receive
 
 from balancer.text.printable_text import quoted
 from balancer.text.units import format_size_bytes, parse_duration_s
@@ -195,3 +196,32 @@ def _refuse_constant(name: str) -> NoReturn:
 
 _DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
 """``json.loads`` with an option would make a new one for each request."""
+
+T = TypeVar("T")
+
+
+async def while_connected(receive: Receive, work: Awaitable[T]) -> T:
+    """Return the result of ``work``. If the client hangs up, cancel it and raise ClientDisconnect.
+
+    The body of the request must have been read, so that the next message is the disconnect.
+    """
+    # A task for the work and another one that waits for both would cost more.
+    task = asyncio.current_task()
+    assert task is not None
+    is_working = True
+
+    def cancel_work(_: object) -> None:
+        if is_working:
+            task.cancel()
+
+    hang_up = asyncio.ensure_future(receive())
+    hang_up.add_done_callback(cancel_work)
+    try:
+        return await work
+    except asyncio.CancelledError:
+        if hang_up.done() and task.uncancel() == 0:
+            raise ClientDisconnect from None
+        raise
+    finally:
+        is_working = False
+        hang_up.cancel()

@@ -8,7 +8,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import Receive, Scope, Send
 
 from balancer.client.streams import END, ONE, PIECE
-from balancer.web.gateway.disconnects import while_connected
+from balancer.web.gateway.http_request import while_connected
 from balancer.web.gateway.http_response import (
     NOT_JSON,
     encode_json,
