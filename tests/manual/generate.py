@@ -24,8 +24,8 @@ INTRODUCTION = """\
 
 The names below are public. Import them from `balancer`, unless they are shown with a module. Also
 public are `balancer.errors` with the exceptions of a call, `balancer.client` with both clients,
-`balancer.joblib_backend`, and `workers`, an older name for what handlers import. All other modules
-are internal. `help()` shows the types and the full text.
+`balancer.joblib_backend`, and `workers`, an older name for what handlers import, which works beside
+a `workers` of your own. All other modules are internal. `help()` shows types and full texts.
 
 `python -m tests.manual.generate` generates this page from the code.
 """
