@@ -13,7 +13,7 @@ from balancer.dask_engine.hosts import Host
 from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.project_code import Version
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
-from balancer.launcher.workers.arguments_and_environment import limit_arguments
+from balancer.launcher.workers.arguments_and_environment import common_arguments
 from balancer.process.restart_policy import REMOTE_DELAY_MAX_S, RestartPolicy, describe_delay
 
 RETRY_S = 5.0
@@ -65,7 +65,7 @@ class PlacedWorker:
             "start",
             version=self.version.id,
             import_path=self.version.import_path,
-            arguments=[pool.handler, "--name", self.name, *limit_arguments(config)],
+            arguments=[pool.handler, "--name", self.name, *common_arguments(config)],
             variables=pool.variables_of(self.number) | {"WORKER_NUMBER": str(self.number)},
             stop_grace_s=config.stop_grace_s,
         )
@@ -240,7 +240,8 @@ class Placement:
         self._failed_at.pop(worker.host, None)
         if self._proven is not self._version:
             self._proven = worker.version
-        self._launcher.send("routes", pool=self.name, routes=report.get("routes", "").split())
+        routes, descriptions = report.get("routes", "").split(), report.get("descriptions", "")
+        self._launcher.send("routes", pool=self.name, routes=routes, descriptions=descriptions)
         text = f"ready after {took_ms:.0f} ms (pid {report['pid']}) at {worker.address}"
         self._log(worker, text, "info", "ready")
 

@@ -205,8 +205,12 @@ def _report_ready(
     if options.stop_signal != signal.SIGTERM:
         set_signal_handler(signal.SIGTERM, launcher.report_sigterm)
     text = f"worker {options.name or options.handler} is ready on {address}"
-    routes = {"routes": " ".join(handler.routes)} if handler.routes else {}
-    launcher.report("ready", text, endpoint=address, **routes)
+    fields = {"routes": " ".join(handler.routes)} if handler.routes else {}
+    if options.describe:
+        from balancer.worker.loading.descriptions import describe_handler  # inspect is slow to load
+
+        fields["descriptions"] = describe_handler(options.handler)
+    launcher.report("ready", text, endpoint=address, **fields)
 
 
 def _prepare_for(handler: Handler) -> Poll | None:
@@ -287,6 +291,7 @@ def _parse_arguments() -> argparse.Namespace:
         "--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="SIZE", help=help
     )
     parser.add_argument("--balancer-can-kill", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--describe", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
     parser.add_argument("--max-requests", type=int, metavar="N", help=argparse.SUPPRESS)
     parser.add_argument("--max-rss", type=_size_bytes, metavar="SIZE", help=argparse.SUPPRESS)

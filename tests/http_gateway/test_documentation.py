@@ -1,11 +1,14 @@
-"""What GET tells of the handlers, without importing them."""
+"""What GET tells of the handlers, as their workers describe them."""
 
+import signal
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.http_gateway.running import Gateway, gateway
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.system
 
@@ -74,3 +77,33 @@ def schema(part: Any) -> Any:
 
 def test_wildcards_are_asked(api: Gateway) -> None:
     assert api.post("/a%20%3Cb%3E%27/x/y", 7).json == 7
+
+
+IMPLEMENTATION = """
+import dataclasses, os, typing
+open(f"imported-by-{os.getpid()}", "w").close()
+
+@dataclasses.dataclass
+class Size:
+    width: int
+    height: typing.Optional[int] = None
+
+def area(request: Size) -> int:
+    "DOCSTRING"
+    return 1
+"""
+
+
+def test_a_re_exported_handler_is_described_by_its_running_code(tmp_path: Path) -> None:
+    (tmp_path / "shapes.py").write_text("from implementation import area")
+    source = tmp_path / "implementation.py"
+    source.write_text(IMPLEMENTATION.replace("DOCSTRING", "Old."))
+    with gateway("shapes:area", "-w", "1", workers=1, cwd=tmp_path) as running:
+        command = f"""curl -d '{{"width": 1}}' http://{running.host}/"""
+        wait_until(lambda: f"{command}\n    Old." in running.get("/").body.decode())
+        source.write_text(IMPLEMENTATION.replace("DOCSTRING", "The new one."))
+        running.cluster.launcher.send_signal(signal.SIGHUP)
+        wait_until(lambda: b"The new one." in running.get("/").body)
+        importers = {int(file.name.split("-")[2]) for file in tmp_path.glob("imported-by-*")}
+        assert importers
+        assert importers.isdisjoint({running.pid(), running.cluster.launcher.pid})

@@ -88,7 +88,7 @@ class DaskProcess(SupervisedProcess):
             case {"op": "restarted", "waiter": float(waiter), "error": error}:
                 self._restart_errors[waiter] = error
             case {"op": "routes", "pool": pool, "routes": routes}:
-                self._supervisor.on_routes(pool, tuple(routes))
+                self._supervisor.on_routes(pool, tuple(routes), message["descriptions"])
             case {"op": "log", "source": source, "text": text, "level": level}:
                 self._context.console.write(source, text, level, **message["fields"])
             case {"op": "failed", "error": error, "exit_code": exit_code}:

@@ -111,7 +111,6 @@ class HttpProcess(WebProcess):
         return {
             "name": self._context.config.name,
             "bind": self._context.balancer_address,
-            "import_path": [*self._context.import_path],
             "cluster": self._told,
             "is_draining": self._is_draining,
         }
@@ -137,7 +136,7 @@ class HttpProcess(WebProcess):
             pools.append(
                 {
                     "name": pool.name,
-                    "handler": pool.handler,
+                    "descriptions": self._supervisor.descriptions.get(pool.name, ""),
                     "routes": [*pool.routes] if is_ready else [*configured.routes],
                     "is_ready": is_ready,
                 }

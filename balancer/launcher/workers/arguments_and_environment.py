@@ -25,12 +25,14 @@ def worker_arguments(
     ``stream_path`` for the Unix stream."""
     arguments = [handler, "--name", name, "--bind", endpoint, "--stream", stream_path]
     arguments.append("--balancer-can-kill")
-    return [*arguments, "--stop-signal", str(int(STOP_SIGNAL)), *limit_arguments(config)]
+    return [*arguments, "--stop-signal", str(int(STOP_SIGNAL)), *common_arguments(config)]
 
 
-def limit_arguments(config: Config) -> list[str]:
-    """Return the arguments that tell a worker its limits."""
+def common_arguments(config: Config) -> list[str]:
+    """Return the arguments that a worker gets both here and on Dask."""
     arguments = ["--max-body", str(config.limits.max_body_bytes)]
+    if config.http is not None:
+        arguments.append("--describe")
     if config.max_requests is not None:
         arguments += ["--max-requests", str(config.max_requests)]
     if config.max_rss_bytes is not None:

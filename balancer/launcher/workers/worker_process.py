@@ -159,6 +159,7 @@ class WorkerProcess:
             self._timer.cancel()
             self.booted_at = time.monotonic()
             self.routes = tuple(report.get("routes", "").split())
+            self.descriptions = report.get("descriptions", "")
             self._observer.on_booted(self)
 
     def request_recycling(self, why: str) -> None:

@@ -36,6 +36,8 @@ class WorkerSupervisor:
         self._boot_failed: set[str] = set()
         self._routes: dict[str, tuple[str, ...]] = {}
         """By pool: the routes that its workers' methods serve."""
+        self.descriptions: dict[str, str] = {}
+        """By pool: the handler's docstrings and types, as JSON that only the HTTP gateway reads."""
         self._former_pools: dict[str, Pool] = {}
         """Pools of earlier configurations, without their workers. Some may still have workers, if a
         reload goes on or has stopped."""
@@ -96,6 +98,7 @@ class WorkerSupervisor:
         # A pool that returns after its removal may have other functions.
         present = {pool.name for pool in self.config_for_balancer().pools}
         self._routes = {name: self._routes[name] for name in present & self._routes.keys()}
+        self.descriptions = {name: self.descriptions[name] for name in self._routes}
         self._context.config = config
         self._context.endpoints.configure(config)
         self.reconfigure_balancer()
@@ -145,11 +148,11 @@ class WorkerSupervisor:
         slot = self._slots[name] = WorkerSlot(name, pool, handler, number, self._context, self)
         return slot
 
-    def on_routes(self, pool: str, routes: tuple[str, ...]) -> None:
-        """Tell the balancer the routes of a new worker's methods, before it connects to the
-        worker."""
-        if self._routes.get(pool) != routes:
-            self._routes[pool] = routes
+    def on_routes(self, pool: str, routes: tuple[str, ...], descriptions: str) -> None:
+        """Record what a new worker has reported of its handler. The balancer learns of a change
+        before it connects to the worker, and so does the HTTP gateway."""
+        if (self._routes.get(pool), self.descriptions.get(pool)) != (routes, descriptions):
+            self._routes[pool], self.descriptions[pool] = routes, descriptions
             self.reconfigure_balancer()
 
     def follow_loading_pools(self) -> None:

@@ -17,8 +17,11 @@ TIMEOUT_MIN_S = 0.001
 
 @dataclass(frozen=True)
 class Pool:
+    """A pool, as the launcher describes it."""
+
     name: str
-    handler: str | None
+    descriptions: str
+    """What its newest worker has reported of the handler, in JSON; empty before the first one."""
     routes: Sequence[str]
     is_ready: bool
     """False while the first worker starts. The routes may not be known before."""

@@ -1,7 +1,7 @@
 """Answer GET requests: the overview of the paths, as HTML or text, and the OpenAPI document."""
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from html import escape
 from pathlib import Path
 from urllib.parse import quote
@@ -10,10 +10,9 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, Response
 
 from balancer.web.gateway.cluster_paths import ClusterPaths
-from balancer.web.gateway.handler_source import Schema
 from balancer.web.gateway.http_request import HEADERS
 from balancer.web.gateway.http_response import Refusal, json_response
-from balancer.web.gateway.openapi import Operation, openapi, operations
+from balancer.web.gateway.openapi import Operation, Schema, openapi, operations
 
 STYLE = (Path(__file__).parent / "overview.css").read_bytes()
 _TOKEN_HEADER = {"Authorization": "Required: 'Bearer' and a token of the cluster's token file."}
@@ -31,12 +30,9 @@ _EXAMPLES = {
 class Documentation:
     """The pages about the cluster ``name``."""
 
-    def __init__(
-        self, name: str, paths: ClusterPaths, import_path: Sequence[str], *, needs_token: bool
-    ) -> None:
+    def __init__(self, name: str, paths: ClusterPaths, *, needs_token: bool) -> None:
         self._name = name
         self._paths = paths
-        self._import_path = import_path
         self._needs_token = needs_token
 
     def respond(self, request: Request) -> Response:
@@ -45,7 +41,7 @@ class Documentation:
         if path in ("/", "/docs"):
             return self._overview(request)
         if path == "/openapi.json":
-            return json_response(openapi(self._name, self._operations(), self._needs_token))
+            return json_response(openapi(self._name, operations(self._paths), self._needs_token))
         if path == "/docs.css":
             return Response(STYLE, media_type="text/css")
         if self._paths.has(path):
@@ -55,11 +51,10 @@ class Documentation:
     def _overview(self, request: Request) -> Response:
         url = f"{request.scope['scheme']}://{request.headers.get('host', 'localhost')}"
         if "text/html" in request.headers.get("accept", ""):
-            return HTMLResponse(as_html(self._name, url, self._operations(), self._needs_token))
-        return PlainTextResponse(as_text(url, self._operations(), self._needs_token))
-
-    def _operations(self) -> Iterator[Operation]:
-        return operations(self._paths, self._import_path)
+            return HTMLResponse(
+                as_html(self._name, url, operations(self._paths), self._needs_token)
+            )
+        return PlainTextResponse(as_text(url, operations(self._paths), self._needs_token))
 
 
 def as_text(url: str, operations: Iterable[Operation], needs_token: bool) -> str:
@@ -101,6 +96,10 @@ def _indented(operation: Operation) -> str:
 
 def _example(schema: Schema) -> object:
     kind = schema.get("type")
+    if "enum" in schema:
+        return schema["enum"][0]
+    if "properties" in schema:
+        return {name: _example(schema["properties"][name]) for name in schema["required"]}
     if kind == "array" and "items" in schema:
         return [_example(schema["items"])]
     return _EXAMPLES.get(kind) if isinstance(kind, str) else None

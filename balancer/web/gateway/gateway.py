@@ -55,12 +55,8 @@ async def serve(
     """Serve until the launcher says stop or is gone."""
     paths = ClusterPaths(configuration["cluster"])
     clients = ConnectionPool(configuration["bind"])
-    documentation = Documentation(
-        configuration["name"],
-        paths,
-        configuration["import_path"],
-        needs_token=access.tokens is not None,
-    )
+    needs_token = access.tokens is not None
+    documentation = Documentation(configuration["name"], paths, needs_token=needs_token)
     application = Application(clients, paths, documentation)
     paths.is_draining = configuration["is_draining"]
     server = Server(

@@ -1,10 +1,10 @@
 """Describe the paths of the cluster as an OpenAPI document."""
 
-from collections.abc import Iterator, Sequence
+import json
+from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from balancer.web.gateway.cluster_paths import ClusterPaths
-from balancer.web.gateway.handler_source import Description, describe
 from balancer.web.gateway.http_request import HEADERS
 from balancer.web.gateway.piece_response import PIECE_FORMATS
 
@@ -24,6 +24,22 @@ _ERRORS = {
 _TOKEN_ERRORS = {"401": "The token is missing, wrong or old."}
 
 
+Schema = Mapping[str, Any]
+"""A JSON schema. An empty one allows any value."""
+ANY_VALUE: Schema = {}
+
+
+class Description(NamedTuple):
+    """What a worker has reported of its handler, or of one method of it."""
+
+    text: str = ""
+    """The docstring; empty if there is none."""
+    request: Schema = ANY_VALUE
+    answer: Schema = ANY_VALUE
+    has_pieces: bool = False
+    """True if the handler uses ``yield``. The answer is then a list."""
+
+
 class Operation(NamedTuple):
     """What a POST to one path does."""
 
@@ -34,11 +50,11 @@ class Operation(NamedTuple):
     handler: Description
 
 
-def operations(paths: ClusterPaths, import_path: Sequence[str]) -> Iterator[Operation]:
+def operations(paths: ClusterPaths) -> Iterator[Operation]:
     """Yield every path with the description of the handler that is asked first."""
     for path, pools in paths.all().items():
-        method = path.rpartition("/")[2]
-        described = describe(pools[0].handler, method, import_path)
+        by_method = json.loads(pools[0].descriptions or "{}")
+        described = Description(**by_method.get(path.rpartition("/")[2], by_method.get("", {})))
         yield Operation(path, ", ".join(pool.name for pool in pools), described)
 
 
