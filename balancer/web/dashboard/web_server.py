@@ -1,15 +1,113 @@
-"""Run the web server of the dashboard beside the task that watches the cluster."""
+"""The dashboard's web server and its routes: the page, JSON, metrics, health checks and actions."""
 
 import asyncio
 import socket
+from collections.abc import Sequence
+from pathlib import Path
+
+from prometheus_client.exposition import generate_latest
+from prometheus_client.registry import CollectorRegistry
+from starlette.requests import Request
+from starlette.responses import JSONResponse, PlainTextResponse, Response, StreamingResponse
+from starlette.routing import Route, Router
+from starlette.types import ASGIApp
 
 from balancer.control.channel import Message
+from balancer.control.queries import IN_ROTATION, why_not_ready
 from balancer.web.access import Access
 from balancer.web.connection_limits import LimitedProtocol, Server
-from balancer.web.dashboard.event_stream import LiveState
-from balancer.web.dashboard.routes import Application
+from balancer.web.dashboard.event_stream import LiveState, TooManyViewers
+from balancer.web.dashboard.metrics import StatusCollector
+from balancer.web.dashboard.worker_actions import Admin
 from balancer.web.guards import guarded
 from balancer.web.server_process import Commands
+
+_PAGE = Path(__file__).parent / "page"
+_METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+_NOT_FOUND = "Not Found. The dashboard has /, /healthz, /readyz, /metrics and /status.json.\n"
+_TYPES = {
+    ".html": "text/html",
+    ".css": "text/css",
+    ".js": "text/javascript",
+    ".svg": "image/svg+xml",
+}
+
+
+class Application:
+    """The dashboard's ASGI application: the page, the status, the metrics and the health checks."""
+
+    def __init__(self, state: LiveState, token: str | None) -> None:
+        self._state = state
+        self._registry = CollectorRegistry()
+        self._registry.register(StatusCollector(lambda: state.history.status))
+        self.asgi: ASGIApp = Router(
+            [
+                *_page_routes(),
+                Route("/metrics", self._metrics),
+                Route("/healthz", self._healthz),
+                Route("/readyz", self._readyz),
+                Route("/status.json", self._status),
+                Route("/stream", self._stream),
+                Route("/worker/{name}.json", self._worker),
+                *(Admin(token, state.watcher.ask).routes if token else ()),
+            ],
+            redirect_slashes=False,
+            default=PlainTextResponse(_NOT_FOUND, 404),
+        )
+
+    async def _metrics(self, _: Request) -> Response:
+        return Response(generate_latest(self._registry), media_type=_METRICS_TYPE)
+
+    async def _healthz(self, _: Request) -> Response:
+        return PlainTextResponse("ok\n")
+
+    async def _readyz(self, _: Request) -> Response:
+        status = self._state.history.status
+        if status is None:
+            return PlainTextResponse("the cluster does not answer\n", 503)
+        if trouble := why_not_ready(status):
+            return PlainTextResponse(f"{trouble}\n", 503)
+        ready = sum(worker["state"] in IN_ROTATION for worker in status["workers"])
+        return PlainTextResponse(f"{ready} in rotation\n")
+
+    async def _status(self, _: Request) -> Response:
+        status = self._state.history.status
+        if status is None:
+            return JSONResponse({"error": "the cluster does not answer"}, 503)
+        return JSONResponse(status)
+
+    async def _worker(self, request: Request) -> Response:
+        worker = self._state.history.worker(request.path_params["name"])
+        if worker is None:
+            return JSONResponse({"error": "there is no such worker"}, 404)
+        return JSONResponse(worker)
+
+    async def _stream(self, request: Request) -> Response:
+        media_type = "text/event-stream"
+        if request.method == "HEAD":
+            return Response(media_type=media_type)
+        try:
+            viewer = self._state.add_viewer()
+        except TooManyViewers:
+            return PlainTextResponse("too many viewers are connected\n", 503)
+        headers = {"x-accel-buffering": "no"}  # or NGINX holds the events back
+        return StreamingResponse(self._state.viewers.read(viewer), 200, headers, media_type)
+
+
+def _page_routes() -> Sequence[Route]:
+    """Return a route for each file of the page. The files are read at the start, so a request
+    cannot name any other file."""
+    routes = [_page_route(f"/page/{file.name}", file) for file in sorted(_PAGE.iterdir())]
+    return [_page_route("/", _PAGE / "index.html"), *routes]
+
+
+def _page_route(path: str, file: Path) -> Route:
+    content, media_type = file.read_bytes(), _TYPES[file.suffix]
+
+    async def serve(_: Request) -> Response:
+        return Response(content, media_type=media_type)
+
+    return Route(path, serve)
 
 
 async def serve(

@@ -6,7 +6,7 @@ from balancer.web.server_process import Serve, run
 
 
 def _load() -> Serve:
-    from balancer.web.gateway.gateway import serve
+    from balancer.web.gateway.web_server import serve
 
     return serve
 
