@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from balancer.remote.supervisor import connections
-from balancer.remote.supervisor.connections import Connections
+from balancer.remote.supervisor.connections import PeerConnections
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import GREETING, INVALID, OPENING_BYTES, WRONG_KEY
 from balancer.wire.zmtp.zmtp_frames import encode_command
@@ -23,7 +23,7 @@ def test_a_peer_that_left_before_it_was_accepted_is_closed_and_not_logged():
     peer = Mock(**{"getpeername.side_effect": OSError(errno.ENOTCONN, "not connected")})
     listener = Mock(**{"accept.side_effect": [peer, None]})
     loop, lines = Mock(selector=Mock(DefaultSelector)), []
-    Connections(loop, listener, list, lines.append)
+    PeerConnections(loop, listener, list, lines.append)
     _, _, on_readable = loop.selector.register.call_args.args
     on_readable()
     peer.close.assert_called_once()
@@ -64,5 +64,5 @@ def test_a_disconnect_is_blamed_on_the_peer_only_if_the_worker_still_listens(
         answered = pool.submit(answer_and_leave)
         peer.sendall(OPENING)
         with pytest.raises(error, match=text):
-            connections.Handshake(ours).complete(["worker"])
+            connections.PeerHandshake(ours).complete(["worker"])
         answered.result()

@@ -27,7 +27,7 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
-from balancer.net.keys import silence
+from balancer.net import tcp_liveness
 from balancer.net.unix_stream import Stream
 from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.server.links.link import Link
@@ -302,7 +302,7 @@ def test_a_worker_that_answers_no_heartbeat_is_lost(
 ) -> None:
     monkeypatch.setattr(worker_heartbeat, "HEARTBEAT_IVL_MS", 10)
     monkeypatch.setattr(worker_heartbeat, "HEARTBEAT_TIMEOUT_MS", 50)
-    monkeypatch.setattr(silence, "has_counters", lambda: False)  # as on macOS
+    monkeypatch.setattr(tcp_liveness, "has_counters", lambda: False)  # as on macOS
     with serving(old_worker(3)) as address:
         began_at = time.monotonic()
         *before, last = read_until(dial(address), WorkerLost)

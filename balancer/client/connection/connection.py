@@ -293,7 +293,7 @@ class Connection(Generic[Owner]):
     def _check_silence(self, now: float) -> None:
         interval_s: float = HEARTBEAT_INTERVAL_S
         if self._dialer.has_key:
-            from balancer.net.keys.silence import CHECK_INTERVAL_S  # others start faster
+            from balancer.net.tcp_liveness import CHECK_INTERVAL_S  # others start faster
 
             interval_s = CHECK_INTERVAL_S
         self._check_silence_at = now + interval_s

@@ -100,7 +100,7 @@ class LibzmqDealer(Dealer):
 
     def _protect(self, secret: bytes) -> None:
         from balancer.net.keys.curve import protect_client  # a client without a key starts faster
-        from balancer.net.keys.silence import FRAME_TIMEOUT_MS, has_counters
+        from balancer.net.tcp_liveness import FRAME_TIMEOUT_MS, has_counters
 
         protect_client(self._socket, secret)
         self._socket.handshake_ivl = 2000  # CURVE needs more round trips
@@ -110,11 +110,11 @@ class LibzmqDealer(Dealer):
             self._socket.tcp_maxrt = HEARTBEAT_TIMEOUT_S * 1000
 
     def _watch_silence(self, descriptor: int) -> None:
-        from balancer.net.keys.silence import Silence, has_counters
+        from balancer.net.tcp_liveness import LivenessCheck, has_counters
 
         if has_counters():
             limit_s = HEARTBEAT_INTERVAL_S + HEARTBEAT_TIMEOUT_S
-            self._is_silent = Silence(descriptor, limit_s).check
+            self._is_silent = LivenessCheck(descriptor, limit_s).check
 
     def check_silence(self) -> None:
         self._read_events()

@@ -27,7 +27,8 @@ MESSAGE_BYTES_MAX_LEAST = 64 * 1024 * 1024
 
 
 class GatewayProgram:
-    """Follows the commands of the launcher."""
+    """The CURVE gateway's process: opens the port when the launcher sends the configuration, and
+    serves until it says stop."""
 
     def __init__(self, launcher: socket.socket) -> None:
         self._loop = Loop()
@@ -75,8 +76,9 @@ class GatewayProgram:
 
 
 def _avoid_preemption() -> None:
-    """Let our threads wait for a processor when they wake up (sched(7), SCHED_BATCH). Otherwise
-    libzmq's thread interrupts the main one for each message, and encrypts each alone."""
+    """Switch this process to batch scheduling (sched(7), SCHED_BATCH), so that a thread that wakes
+    up waits for a processor. Otherwise libzmq's thread interrupts the main one for each message,
+    and encrypts each alone."""
     if sys.platform == "linux":
         with suppress(OSError):  # a sandbox may forbid it
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))

@@ -51,7 +51,9 @@ class Gateway:
     ) -> None:
         self.tunnels: dict[Tunnel, str] = {}
         """The host of each accepted client."""
-        self._handshakes = HandshakeLimit[Handshake](min(HANDSHAKES_MAX, connections_max // 2))
+        self._handshakes = HandshakeLimit[ClientHandshake](
+            min(HANDSHAKES_MAX, connections_max // 2)
+        )
         self._context = context
         self._keys = keys
         self._after = after
@@ -78,10 +80,12 @@ class Gateway:
         if self._handshakes.is_full:
             self._handshakes.next_to_evict().refuse(TOO_MANY)
         client, secrets = ByteStream(connection, self._context.selector), self._keys.secrets()
-        handshake = Handshake(self._context, client, secrets, self._on_accepted, self._on_refused)
+        handshake = ClientHandshake(
+            self._context, client, secrets, self._on_accepted, self._on_refused
+        )
         self._handshakes.add(handshake, host, monotonic())
 
-    def _on_accepted(self, handshake: "Handshake", router: CurveRouter, ready: bytes) -> None:
+    def _on_accepted(self, handshake: "ClientHandshake", router: CurveRouter, ready: bytes) -> None:
         if self._pulse.is_frozen:
             handshake.refuse(FROZEN)
             return
@@ -94,7 +98,7 @@ class Gateway:
         self.tunnels[tunnel] = self._handshakes.remove(handshake)
         handshake.client.send(ready)
 
-    def _on_refused(self, handshake: "Handshake", cause: str) -> None:
+    def _on_refused(self, handshake: "ClientHandshake", cause: str) -> None:
         handshake.client.close()
         self._report(self._handshakes.remove(handshake), "refused", cause)
 
@@ -127,7 +131,7 @@ class Gateway:
         self._after(CHECK_INTERVAL_S, self._check)
 
 
-class Handshake:
+class ClientHandshake:
     """Takes one client through its CURVE handshake, with each secret of the key file in turn.
 
     It ends with one call of ``on_accepted`` or ``on_refused``, whose caller then owns the client.
@@ -140,8 +144,8 @@ class Handshake:
         context: GatewayContext,
         client: ByteStream,
         secrets: Sequence[bytes],
-        on_accepted: Callable[["Handshake", CurveRouter, bytes], None],
-        on_refused: Callable[["Handshake", str], None],
+        on_accepted: Callable[["ClientHandshake", CurveRouter, bytes], None],
+        on_refused: Callable[["ClientHandshake", str], None],
     ) -> None:
         self.client = client
         self._context = context

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from balancer.net.keys.key_file import KeyFile, KeyFileError
 from balancer.net.listener import CannotBind, Listener
 from balancer.process.event_loop import Loop
-from balancer.remote.supervisor.connections import Connections
+from balancer.remote.supervisor.connections import PeerConnections
 from balancer.remote.supervisor.supervisor import (
     LaunchedSupervisor,
     Supervisor,
@@ -38,7 +38,7 @@ def main() -> int:
     supervisor = _new_supervisor(loop, options, sys.argv[2:], listener.address)
     supervisor.start()
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])  # a launcher has blocked it
-    connections = Connections(loop, listener, lambda: supervisor.paths(keys.secrets()), _log)
+    connections = PeerConnections(loop, listener, lambda: supervisor.paths(keys.secrets()), _log)
     keys.watch(loop.after, _log)
     while supervisor.exit_code is None:
         loop.turn()

@@ -33,7 +33,7 @@ UNACKNOWLEDGED_MAX_MS = 30_000
 """Keepalive does not detect a vanished host while sent data is unacknowledged (tcp(7))."""
 
 
-class Connections:
+class PeerConnections:
     """Accepts peers at the worker's port, and relays those that have the key. ``paths`` returns
     the worker's Unix socket for each current secret."""
 
@@ -88,7 +88,7 @@ class Connections:
     def _serve(self, peer: socket.socket, host: str, paths: Sequence[str]) -> None:
         try:
             # A peer that just leaves is not logged: health checks and the balancer's diagnosis do.
-            with suppress(OSError), Handshake(peer).complete(paths) as worker:
+            with suppress(OSError), PeerHandshake(peer).complete(paths) as worker:
                 with self._changed:
                     self._handshakes.remove(peer)
                 relay(peer, worker)
@@ -113,7 +113,7 @@ class Connections:
         self._log(f"a peer at {host} was refused: {cause}")
 
 
-class Handshake:
+class PeerHandshake:
     """Takes one peer through its CURVE handshake, with the worker's socket of each secret in turn.
     The few bytes of a handshake fit into the buffers of non-blocking sockets."""
 

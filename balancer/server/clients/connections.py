@@ -55,9 +55,9 @@ class Connections:
         on_identity: Callable[[ClientConnection, bytes], None],
         end: Callable[[ClientConnection], None],
     ) -> None:
-        """Above ``connections_max``, new clients wait until another disconnects. ``on_full`` is
-        then called with the number of connections, at most once a minute. Of ``limits``, only those
-        are used that a reload cannot raise."""
+        """Prepare to accept clients. Above ``connections_max``, new ones wait until another
+        disconnects; ``on_full`` then gets the number of connections, at most once a minute. Of
+        ``limits``, only those are used that a reload cannot raise."""
         self._selector = selector
         self._after = after
         self._connections_max = connections_max
@@ -109,7 +109,7 @@ class Connections:
             self._end(connection)
 
     def close(self) -> None:
-        """Accept no more clients."""
+        """Stop listening for new clients. Open connections stay."""
         if self._acceptor is not None:
             self._acceptor.close()
 
@@ -123,7 +123,8 @@ class ClientHeartbeats:
         self._due: dict[socket.socket, tuple[Peer, float]] = {}
 
     def expect(self, client: socket.socket, peer: Peer, within_s: float) -> None:
-        """End the connection unless further data arrives within this time."""
+        """Set a time limit for the client's next data. Its connection is ended if none arrives
+        within it."""
         if not self._due:
             self._after(CHECK_INTERVAL_S, self._check)
         self._due[client] = peer, monotonic() + within_s
@@ -141,8 +142,8 @@ class ClientHeartbeats:
 
 
 def _end_unless_readable(client: socket.socket) -> None:
-    """Shut the socket down, so that its next read closes it. Unread data means that the balancer is
-    late, not the client."""
+    """Disconnect a silent client, unless it has sent data that is still unread: then the balancer
+    is late, not the client. The socket is only shut down, and its next read closes it."""
     with suppress(OSError):
         try:
             client.recv(1, socket.MSG_PEEK)

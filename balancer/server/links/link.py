@@ -22,7 +22,7 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from balancer.net.keys.silence import CHECK_INTERVAL_S, Silence
+from balancer.net.tcp_liveness import CHECK_INTERVAL_S, LivenessCheck
 from balancer.net.zmq_socket import Part, ZmqSocket, has_message
 from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.wire import worker_messages
@@ -90,7 +90,7 @@ class Link:
         """How the worker's process ended, once the launcher has reported it."""
         self.counts_bytes = worker_heartbeat.counts_bytes(endpoint, capabilities)
         """True if ``watch_silence`` detects a lost host."""
-        self._silence: Silence | None = None
+        self._liveness: LivenessCheck | None = None
         self._socket, self._monitor = worker_socket.connect(
             context, endpoint, capabilities, max_body_bytes, secret
         )
@@ -254,7 +254,7 @@ class Link:
         ``read`` reports them."""
         for event, value in self._monitor.read():
             if event == zmq.EVENT_CONNECTED and self.counts_bytes:
-                self._silence = Silence(value, worker_heartbeat.SILENCE_MAX_S)
+                self._liveness = LivenessCheck(value, worker_heartbeat.SILENCE_MAX_S)
             else:
                 self._on_monitor_event(event)
 
@@ -265,7 +265,7 @@ class Link:
         not. ``after`` schedules a delayed call."""
         if self._socket.closed or self._loss_cause is not None:
             return
-        if self._silence is not None and self._silence.check():
+        if self._liveness is not None and self._liveness.check():
             self._lose(SILENT)
             on_lost(self)
         else:

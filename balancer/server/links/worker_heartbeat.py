@@ -7,7 +7,7 @@ long is lost. The launcher then kills the worker if it is frozen.
 
 import zmq
 
-from balancer.net.keys import silence
+from balancer.net import tcp_liveness
 from balancer.wire.zmtp.worker_handshake import Capabilities
 
 HEARTBEAT_IVL_MS = 500
@@ -20,11 +20,13 @@ def enable(request: zmq.Socket[bytes], address: str, capabilities: Capabilities)
     if capabilities.answers_heartbeats:
         request.heartbeat_ivl = HEARTBEAT_IVL_MS
         by_bytes = counts_bytes(address, capabilities)
-        request.heartbeat_timeout = silence.FRAME_TIMEOUT_MS if by_bytes else HEARTBEAT_TIMEOUT_MS
+        request.heartbeat_timeout = (
+            tcp_liveness.FRAME_TIMEOUT_MS if by_bytes else HEARTBEAT_TIMEOUT_MS
+        )
 
 
 def counts_bytes(address: str, capabilities: Capabilities) -> bool:
     """Return True if a link to this address detects a lost host by TCP's byte counters. libzmq's
     own timeout does not tell a lost host from a worker that has crashed."""
     is_tcp = address.startswith("tcp://")
-    return is_tcp and capabilities.answers_heartbeats and silence.has_counters()
+    return is_tcp and capabilities.answers_heartbeats and tcp_liveness.has_counters()

@@ -1,4 +1,4 @@
-"""The ASGI application: POST asks the workers, GET describes them."""
+"""The HTTP gateway's ASGI application: a POST goes to the workers, a GET describes them."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ from balancer.wire.reply import Reply
 
 
 class Application:
-    """Answers every request that the guard lets pass."""
+    """Passes each POST on to the cluster, and answers each GET with documentation."""
 
     def __init__(
         self, clients: ConnectionPool, paths: ClusterPaths, documentation: Documentation
@@ -70,8 +70,8 @@ class Application:
         return to_response(answer)
 
     async def _ask(self, request: HttpRequest, packed: Request) -> Reply | PieceResponse:
-        """Return the reply of the cluster. If the client takes pieces, return their response as
-        soon as the first one is there."""
+        """Send the request to the cluster and return its reply. If the client accepts a stream,
+        return a streaming response as soon as the first chunk has arrived."""
         format = accepted_format(request.headers.getlist("accept"))
         if format is None:
             return await self._clients.send(packed)

@@ -28,7 +28,7 @@ _EXAMPLES = {
 
 
 class Documentation:
-    """The pages about the cluster ``name``."""
+    """The pages that describe a cluster's handlers: the overview and the OpenAPI document."""
 
     def __init__(self, name: str, paths: ClusterPaths, *, needs_token: bool) -> None:
         self._name = name
@@ -58,12 +58,13 @@ class Documentation:
 
 
 def as_text(url: str, operations: Iterable[Operation], needs_token: bool) -> str:
-    """Return a few lines for each path: a command, and the handler's docstring."""
+    """Return the overview as text: for each path, a curl command and the docstring of its
+    handler."""
     return "\n".join(f"{_command(url, one, needs_token)}\n{_indented(one)}" for one in operations)
 
 
 def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: bool) -> str:
-    """Return the page. All text of users is escaped."""
+    """Return the overview as an HTML page. All text of users is escaped."""
     sections = "".join(
         f"<section><h2>{escape(one.path)}</h2><p class=text>{escape(one.handler.text)}</p>"
         f"<pre>{escape(_command(url, one, needs_token))}</pre></section>"

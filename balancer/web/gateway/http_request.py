@@ -41,7 +41,8 @@ HEADERS = {
 
 
 def read_options(request: Request, *, default_timeout_s: float, max_s: float) -> dict[str, Any]:
-    """Return the arguments for ``Request.pack``. Raise Refusal if a header is invalid.
+    """Read the request's options from its headers, as arguments for ``Request.pack``. Raise Refusal
+    if a header is invalid.
 
     Times above ``max_s`` are lowered to that, as the balancer would do.
     """
@@ -94,14 +95,14 @@ def _choice(headers: RawHeaders, name: str, choices: dict[str, Any]) -> Any:
 
 
 class BodyMemory:
-    """The memory for the bodies of all open requests."""
+    """Counts the bytes that the bodies of all open requests occupy."""
 
     def __init__(self) -> None:
         self.used_bytes = 0
 
     @contextmanager
     def share(self, *, body_max: int, total_max: int) -> Iterator["BodyShare"]:
-        """Yield the share of one request. It is given back at the end of the block."""
+        """Reserve memory for one request's body during the block."""
         share = BodyShare(self, body_max, total_max)
         try:
             yield share
@@ -110,7 +111,7 @@ class BodyMemory:
 
 
 class BodyShare:
-    """The memory for the body of one request."""
+    """The memory that is reserved for one request's body."""
 
     def __init__(self, memory: BodyMemory, body_max: int, total_max: int) -> None:
         self.size_bytes = 0
@@ -135,7 +136,7 @@ class BodyShare:
 
 
 async def read_payload(request: Request, share: BodyShare) -> Any:
-    """Return the value that the body holds. Raise Refusal if it is too large or unreadable."""
+    """Read and decode the request's body. Raise Refusal if it is too large or invalid."""
     is_gzip = _is_gzip(request)
     share.grow_to(int(request.headers.get("content-length", 0)))
     body = bytearray()

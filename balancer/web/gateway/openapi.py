@@ -41,7 +41,7 @@ class Description(NamedTuple):
 
 
 class Operation(NamedTuple):
-    """What a POST to one path does."""
+    """One path of the HTTP gateway, with the description of its handler."""
 
     path: str
     """It may have a ``*`` for any text."""
@@ -59,7 +59,7 @@ def operations(paths: ClusterPaths) -> Iterator[Operation]:
 
 
 def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dict[str, Any]:
-    """Return the document for a cluster of this name."""
+    """Return the OpenAPI document for the cluster ``name`` with these operations."""
     errors = (_ERRORS | _TOKEN_ERRORS) if needs_token else _ERRORS
     document: dict[str, Any] = {
         "openapi": "3.1.0",

@@ -28,7 +28,8 @@ def _refuse(status: int, error: str, headers: Mapping[str, str] | None) -> Respo
 
 
 class GatewayProtocol(LimitedProtocol):
-    """A connection with time for large bodies on slow lines."""
+    """An HTTP connection of the gateway. Its limits allow more clients, and large bodies on slow
+    lines."""
 
     connections_max = 500
     request_timeout_s = 60.0

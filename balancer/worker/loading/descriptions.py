@@ -30,8 +30,9 @@ _KEEP_UNDEFINED_NAMES: Json = {"annotation_format": 3} if sys.version_info >= (3
 
 
 def describe_handler(spec: str) -> str:
-    """Return a JSON object for an imported handler: the fields of the gateway's ``Description`` for
-    each method that serves a route, and under the empty name for the handler itself."""
+    """Describe an imported handler as a JSON object. It has an entry for each method that serves a
+    route, and one with an empty name for the handler itself. Each has the fields of the HTTP
+    gateway's ``Description``."""
     module, _, path = spec.partition(":")
     found: dict[str, Json] = {}
     with suppress(Exception):  # it runs user code, and must not keep a worker from starting

@@ -1,4 +1,4 @@
-"""Detect a silent peer by the byte counters of its TCP connection.
+"""Detect a frozen or vanished peer by the kernel's byte counters of its TCP connection.
 
 libzmq counts only a complete frame as a sign of life, and heartbeats wait behind a large one. Its
 own timeout would therefore end a slow connection that works.
@@ -36,17 +36,20 @@ def _read(connection: socket.socket) -> tuple[int, ...]:
     return _COUNTERS.unpack(connection.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _COUNTERS.size))
 
 
-class Silence:
-    """Counts checks, not seconds, so that a pause of this process counts as one."""
+class LivenessCheck:
+    """Tells when a TCP connection has carried no data for too long. It counts checks, not seconds,
+    so that a pause of this process counts as one."""
 
     def __init__(self, descriptor: int, limit_s: float) -> None:
-        """Watch a connection of libzmq that sends heartbeats."""
+        """Watch this descriptor, a connection of libzmq that sends heartbeats. The peer may be
+        silent for ``limit_s``."""
         self._descriptor = descriptor
         self._checks_max = round(limit_s / CHECK_INTERVAL_S)
         self._checks = self._acked_bytes = self._received_bytes = 0
 
     def check(self) -> bool:
-        """Return True if the limit is reached. Call this every CHECK_INTERVAL_S."""
+        """Return True if the peer has been silent for too long. Call this every
+        CHECK_INTERVAL_S."""
         try:
             with socket.fromfd(self._descriptor, socket.AF_INET, socket.SOCK_STREAM) as copy:
                 acked_bytes, received_bytes, unsent_bytes = _read(copy)
