@@ -26,9 +26,9 @@ from balancer.executor.worker_process import ExecutorWorker, Start
 
 LOG = logging.getLogger("balancer")
 LOOK_EVERY_S = 1.0
-"""How often to look for frozen workers, and for dead ones whose socket a child keeps open."""
+"""How often to check for frozen workers, and for dead ones whose socket a child keeps open."""
 EXIT_POLL_S = 0.001
-"""A process closes its socket a moment before it has an exit code."""
+"""How often to poll for the exit code of a worker that has closed its socket."""
 CLEANUP_S = 2.0
 """How long calls may take for their ``finally`` blocks after Ctrl-C."""
 _SENT_BY_OTHERS = (-signal.SIGKILL, -signal.SIGTERM, -signal.SIGINT)
@@ -39,8 +39,8 @@ _finalizers: list[Finalize] = []
 
 
 class Manager(threading.Thread):
-    """Runs calls until it is closed. It does not know its Executor, so that this can be garbage
-    collected while calls are open.
+    """The thread that runs an Executor's calls until it is closed. It has no reference to the
+    Executor, so that this can be garbage collected while calls are open.
 
     A signal handler or the garbage collector may interrupt any method and call another one. So no
     code of the program runs under the lock, which guards the pool and the tickets.
@@ -49,10 +49,10 @@ class Manager(threading.Thread):
     def __init__(self, pool: ExecutorPool, start: Start) -> None:
         super().__init__(name="executor", daemon=True)
         self.open: dict[CallFuture[Any], Call] = {}
-        """The calls without an outcome, oldest first. Whoever removes one settles its future."""
+        """The unfinished calls, oldest first. Whoever removes one must complete its future."""
         self.processes: dict[Worker, ExecutorWorker] = {}
         self.failure: BaseException | None = None
-        """Why no further call can run."""
+        """The error that keeps all further calls from running, or None."""
         self._is_asleep = self._is_closed = self._has_news = self._has_begun = False
         self._pool, self._start, self._pid = pool, start, os.getpid()
         self._lock, self._has_ended = InterruptibleLock(), threading.Event()
@@ -63,12 +63,12 @@ class Manager(threading.Thread):
 
     @property
     def is_foreign(self) -> bool:
-        """True in a forked child of the process that has the workers."""
+        """True if this process is a forked child of the one that owns the workers."""
         return os.getpid() != self._pid
 
     def submit(self, job: Any, timeout_s: float) -> CallFuture[Any]:
-        """Run the call as soon as a worker is free. Start a worker for it in this thread, so that
-        it gets the directory and the environment of this moment."""
+        """Queue a call and return its future. A missing worker is started in the caller's thread,
+        so that it gets the current directory and environment."""
         self._check()
         if next(self._submissions) == 0:
             self._begin()
@@ -85,7 +85,8 @@ class Manager(threading.Thread):
         return future
 
     def _begin(self) -> None:
-        """Start the thread. Forked workers all start before it, as a fork copies no thread."""
+        """Start the first worker, then the thread. With ``fork``, start all workers first, because
+        a fork copies no thread."""
         try:
             self.sender = CallSender(self._start.method, self._start.joblib)
             self._add_workers(inf if self._start.method == "fork" else 1)
@@ -123,7 +124,7 @@ class Manager(threading.Thread):
                 self.wake()
 
     def withdraw(self, future: CallFuture[Any]) -> bool:
-        """Forget the call, and return True, if no worker has begun it."""
+        """Remove a call that no worker has begun. Return True if it was removed."""
         call = self.open.get(future)
         if call is None or self.is_foreign or self._lock.is_interrupted():
             return False
@@ -146,7 +147,7 @@ class Manager(threading.Thread):
         return call is not None
 
     def close(self) -> None:
-        """End when all calls are done."""
+        """Accept no further calls, and end the thread when the open ones are done."""
         self._is_closed = True
         self.wake()
 
@@ -161,11 +162,12 @@ class Manager(threading.Thread):
         self.close()
 
     def interrupt(self) -> None:
-        """End after Ctrl-C. The terminal has sent SIGINT to the workers, too."""
+        """Shut down after Ctrl-C. The terminal has sent SIGINT to the workers, too."""
         self.abort("the Executor was interrupted", CLEANUP_S)
 
     def wait(self) -> None:
-        """Wait for the end of all workers, except in a callback or under the lock."""
+        """Wait until all workers have ended. Return at once where that would deadlock: in a
+        callback, or under the lock."""
         is_needed = threading.current_thread() is self or self._lock.is_interrupted()
         if self.ident is not None and not self.is_foreign and not is_needed:
             self._has_ended.wait()  # an interrupted ``join`` would end all later ones
@@ -211,7 +213,8 @@ class Manager(threading.Thread):
         return self.failure is not None or (self._is_closed and not self.open)
 
     def _sleep(self) -> list[Worker]:
-        """Wait for a message, for ``wake`` or for the next deadline. Return who has sent one."""
+        """Wait for a message, for ``wake`` or for the next deadline. Return the workers whose
+        sockets are ready."""
         until = self._lock.run(self._pool.next_deadline, 0 if self.failure else len(self.open))
         poll, polled = select.poll(), {}
         poll.register(self._wake_reader, select.POLLIN)
@@ -239,7 +242,7 @@ class Manager(threading.Thread):
                 _mark_running(self._lock.run(self._send, worker, calls))
 
     def _take(self, most: int) -> list[Call]:
-        """Pickle the next calls, at most so many, and return them. A large one is the last."""
+        """Take up to ``most`` waiting calls and pickle them. Stop after a large one."""
         calls: list[Call] = []
         while len(calls) < most and self._pool.waiting:
             call = self._pool.waiting.popleft()
@@ -264,12 +267,13 @@ class Manager(threading.Thread):
         return worker.begin_first()
 
     def _take_back(self, worker: Worker) -> None:
-        """Withdraw the queued calls that the worker has not begun."""
+        """Withdraw the calls that were sent to the worker but that it has not begun."""
         if len(worker.calls) > 1:
             self._pool.on_withdrawn(worker, self.processes[worker].withdraw(len(worker.calls) - 1))
 
     def _receive(self, worker: Worker) -> bool:
-        """Read once from the worker, and settle the calls. Return False if there was nothing."""
+        """Read once from a worker, and complete the futures of its finished calls. Return False if
+        there was nothing to read."""
         process = self.processes[worker]
         outcomes = process.receive()
         if not process.is_connected or process.start_error:
@@ -297,7 +301,7 @@ class Manager(threading.Thread):
     # --- workers --------------------------------------------------------------------------------
 
     def _end_workers(self, now: float) -> None:
-        """Retire, relieve, stop or kill each worker whose time has come."""
+        """Apply deadlines: withdraw waiting calls, retire workers, and kill overdue ones."""
         pool, is_done = self._pool, self._is_done()
         for worker, process in list(self.processes.items()):
             is_retired = is_done or now >= pool.retire_at(worker)
@@ -356,7 +360,8 @@ class Manager(threading.Thread):
 
 
 def _mark_running(call: Call | None) -> None:
-    """Not under the lock: a signal handler may wait for that while its thread holds the future."""
+    """Mark a call's future as running. Do not call this under the lock: a signal handler may wait
+    for the lock while its thread holds the future."""
     if call is not None:
         with suppress(RuntimeError):  # the program has settled it
             call.future.set_running_or_notify_cancel()
@@ -386,7 +391,7 @@ def end_with_program(manager: Manager) -> None:
 
 
 def _end_all(may_be_needed: bool = False) -> None:
-    """Run the calls that are still open, but not after Ctrl-C. Then end the workers."""
+    """End all Executors at exit. Their open calls still run, except after Ctrl-C."""
     managers = [manager for manager in list(_managers) if not manager.is_foreign]
     with suppress(KeyboardInterrupt):
         if getattr(sys, "last_type", None) is not KeyboardInterrupt:

@@ -1,4 +1,4 @@
-"""A worker process of an ``Executor``, as the Executor sees it."""
+"""Start, talk to and end one worker process of an ``Executor``."""
 
 import os
 import signal
@@ -21,7 +21,7 @@ from balancer.process.process_state import descendants, exit_cause, is_frozen
 
 
 class Start(NamedTuple):
-    """What each worker starts with."""
+    """The settings with which an Executor starts each worker."""
 
     context: Any
     method: str
@@ -83,14 +83,15 @@ class ExecutorWorker:
         return process
 
     def send(self, calls: list[Message]) -> None:
-        """Send calls, and a ticket for each."""
+        """Send pickled calls, each with a ticket: the permission to begin it."""
         self.channel.send(calls)
         numbers = range(self._tickets_sent, self._tickets_sent + len(calls))
         self._tickets.sendall(b"".join(map(TICKET.pack, numbers)), NO_SIGPIPE)
         self._tickets_sent += len(calls)
 
     def receive(self) -> list[Message] | None:
-        """Read once, and return the outcomes, or None if there is nothing to read."""
+        """Read once from the worker. Return the pickled outcomes of finished calls, or None if
+        there is nothing to read."""
         self.channel.flush()
         try:
             messages: list[Any] = self.channel.receive()
@@ -103,7 +104,7 @@ class ExecutorWorker:
         return messages
 
     def withdraw(self, most: int) -> int:
-        """Take back at most so many tickets that the worker has not read. Return their number."""
+        """Take back up to ``most`` calls that the worker has not begun. Return their number."""
         try:
             unread = self._unread.recv(SMALL_BYTES, socket.MSG_DONTWAIT)
         except BlockingIOError:
@@ -114,7 +115,7 @@ class ExecutorWorker:
         return count
 
     def retire(self) -> None:
-        """Have the worker end after the calls that it has tickets for."""
+        """Have the worker exit after the calls that were sent to it and not withdrawn."""
         if not self._is_retired:
             self._is_retired = True
             self._tickets.shutdown(socket.SHUT_WR)
@@ -135,7 +136,7 @@ class ExecutorWorker:
             self.kill()
 
     def send_signal(self, number: int) -> bool:
-        """Return False if the process has ended."""
+        """Send a signal to the worker. Return False if it has ended already."""
         with suppress(ProcessLookupError):
             if self.exit_code is None:
                 os.kill(self.pid, number)
@@ -149,7 +150,7 @@ class ExecutorWorker:
         return 1
 
     def has_ended(self) -> bool:
-        """If the program ignores SIGCHLD, there is never an exit code."""
+        """Return True if the process has ended, even without an exit code (SIGCHLD ignored)."""
         return not self.send_signal(0) and (
             self.exit_code is not None or bool(connection.wait([self.process.sentinel], 0))
         )
@@ -168,13 +169,14 @@ class ExecutorWorker:
         return "\n".join(takewhile(lambda frame: worker_main.__file__ not in frame, frames))
 
     def close(self) -> None:
-        """Close the Executor's ends. On Linux this kills the process, if it still runs."""
+        """Close the Executor's sockets and pipe to the worker. On Linux this kills the worker if it
+        still runs."""
         for end in (self.channel.socket, self._tickets, self._unread, self._stack):
             end.close()
 
 
 class _NameWithSetup(str):
-    """The name of a process, which carries what ``setup`` returns when it is first pickled.
+    """A process name whose pickle runs setup code in the new process.
 
     multiprocessing has no hook before the import of the main module, but it loads the name first.
     """

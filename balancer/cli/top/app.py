@@ -129,8 +129,8 @@ class App:
         self._exit_code = 128 + signal_number
 
     def _suspend(self) -> None:
-        """Stop this process as Ctrl-Z does by default. Without a shell that could continue it, the
-        kernel does not stop it."""
+        """Restore the terminal and suspend this process, as Ctrl-Z does. The kernel suspends it
+        only if a shell can continue it."""
         self._terminal.leave()
         handler = signal.signal(signal.SIGTSTP, signal.SIG_DFL)
         os.kill(os.getpid(), signal.SIGTSTP)
@@ -148,13 +148,13 @@ class App:
     # --- drawing --------------------------------------------------------------------------------
 
     def _draw_soon(self, *, at_once: bool = False) -> None:
-        """Draw in this turn of the loop, or as soon as DRAW_EVERY_S allows."""
+        """Schedule a redraw: at once, or DRAW_EVERY_S after the last one."""
         if at_once:
             self._may_draw_at = 0.0
         self._draw_timer.set(max(0.0, self._may_draw_at - monotonic()), self._draw)
 
     def _draw(self) -> None:
-        """Draw the model. If the terminal has not taken all output, draw again once it has."""
+        """Draw the screen, or wait until the terminal has accepted the earlier output."""
         terminal, selector, now = self._terminal, self._loop.selector, monotonic()
         if self._exit_code is None and not terminal.is_behind:
             self._may_draw_at = now + DRAW_EVERY_S
