@@ -15,7 +15,7 @@ import hypothesis
 import pytest
 
 from balancer.cli import compiled_check
-from balancer.embedded import launcher_process
+from balancer.embedded import cluster, launcher_process
 
 # The tests start a thousand processes. Without the files that this variable forbids, each of them
 # would compile every module that it imports.
@@ -60,6 +60,7 @@ LONG_FILES = (
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--no-skips", action="store_true", help="let a skipped test fail")
+    parser.addoption("--req-rep-only", action="store_true", help="give every cluster this option")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -69,9 +70,18 @@ def pytest_configure(config: pytest.Config) -> None:
         options.markexpr = QUICK_TIER
     if options.markexpr != QUICK_TIER and _names_all_tests(config) and not find_spec("selenium"):
         raise pytest.UsageError("install the system tier first: pip install -e '.[test-system]'")
+    if options.req_rep_only:
+        _use_req_rep_only()
     complaint = compiled_check.complaint()
     if complaint is not None:
         pytest.exit(complaint, returncode=2)
+
+
+def _use_req_rep_only() -> None:
+    """Set the variable for the command line, and the default for ``Cluster``, which reads none."""
+    os.environ["CLUSTER_REQ_REP_ONLY"] = "true"
+    build = cluster.from_options
+    cluster.from_options = lambda pools, options: build(pools, {"req_rep_only": True, **options})
 
 
 def _names_all_tests(config: pytest.Config) -> bool:

@@ -55,6 +55,7 @@ class Config:
     allowed_hosts: str | None = None
     """Additional host names that the dashboard and the HTTP gateway accept, separated by commas."""
     reload: bool = False
+    req_rep_only: bool = False
 
     @property
     def web_scheme(self) -> str:

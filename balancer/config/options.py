@@ -121,6 +121,15 @@ OPTIONS: tuple[Option, ...] = (
         default=0o600,
     ),
     Option(
+        name="req_rep_only",
+        kind=SWITCH,
+        group=NETWORK,
+        help="send every request to its worker over libzmq's REQ/REP, never over the faster "
+        "Unix stream",
+        field="req_rep_only",
+        default=False,
+    ),
+    Option(
         name="runtime_dir",
         kind=or_none("auto", DIRECTORY),
         group=CLUSTER,

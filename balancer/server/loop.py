@@ -247,7 +247,7 @@ class Server:
                 self._transport.links.dial(
                     WorkerId(slot, incarnation),
                     endpoint,
-                    stream_path=message.get("stream_path", ""),
+                    stream_path="" if self._config.req_rep_only else message.get("stream_path", ""),
                     is_ours=True,
                     must_ping=True,
                     beside_older=bool(message.get("beside")),

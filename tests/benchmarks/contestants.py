@@ -240,6 +240,7 @@ CONTESTANTS: dict[str, Open] = {
     "batch": ours(*BATCH_OPTIONS),
     "client": ours(through_client=True),
     "client+batch": ours(*BATCH_OPTIONS, through_client=True),
+    "req-rep": ours("--req-rep-only"),
     "watched": open_watched,
     "key": open_with_key,
     "tcp": with_endpoints(has_key=False),

@@ -76,6 +76,15 @@ ROWS = [
         EVERYBODY,
     ),
     Row(
+        "req-rep",
+        "echo of 100 bytes, 4 workers, without and with --req-rep-only",
+        (RATE, *LATENCIES, CPU),
+        measure_echo,
+        ("strict", "req-rep"),
+        rounds=7,
+        is_default=False,
+    ),
+    Row(
         "key",
         "echo of 100 bytes, 4 workers, without and with CURVE",
         (RATE, *LATENCIES, CPU),

@@ -15,7 +15,7 @@ def work(request: Any) -> int:
     """``cut`` the connection now or again and again, then wait for the file ``until``."""
     if request.get("cut") == "now":
         connections = cut()
-        assert connections == 2, connections  # what goes by ZeroMQ, and the stream beside it
+        assert connections == request["connections"], connections
     elif request.get("cut") == "always":
         threading.Thread(target=cut_always, daemon=True).start()
     if "until" in request:

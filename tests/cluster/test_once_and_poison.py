@@ -11,7 +11,7 @@ from balancer.client import Client
 from balancer.process.restart_policy import FAILED_STARTS_MAX
 from tests.cluster.steps import WORK, paused, wait_for_queue, wait_until_all
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, is_req_rep_only
 from tests.support.proxy import Proxy
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -45,7 +45,8 @@ def test_a_once_request_whose_worker_dies_is_not_run_again_and_says_that_it_may_
 
 @pytest.mark.skipif(sys.platform != "linux", reason="its kernel tells who has read")
 def test_a_once_request_that_its_dead_worker_never_read_goes_to_the_next(cluster, client, record):
-    """Unless the end of the other connection is known first: then nobody else may have it."""
+    """Unless the end of the other connection is known first: then nobody else may have it. Only
+    the Unix stream tells who has read, so with ``req_rep_only`` that is always so."""
     names = map(str, count())
 
     def is_undelivered():
@@ -61,7 +62,7 @@ def test_a_once_request_that_its_dead_worker_never_read_goes_to_the_next(cluster
         assert len(record.runs(name)) == (why == "undelivered")
         return why == "undelivered"
 
-    wait_until(is_undelivered)
+    assert not is_undelivered() if is_req_rep_only() else wait_until(is_undelivered)
 
 
 def test_once_calls_over_a_connection_that_is_cut_run_at_most_once(cluster, record, gate):

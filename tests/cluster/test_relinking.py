@@ -6,7 +6,7 @@ import pytest
 
 from tests.cluster.steps import ask_every_worker, balancer_pid, paused, wait_until_all, worker_pids
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, is_req_rep_only
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.system
@@ -33,7 +33,8 @@ def test_a_worker_whose_connection_broke_finishes_its_request_and_is_linked_agai
 ):
     before = {worker["name"]: worker for worker in cluster.look()["workers"]}
     pids = worker_pids(cluster)
-    reply = client.ask({"cut": "now", "until": gate.path}, once=True)
+    connections = 1 if is_req_rep_only() else 2  # ZeroMQ, and the Unix stream beside it
+    reply = client.ask({"cut": "now", "connections": connections, "until": gate.path}, once=True)
     assert (reply.status, reply.fields["may_have_run"]) == (503, True)
     [(cut, why)] = reply.tried
     assert why == "died"

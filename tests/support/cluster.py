@@ -30,6 +30,11 @@ SHOWN_CHARACTERS_MAX = 20_000
 _numbers = count(1)
 
 
+def is_req_rep_only() -> bool:
+    """Return True in a run with ``pytest --req-rep-only``."""
+    return "CLUSTER_REQ_REP_ONLY" in os.environ
+
+
 def run_cluster_command(*arguments: str, cwd: Path = PROJECT) -> list[str]:
     return [sys.executable, str(PROJECT / "run_cluster.py"), *arguments]
 

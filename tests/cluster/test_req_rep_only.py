@@ -1,0 +1,42 @@
+"""With ``req_rep_only`` every request reaches its worker through libzmq, with the same replies."""
+
+from dataclasses import replace
+
+import pytest
+
+from balancer import Cluster
+
+pytestmark = pytest.mark.system
+
+
+def receiving_socket(request):
+    """Return the class of the socket from which the worker has read this request."""
+    import gc
+
+    from balancer.worker.sockets.inbox import Inbox
+
+    [inbox] = [one for one in [*gc.get_objects()] if type(one) is Inbox]
+    return type(inbox._sender).__name__
+
+
+def answer(request):
+    if request == "raise":
+        raise ValueError(request)
+    return request
+
+
+@pytest.mark.parametrize(("is_only", "socket"), [(False, "Stream"), (True, "RepSocket")])
+def test_the_option_decides_which_socket_carries_a_small_request(is_only, socket):
+    with Cluster(receiving_socket, workers=1, req_rep_only=is_only) as cluster:
+        assert cluster.call(1) == socket
+
+
+def test_both_ways_give_the_same_replies():
+    requests = [1, "", None, "raise", {"a": (1, 2)}, {1, 2}, b"x" * 60_000, b"x" * 70_000]
+    replies = []
+    for is_only in (False, True):
+        with Cluster(answer, workers=1, req_rep_only=is_only) as cluster:
+            sent = [cluster.send(request) for request in requests]
+        replies.append([replace(one, tried=[t.why for t in one.tried]) for one in sent])
+    assert replies[0] == replies[1]
+    assert {reply.status for reply in replies[0]} == {200, 500, 503}
