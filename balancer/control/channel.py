@@ -122,6 +122,18 @@ def decode_message(line: bytes | bytearray) -> Message | None:
     return message if isinstance(message, dict) and isinstance(message.get("op"), str) else None
 
 
+def read_first_message(connection: socket.socket) -> Message:
+    """Wait for the launcher's first message, the settings. Leave every byte after it unread."""
+    line = b""
+    while not line.endswith(b"\n"):
+        peeked = connection.recv(1 << 16, socket.MSG_PEEK)
+        if not peeked:
+            raise SystemExit("the launcher is gone")
+        end = peeked.find(b"\n")
+        line += connection.recv(end + 1 if end >= 0 else len(peeked))
+    return dict(json.loads(line))
+
+
 def listen(name: str, runtime_dir: str | None = None) -> socket.socket:
     """Create and return the launcher's control socket, to which commands connect."""
     path = control_path(name, runtime_dir)

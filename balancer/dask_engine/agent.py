@@ -17,12 +17,12 @@ from typing import Any
 from balancer.control.channel import Message
 from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL
 from balancer.process.child_process import ABORT_GRACE_S, NoProcess, Process, python
-from balancer.process.worker_reports import Report, ReportReader
+from balancer.process.worker_reports import Report, read_reports
 
 PROTOCOL = 1
 """The version of the messages between the engine and the agent."""
 POLL_S = 0.05
-PULSE_S = 1.0
+HEARTBEAT_S = 1.0
 SILENCE_MAX_S = 30.0
 """Both ends send a message every second. Each gives the other up after this time."""
 
@@ -113,13 +113,13 @@ class Agent:
             self._processes[command["id"]] = process
 
     async def _report(self) -> None:
-        pulse_at = 0.0
+        heartbeat_at = 0.0
         with contextlib.suppress(OSError):  # ``run`` notices a closed connection, too
             while True:
                 self._poll()
-                if self._reports or time.monotonic() >= pulse_at:
+                if self._reports or time.monotonic() >= heartbeat_at:
                     reports, self._reports = self._reports, []
-                    pulse_at = time.monotonic() + PULSE_S
+                    heartbeat_at = time.monotonic() + HEARTBEAT_S
                     await self._comm.write({"reports": reports})
                 await asyncio.sleep(POLL_S)
 
@@ -153,7 +153,7 @@ class AgentProcess:
             environment={**os.environ, "TMPDIR": self._temporary.name, **command["variables"]},
             directory=str(folder),
         )
-        self._reports = ReportReader(self._process.connection, selector, self._on_report)
+        self._reports = read_reports(self._process.connection, selector, self._on_report)
         self._report = report
         self._stop_grace_s = command["stop_grace_s"]
         self._kill_at = math.inf

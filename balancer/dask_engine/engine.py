@@ -1,18 +1,18 @@
 """The Dask process: obey the launcher's commands, and report the workers' addresses in rounds."""
 
-import argparse
 import asyncio
 import logging
 import os
 import socket
 import time
 import warnings
+from asyncio import open_unix_connection
 from collections.abc import Collection, Iterable
 from itertools import count
 from pathlib import Path
 
 from balancer.config.cluster import Config, from_json
-from balancer.control.channel import Message
+from balancer.control.channel import LINE_BYTES_MAX, Message, read_first_message
 from balancer.dask_engine.hosts import Host, SchedulerWatch
 from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.placement import PlacedWorker, Placement
@@ -199,20 +199,15 @@ def _change(worker: PlacedWorker, command: Message) -> None:
 
 
 async def _run(connection: socket.socket) -> None:
-    launcher = await LauncherLink.open(connection)
-    await Engine(launcher, await launcher.read_settings()).run()
+    settings = read_first_message(connection)
+    launcher = LauncherLink(*await open_unix_connection(sock=connection, limit=LINE_BYTES_MAX))
+    await Engine(launcher, settings).run()
     await launcher.close()
     os._exit(0)  # Dask would wait for a scheduler that may be gone
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m balancer.dask_engine.engine")
-    arguments = attach_to_launcher(parser)
+if __name__ == "__main__":
     # The engine reports lost connections itself, and sends nothing that needs equal versions.
     logging.disable(logging.ERROR)
     warnings.filterwarnings("ignore", "Mismatched versions")
-    asyncio.run(_run(socket.socket(fileno=arguments.launcher_fd)))
-
-
-if __name__ == "__main__":
-    main()
+    asyncio.run(_run(attach_to_launcher()))

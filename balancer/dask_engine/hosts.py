@@ -16,6 +16,7 @@ from balancer.dask_engine import agent
 from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.project_code import Version
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
+from balancer.text.number_format import plural
 
 SILENT_AFTER_S = 5.0
 """The workers of a host that is silent this long start elsewhere, unless they still serve."""
@@ -87,7 +88,7 @@ class Host:
             while True:
                 command: Message = {"op": "pulse"}
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(agent.PULSE_S):
+                    async with asyncio.timeout(agent.HEARTBEAT_S):
                         command = await self._commands.get()
                 await comm.write(command)
 
@@ -176,7 +177,7 @@ class SchedulerWatch:
             )
 
     def _connect(self, client: Any, threads: Mapping[str, int]) -> None:
-        text = f"the scheduler has {len(threads)} Dask worker{'s' * (len(threads) != 1)}"
+        text = f"the scheduler has {plural(len(threads), 'Dask worker')}"
         fix = "" if threads else f": waiting for 'dask worker {self._address}'"
         self._log(self._address, text + fix, "info")
         for address in self._logged.keys() - {self._address, *threads}:

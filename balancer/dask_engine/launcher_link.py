@@ -1,13 +1,10 @@
 """Exchange messages with the launcher, on an event loop of asyncio."""
 
 import asyncio
-import json
-import socket
 from contextlib import suppress
-from typing import Any, Self
+from typing import Any
 
 from balancer.control.channel import (
-    LINE_BYTES_MAX,
     LOG_BACKLOG_BYTES_MAX,
     Message,
     decode_message,
@@ -22,14 +19,6 @@ class LauncherLink:
         self._reader = reader
         self._writer = writer
         self._commands: asyncio.Queue[Message] = asyncio.Queue()
-
-    @classmethod
-    async def open(cls, connection: socket.socket) -> Self:
-        return cls(*await asyncio.open_unix_connection(sock=connection, limit=LINE_BYTES_MAX))
-
-    async def read_settings(self) -> Message:
-        """Return the launcher's first message. Call this before ``listen``."""
-        return dict(json.loads(await self._reader.readline()))
 
     def listen(self) -> None:
         """Begin to read commands and to answer pings. For the launcher, this ends the start."""

@@ -1,6 +1,5 @@
 """Decide for one pool which workers start on which hosts, and when workers stop."""
 
-import random
 import time
 from collections import Counter, defaultdict
 from collections.abc import Collection, Container
@@ -252,10 +251,7 @@ class Placement:
         if worker.address:
             now = time.monotonic()
             delay_s = self._policies[worker.number].delay_s(
-                now,
-                ready_for_s=now - worker.ready_at,
-                held_request=worker.is_blameless,
-                jitter=random.uniform(-1, 1),
+                now, now - worker.ready_at, held_request=worker.is_blameless
             )
             self._restart_at[worker.number] = now + (delay_s or 0.0)
             self._log(worker, f"{cause}; restarting {describe_delay(delay_s)}", "warning", "died")

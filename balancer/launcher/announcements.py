@@ -7,6 +7,7 @@ import socket
 from balancer.launcher.context import LauncherContext
 from balancer.process.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.process.event_loop import ResettableTimer
+from balancer.text.number_format import plural
 
 QUIET_START_S = 2.0
 """The log is held back for this long, unless a worker gets ready or a traceback is logged. A start
@@ -20,7 +21,8 @@ class Announcements:
     def __init__(self, context: LauncherContext) -> None:
         self._context = context
         self.is_ready = False
-        self.notify_address = take_notify_address()
+        self.notify_address = os.environ.pop("NOTIFY_SOCKET", "")
+        """The address of the service manager, or an empty text. Child processes do not get it."""
         pools = context.config.pools
         has_handler = any(pool.handler for pool in pools)
         self._missing = {"balancer"}
@@ -40,12 +42,12 @@ class Announcements:
         workers = sum(pool.workers for pool in config.pools)
         endpoints = sum(len(pool.endpoints) for pool in config.pools)
         place = f" on {config.on}" if config.on else ""
-        tasks = [f"starts {workers} worker{'s' * (workers != 1)}{place}"] if workers else []
-        tasks += [f"dials {endpoints} endpoint{'s' * (endpoints != 1)}"] if endpoints else []
+        tasks = [f"starts {plural(workers, 'worker')}{place}"] if workers else []
+        tasks += [f"dials {plural(endpoints, 'endpoint')}"] if endpoints else []
         doing = " and ".join(tasks) or "waits for endpoints"
-        self._log(f"'{config.name}' {doing} (pid {os.getpid()}); Ctrl-C stops it")
+        self._context.log(f"'{config.name}' {doing} (pid {os.getpid()}); Ctrl-C stops it")
         if warning := shortage_warning(raise_descriptor_limit(), workers + endpoints):
-            self._log(warning, "warning")
+            self._context.log(warning, "warning")
         self._release_timer.set(QUIET_START_S, self._context.console.release)
 
     def on_ready(self, part: str) -> None:
@@ -56,7 +58,7 @@ class Announcements:
             self._context.console.release()
             text = f"ready on {self._context.config.bind}"
             self._context.console.write("cluster", text, event="cluster", is_ready=True)
-            notify_ready(self.notify_address)
+            _notify_ready(self.notify_address)
 
     def on_worker_ready(self, slot: str) -> None:
         """Note that the balancer has put the worker of this slot into rotation."""
@@ -78,16 +80,8 @@ class Announcements:
         pools = map(self._context.endpoints.apply, self._context.config.pools)
         return [pool.name for pool in pools if pool.slots and pool.name not in self._served_pools]
 
-    def _log(self, text: str, level: str = "info") -> None:
-        self._context.console.write("cluster", text, level, event="cluster")
 
-
-def take_notify_address() -> str:
-    """Return the service manager's address, or an empty text. Child processes do not get it."""
-    return os.environ.pop("NOTIFY_SOCKET", "")
-
-
-def notify_ready(address: str) -> None:
+def _notify_ready(address: str) -> None:
     """Report the end of the start. The cluster runs on if the report cannot be delivered."""
     if not address:
         return

@@ -44,6 +44,10 @@ class LauncherContext:
         private = f"ipc://{self.directory.path}/clients"
         return private if self.config.clients_need_key else self.config.bind
 
+    def log(self, text: str, level: str = "info") -> None:
+        """Log a line about the cluster as a whole."""
+        self.console.write("cluster", text, level, event="cluster")
+
     def release(self) -> Release | None:
         """Return the release for a new worker, or None for the launcher's own. A Python program
         names an ``import_path``, and its workers must run the same code as that program."""

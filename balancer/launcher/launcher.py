@@ -3,7 +3,6 @@
 It imports no user code and opens no ZeroMQ context, so neither can crash it.
 """
 
-import contextlib
 import os
 import selectors
 import signal
@@ -74,19 +73,6 @@ def _print_error(config: Config, text: str, exit_code: int) -> int:
     return exit_code
 
 
-class Terminal:
-    """The controlling terminal, if there was one at the start."""
-
-    def __init__(self) -> None:
-        self._was_there_at_start = _has_terminal()
-
-    @property
-    def is_gone(self) -> bool:
-        """True if the terminal was closed. The kernel reports that with SIGHUP, which also asks for
-        a reload."""
-        return self._was_there_at_start and not _has_terminal()
-
-
 def _has_terminal() -> bool:
     try:
         os.close(os.open("/dev/tty", os.O_RDWR | os.O_NOCTTY))
@@ -107,7 +93,7 @@ class Launcher:
     ) -> None:
         self._loop = Loop()
         self._console = Console(config.log_format)
-        self._terminal = Terminal()
+        self._had_terminal = _has_terminal()
         # nohup(1) starts a program with SIGHUP ignored.
         self._must_outlive_terminal = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
         self._context = LauncherContext(
@@ -153,7 +139,6 @@ class Launcher:
         code."""
         for number in (signal.SIGTERM, signal.SIGINT):
             self._loop.on_signal(number, self.shutdown.on_stop_signal)
-        self._loop.on_signal(signal.SIGCHLD, self._reap)
         self._loop.on_signal(signal.SIGUSR1, self._dump_state)
         self._loop.on_signal(signal.SIGHUP, self._on_hangup)
         self._loop.on_signal(signal.SIGTTIN, lambda: self._scale_by(1))
@@ -164,17 +149,19 @@ class Launcher:
         for process in self._auxiliary:
             if not self.shutdown.has_begun:
                 process.start()
-        while not (self.shutdown.has_reached_workers and self._is_empty()):
+        while self._balancer.process or self._supervisor.is_alive or not self.shutdown.has_begun:
             self._loop.turn()
             self._supervisor.follow_loading_pools()
             if self.shutdown.has_begun:
                 self._http.drain()
+                if self._balancer.process is None:
+                    self.shutdown.stop_workers()
         for process in self._auxiliary:
             process.stop()
-        while any(process.pid is not None for process in self._auxiliary):
+        while self._loop.children:
             self._loop.turn()
         if not self.shutdown.failure:
-            self._log("stopped")
+            self._context.log("stopped")
         self._control_server.close()
         self._console.close(timeout_s=1.0)
         self._loop.close()
@@ -190,13 +177,6 @@ class Launcher:
         self._announcements.notify_address = ""  # the owner is the service
         self._loop.selector.register(owner, selectors.EVENT_READ, on_closed)
 
-    def _is_empty(self) -> bool:
-        return (
-            self._balancer.process is None
-            and not self._supervisor.is_alive
-            and self._reload.is_over
-        )
-
     # --- the balancer -----------------------------------------------------------------------------
 
     def _config_for_balancer(self) -> Config:
@@ -211,7 +191,7 @@ class Launcher:
             case {"op": "in_use"} | {"address": _}:
                 self._dask.send(message)
             case {"id": number}:
-                self._control_server.on_answer(number, message)
+                self._control_server.queries.on_answer(number, message)
             case {"op": op, "slot": slot, "incarnation": _}:
                 if op == "ready":
                     self._announcements.on_worker_ready(slot)
@@ -230,51 +210,23 @@ class Launcher:
     def _send_watch_state(self) -> None:
         self._balancer.send({"op": "watch", "is_watched": self._console.feed.is_watched})
 
-    # --- the workers ------------------------------------------------------------------------------
-
-    def _reap(self) -> None:
-        """Handle SIGCHLD. One signal may stand for several processes, so ask all of them."""
-        self._supervisor.reap()
-        self._reload.reap()
-        for process in (*self._auxiliary, self._balancer):
-            process.reap()
-        if self.shutdown.has_begun and self._balancer.process is None:
-            self.shutdown.stop_workers()
-        if os.getpid() == 1:
-            self._reap_orphans()
-
-    def _reap_orphans(self) -> None:
-        """Reap orphaned processes, which PID 1 of a container inherits. Stop at a process of our
-        own: it has ended just now, and its owner reaps it after the next SIGCHLD."""
-        ours = {*self._supervisor.pids, *self._reload.pids}
-        ours |= {process.pid or 0 for process in (*self._auxiliary, self._balancer)}
-        with contextlib.suppress(ChildProcessError):  # no child is left, at the end
-            while (
-                dead := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-            ) is not None and dead.si_pid not in ours:
-                os.waitpid(dead.si_pid, 0)
+    # --- signals ----------------------------------------------------------------------------------
 
     def _scale_by(self, step: int) -> None:
         try:
-            self._log(self._operations.scale_by(step).text)
+            self._context.log(self._operations.scale_by(step).text)
         except CommandRefused as error:
-            self._log(f"not scaled: {error}", "warning")
-
-    # --- SIGHUP -----------------------------------------------------------------------------------
+            self._context.log(f"not scaled: {error}", "warning")
 
     def _on_hangup(self) -> None:
         """Handle SIGHUP: a request for a reload, or the end of the terminal."""
-        if self._terminal.is_gone:
-            self._on_terminal_gone()
+        if self._had_terminal and not _has_terminal():
+            # Ctrl-C is not possible any more. A cluster that was started with nohup keeps running.
+            if not self._must_outlive_terminal:
+                self.shutdown.on_stop_request()
         elif not self.shutdown.has_begun:
-            self._log("reload requested: reading the configuration, importing its handlers")
+            self._context.log("reload requested: reading the configuration, importing its handlers")
             self._reload.request()
-
-    def _on_terminal_gone(self) -> None:
-        """Stop the cluster, because Ctrl-C is not possible without a terminal. A cluster that was
-        started with nohup keeps running."""
-        if not self._must_outlive_terminal:
-            self.shutdown.on_stop_request()
 
     # --- failure, state and log -------------------------------------------------------------------
 
@@ -287,6 +239,3 @@ class Launcher:
         from balancer.control.status_text import render
 
         self._control_server.status(lambda status: self._console.write("cluster", render(status)))
-
-    def _log(self, text: str, level: str = "info") -> None:
-        self._console.write("cluster", text, level, event="cluster")

@@ -22,8 +22,6 @@ class Shutdown:
         supervisor: WorkerSupervisor,
         reload: Reload,
     ) -> None:
-        self.has_reached_workers = False
-        """True if the workers were told to stop or have been killed."""
         self.failure = ""
         """Why the cluster has failed; empty if it was stopped on request."""
         self.exit_code = 0
@@ -32,6 +30,7 @@ class Shutdown:
         self._supervisor = supervisor
         self._reload = reload
         self._stop_signals = 0
+        self._are_workers_stopped = False
 
     @property
     def has_begun(self) -> bool:
@@ -43,17 +42,17 @@ class Shutdown:
         everything."""
         self._stop_signals += 1
         if self._stop_signals == 1:
-            limit_s = self._config.drain_timeout_s
-            self._log(f"draining for at most {limit_s:g} s; Ctrl-C again to hurry")
+            limit_s = self._context.config.drain_timeout_s
+            self._context.log(f"draining for at most {limit_s:g} s; Ctrl-C again to hurry")
             self._drain(limit_s)
         elif self._stop_signals == 2:
-            self._log(f"hurrying: {SECOND_STOP_S:g} s left; Ctrl-C again to kill")
+            self._context.log(f"hurrying: {SECOND_STOP_S:g} s left; Ctrl-C again to kill")
             self._drain(SECOND_STOP_S)
             # A long stop_grace must not delay the end.
             limit_s = SECOND_STOP_S + DRAIN_MARGIN_S + Config().stop_grace_s
             self._context.loop.after(limit_s, self._kill_all)
         else:
-            self._log("killing everything", "warning")
+            self._context.log("killing everything", "warning")
             self._kill_all()
 
     def on_stop_request(self) -> None:
@@ -72,14 +71,14 @@ class Shutdown:
         if self.failure:
             return
         self.failure, self.exit_code = failure, exit_code
-        self._drain(self._config.drain_timeout_s if was_ready else 0.0)
+        self._drain(self._context.config.drain_timeout_s if was_ready else 0.0)
         if not was_ready:
             self.stop_workers()
 
     def stop_workers(self) -> None:
         """Stop the workers, because there are no requests left for them."""
-        if not self.has_reached_workers:
-            self.has_reached_workers = True
+        if not self._are_workers_stopped:
+            self._are_workers_stopped = True
             self._supervisor.stop()
 
     def _drain(self, timeout_s: float) -> None:
@@ -87,19 +86,10 @@ class Shutdown:
         ended."""
         drain = {"op": "drain", "timeout_s": timeout_s}
         self._balancer.ask_to_stop(drain, timeout_s + DRAIN_MARGIN_S)
-        self._supervisor.stop_replacing()
+        self._supervisor.rolling_restart.stop()
         self._reload.stop()
-        if self._balancer.process is None:
-            self.stop_workers()
 
     def _kill_all(self) -> None:
-        self.has_reached_workers = True
+        self._are_workers_stopped = True
         self._balancer.kill()
         self._supervisor.kill()
-
-    @property
-    def _config(self) -> Config:
-        return self._context.config
-
-    def _log(self, text: str, level: str = "info") -> None:
-        self._context.console.write("cluster", text, level, event="cluster")

@@ -8,7 +8,6 @@ Intervals of the heartbeat are counted, not seconds. A pause of the launcher or 
 therefore counts as one interval, and no process is killed for it.
 """
 
-import random
 import signal
 import time
 from collections.abc import Sequence
@@ -31,8 +30,7 @@ END_GRACE_S = 3.0
 class SupervisedProcess:
     """A child process with a channel to it, which is replaced when it dies or stops responding.
 
-    A subclass sets the attributes below and overrides the methods that begin with ``_on``. The
-    owner calls ``reap`` on every SIGCHLD.
+    A subclass sets the attributes below and overrides the methods that begin with ``_on``.
     """
 
     name = "cluster"
@@ -86,6 +84,7 @@ class SupervisedProcess:
 
         selector = self._context.loop.selector
         self._channel = Channel(process.connection, selector, self._receive, on_closed)
+        self._context.loop.on_exit(process, self._handle_exit)
         self._on_started()
         self._ping()
 
@@ -113,11 +112,11 @@ class SupervisedProcess:
         if self.process is not None:
             self.process.kill_group()
 
-    def reap(self) -> None:
-        """Reap the process if it has ended, and schedule its restart."""
+    def _handle_exit(self) -> None:
+        """Read the last messages of the process that has ended, and schedule its restart."""
+        assert self.process is not None
+        assert self._channel is not None
         process = self.process
-        if process is None or self._channel is None or not process.reap():
-            return
         self._channel.read_rest()
         self.process = self._channel = self.ping_s = None
         self._heartbeat_timer.cancel()
@@ -160,9 +159,7 @@ class SupervisedProcess:
     def _next_delay_s(self) -> float | None:
         now = time.monotonic()
         ready_for_s = None if self._ready_at is None else now - self._ready_at
-        return self._policy.delay_s(
-            now, ready_for_s=ready_for_s, held_request=False, jitter=random.uniform(-1, 1)
-        )
+        return self._policy.delay_s(now, ready_for_s)
 
     def _restart_later(self, cause: str, delay_s: float | None) -> None:
         delay_s = self.backoff_max_s if delay_s is None else delay_s

@@ -10,15 +10,16 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import BinaryIO
 
 from balancer.process.process_state import exit_cause, is_frozen
 
 ABORT_GRACE_S = 0.5
 """Time that a hanging worker gets to write its stack after ``abort``, before it is killed."""
 OUTPUT_LINE_BYTES_MAX = 8192
-OUTPUT_READ_BYTES = 1 << 16
-"""Size of one read. A pipe holds no more (pipe(7)), so one read gets all that a dead process has
-left."""
+READ_BYTES = 1 << 18
+"""Size of one read. Neither a pipe nor a socket pair holds more by default, so one read gets all
+that a dead process has left."""
 _RUN_MODULE = str(Path(__file__).with_name("run_module.py"))
 
 
@@ -30,7 +31,8 @@ class Process:
     """A child process in a session of its own, with a socket to it and a pipe for its output.
 
     Start it in the main thread only, because its parent-death signal comes when the thread that
-    started it ends (prctl(2)). Call ``reap`` on every SIGCHLD, or at intervals, to notice its end.
+    started it ends (prctl(2)). ``Loop.on_exit`` reports its end. Without a loop, call ``reap`` at
+    intervals.
     """
 
     def __init__(
@@ -55,7 +57,7 @@ class Process:
         """
         self.exit_cause: str | None = None
         """Exit code or signal by which the process ended, as text; None while it runs."""
-        self._output: _OutputReader | None = None
+        self._output: LineReader | None = None
         try:
             with contextlib.ExitStack() as on_failure, contextlib.ExitStack() as their_ends:
                 ours, theirs = socket.socketpair()
@@ -64,8 +66,8 @@ class Process:
                 if on_output is not None:
                     reading_end, output = os.pipe()
                     their_ends.callback(os.close, output)
-                    self._output = _OutputReader(reading_end, selector, on_output)
-                    on_failure.callback(self._output.close)
+                    self._output = _read_output(reading_end, selector, on_output)
+                    on_failure.callback(self._output.finish)
                     # If the launcher is killed, a handler that prints before it is killed, too,
                     # must not fail with a broken pipe.
                     inherited.append(reading_end)
@@ -145,48 +147,76 @@ class Process:
         self._popen.returncode = os.waitstatus_to_exitcode(status)
         self.exit_cause = exit_cause(self._popen.returncode)
         if self._output is not None:
-            self._output.read()
-            self._output.close()
+            self._output.finish()
 
 
-class _OutputReader:
-    """Read the pipe of a process on a selector's loop, and pass each line to ``on_line``."""
+class LineReader:
+    """Read a pipe or a socket on a selector's loop, and pass each line to ``on_line``.
+
+    An unfinished line is passed, too, once it is longer than ``line_bytes_max``. With
+    ``passes_rest`` it is also passed at the end.
+    """
 
     def __init__(
-        self, descriptor: int, selector: selectors.BaseSelector, on_line: Callable[[str], None]
+        self,
+        file: BinaryIO | socket.socket,
+        selector: selectors.BaseSelector,
+        on_line: Callable[[bytes], None],
+        line_bytes_max: int,
+        *,
+        passes_rest: bool = False,
     ) -> None:
-        os.set_blocking(descriptor, False)
-        self._pipe = os.fdopen(descriptor, "rb", buffering=0)
+        os.set_blocking(file.fileno(), False)
+        self._file = file
         self._selector = selector
         self._on_line = on_line
+        self._line_bytes_max = line_bytes_max
+        self._passes_rest = passes_rest
         self._partial = b""
-        selector.register(self._pipe, selectors.EVENT_READ, self.read)
+        self._is_open = True
+        selector.register(file, selectors.EVENT_READ, self._read)
 
-    def read(self) -> None:
-        """Read once, so that a process that never stops printing does not block the launcher."""
-        if self._pipe.closed or (data := self._pipe.read(OUTPUT_READ_BYTES)) is None:
+    def finish(self) -> None:
+        """Read what a process has written before it ended, and close the file."""
+        if self._is_open:
+            self._read()
+        self._close()
+
+    def _read(self) -> None:
+        """Read once, so that a process that never stops writing does not block the loop."""
+        try:
+            data = os.read(self._file.fileno(), READ_BYTES)
+        except BlockingIOError:
             return
+        except ConnectionResetError:
+            data = b""  # the same as closed
         *lines, self._partial = (self._partial + data).split(b"\n")
-        if len(self._partial) > OUTPUT_LINE_BYTES_MAX:
+        if len(self._partial) > self._line_bytes_max:
             lines.append(self._partial)
             self._partial = b""
         for line in lines:
-            self._on_line(_as_shown(line))
+            self._on_line(line)
         if not data:
-            self.close()
+            self._close()
 
-    def close(self) -> None:
-        if not self._pipe.closed:
-            self._selector.unregister(self._pipe)
-            self._pipe.close()
-            if self._partial:
-                self._on_line(_as_shown(self._partial))
+    def _close(self) -> None:
+        if self._is_open:
+            self._is_open = False
+            self._selector.unregister(self._file)
+            self._file.close()
+            if self._partial and self._passes_rest:
+                self._on_line(self._partial)
 
 
-def _as_shown(line: bytes) -> str:
-    """Return what a terminal shows of the line in the end: what follows the last carriage return.
-    Progress bars print one before each step."""
-    return line.rstrip(b"\r").rpartition(b"\r")[2].decode(errors="replace")
+def _read_output(
+    descriptor: int, selector: selectors.BaseSelector, on_output: Callable[[str], None]
+) -> LineReader:
+    def on_line(line: bytes) -> None:
+        # A terminal shows only what follows the last carriage return. Progress bars rely on that.
+        on_output(line.rstrip(b"\r").rpartition(b"\r")[2].decode(errors="replace"))
+
+    pipe = os.fdopen(descriptor, "rb", buffering=0)
+    return LineReader(pipe, selector, on_line, OUTPUT_LINE_BYTES_MAX, passes_rest=True)
 
 
 @contextlib.contextmanager

@@ -1,12 +1,16 @@
 """An event loop that starts faster than asyncio: file descriptors, timers and signals."""
 
+import contextlib
 import heapq
+import os
 import selectors
 import signal
 import socket
 import time
 from collections.abc import Callable
 from itertools import count
+
+from balancer.process.child_process import Process
 
 
 class Timer:
@@ -24,7 +28,7 @@ class Timer:
 
 
 class Loop:
-    """Run the callbacks of file descriptors, timers and signals.
+    """Run the callbacks of file descriptors, timers, signals and child processes.
 
     Selector keys hold their callback as data. Use the loop in the main thread only, because signals
     arrive there.
@@ -32,6 +36,8 @@ class Loop:
 
     def __init__(self, selector: selectors.BaseSelector | None = None) -> None:
         self.selector = selector or selectors.DefaultSelector()
+        self.children: dict[Process, Callable[[], None]] = {}
+        """The watched processes that have not ended, each with its callback."""
         self._timers: list[tuple[float, int, Timer]] = []
         self._numbers = count()
         self._signal_handlers: dict[int, Callable[[], None]] = {}
@@ -47,6 +53,31 @@ class Loop:
         signal interrupts."""
         self._signal_handlers[number] = callback
         signal.signal(number, lambda *_: None)
+
+    def on_exit(self, child: Process, callback: Callable[[], None]) -> None:
+        """Reap the child process when it has ended, then run ``callback``."""
+        if signal.SIGCHLD not in self._signal_handlers:
+            self.on_signal(signal.SIGCHLD, self.reap)
+            self.after(0, self.reap)  # it may have ended already
+        self.children[child] = callback
+
+    def reap(self) -> None:
+        """Handle SIGCHLD. One signal may stand for several processes, so ask all of them."""
+        for child in list(self.children):
+            if child.reap():
+                self.children.pop(child)()
+        if os.getpid() == 1:
+            self._reap_orphans()
+
+    def _reap_orphans(self) -> None:
+        """Reap orphaned processes, which PID 1 of a container inherits. Stop at a watched child: it
+        has ended just now, and is reaped after the next SIGCHLD."""
+        ours = {child.pid for child in self.children}
+        with contextlib.suppress(ChildProcessError):  # no child is left, at the end
+            while (
+                dead := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+            ) is not None and dead.si_pid not in ours:
+                os.waitpid(dead.si_pid, 0)
 
     def after(self, delay_s: float, callback: Callable[[], None]) -> Timer:
         timer = Timer(time.monotonic() + delay_s, callback)

@@ -16,7 +16,7 @@ import threading
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # the workers of an Executor start faster without it
-    from argparse import ArgumentParser, Namespace
+    import socket
 
 CLONE_FILES = 0x400
 PR_SET_PDEATHSIG = 1
@@ -39,14 +39,16 @@ def die_with_parent(parent_pid: int) -> None:
         os._exit(1)
 
 
-def attach_to_launcher(parser: "ArgumentParser") -> "Namespace":
-    """Parse the command line, with the two arguments that the launcher adds. Have this process die
-    with the launcher."""
-    parser.add_argument("--launcher-fd", type=int, required=True)
-    parser.add_argument("--launcher-pid", type=int, required=True)
-    arguments = parser.parse_args()
-    die_with_parent(arguments.launcher_pid)
-    return arguments
+def attach_to_launcher() -> "socket.socket":
+    """Have this process die with the launcher that started it. Return the socket to the launcher.
+
+    The two arguments that the launcher has added are removed from ``sys.argv``.
+    """
+    import socket
+
+    *sys.argv, _, descriptor, _, pid = sys.argv
+    die_with_parent(int(pid))
+    return socket.socket(fileno=int(descriptor))
 
 
 def watch(fd: int) -> None:

@@ -1,8 +1,6 @@
-"""When to restart a dead process, when to give up, and the causes that restarts are counted by.
+"""The backoff before a dead process is restarted, when to give up, and the causes of restarts."""
 
-Nothing here reads the clock or has an effect outside: the time is an argument.
-"""
-
+import random
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -29,12 +27,12 @@ class RestartPolicy:
     failed_starts: list[float] = field(default_factory=list)
 
     def delay_s(
-        self, now: float, *, ready_for_s: float | None, held_request: bool, jitter: float
+        self, now: float, ready_for_s: float | None, *, held_request: bool = False
     ) -> float | None:
         """Return the delay before the next start; None if the slot has failed for good.
 
-        ``ready_for_s`` is None if the process never became ready. ``jitter`` is a random number
-        from -1 to 1, so that slots which failed together do not restart together.
+        ``ready_for_s`` is None if the process never became ready. Delays vary at random, so that
+        slots which failed together do not restart together.
         """
         if ready_for_s is None:
             recent = [at for at in self.failed_starts if at > now - FAILED_STARTS_WINDOW_S]
@@ -46,7 +44,7 @@ class RestartPolicy:
             return 0.0
         delay_s: float = FIRST_DELAY_S * 2 ** min(self.quick_deaths, 10)
         self.quick_deaths += 1
-        return min(self.delay_max_s, delay_s) * (1 + JITTER * jitter)
+        return min(self.delay_max_s, delay_s) * (1 + random.uniform(-JITTER, JITTER))
 
 
 def describe_delay(delay_s: float | None) -> str:

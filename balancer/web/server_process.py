@@ -4,17 +4,21 @@ The launcher binds the address and keeps it. While this process starts, or is re
 death, the kernel queues new connections.
 """
 
-import argparse
 import asyncio
 import contextlib
-import json
 import os
 import signal
 import socket
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any
 
-from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
+from balancer.control.channel import (
+    LINE_BYTES_MAX,
+    Message,
+    decode_message,
+    encode_message,
+    read_first_message,
+)
 from balancer.process.parent_death import attach_to_launcher
 from balancer.text.command_name import how_to_install
 from balancer.web.access import Access
@@ -29,18 +33,16 @@ Serve = Callable[[Message, Access, socket.socket, Commands], Coroutine[Any, Any,
 listening socket and the launcher's commands."""
 
 
-def run(module: str, flag: str, load: Callable[[], Serve]) -> int:
+def run(flag: str, load: Callable[[], Serve]) -> int:
     """Run the server until it ends; return the exit code.
 
     ``load`` imports the server. Only then are its packages needed, so that a missing one can be
     reported in one line instead of a traceback. ``flag`` is the option that sets the address.
     """
-    parser = argparse.ArgumentParser(prog=f"python -m {module}")
-    arguments = attach_to_launcher(parser)
+    launcher = attach_to_launcher()
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the launcher handles Ctrl-C
-    launcher = socket.socket(fileno=arguments.launcher_fd)
     listener = receive_listener(launcher)
-    configuration = json.loads(_first_line(launcher))
+    configuration = read_first_message(launcher)
     hosts = known_hosts(Address(*listener.getsockname()[:2]), configuration["hosts"])
     try:
         serve, access = load(), Access(configuration, hosts, launcher)
@@ -65,14 +67,3 @@ async def _commands(launcher: socket.socket) -> Commands:
             else:
                 yield message
     os._exit(1)
-
-
-def _first_line(launcher: socket.socket) -> bytes:
-    """Read one byte at a time, because later messages are for the server."""
-    line = b""
-    while not line.endswith(b"\n"):
-        byte = launcher.recv(1)
-        if not byte:
-            raise SystemExit("the launcher is gone")
-        line += byte
-    return line

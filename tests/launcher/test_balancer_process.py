@@ -45,7 +45,7 @@ def balancer(loop: Loop, config: Config) -> Iterator[BalancerProcess]:
     balancer.start()
     yield balancer
     balancer.kill()
-    wait_until(lambda: balancer.reap() or balancer.process is None)
+    wait_until(lambda: loop.reap() or balancer.process is None)
     fail.assert_not_called()
 
 
@@ -59,7 +59,7 @@ def test_the_next_balancer_has_the_same_life_and_knows_a_name_that_nobody_had_re
     assert len(life) == 16
     balancer.process.signal(signal.SIGKILL)
     # The launcher's loop has not turned since: what it was told lies unread.
-    wait_until(lambda: balancer.reap() or balancer.process is None)
+    wait_until(lambda: loop.reap() or balancer.process is None)
     worker.reply(b"")
     wait_until(lambda: balancer.process, step=loop.turn)
     with asker(config.bind) as client:

@@ -238,21 +238,18 @@ def loop() -> Iterator[Loop]:
     loop.close()
 
 
-def turn_until_over(loop: Loop, check: HandlersCheck) -> None:
-    loop.on_signal(signal.SIGCHLD, check.reap)
-    check.reap()  # who has died by now was signalled to nobody
+def turn_until_over(loop: Loop) -> None:
     loop.after(PATIENCE_S, lambda: None)
-    wait_until(lambda: check.is_over, step=loop.turn)
+    wait_until(lambda: not loop.children, step=loop.turn)
 
 
 def test_the_findings_come_once_in_the_order_of_the_handlers(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
     watched_before = set(loop.selector.get_map())
-    check = HandlersCheck(loop, ["nowhere:x", "workers.demo:echo"], NEVER_S, told.append)
-    check.start()
-    assert len(check.pids) == 2
-    turn_until_over(loop, check)
-    check.reap()
+    HandlersCheck(loop, ["nowhere:x", "workers.demo:echo"], NEVER_S, told.append)
+    assert len(loop.children) == 2
+    turn_until_over(loop)
+    loop.reap()
     assert [[result.handler for result in results] for results in told] == [
         ["nowhere:x", "workers.demo:echo"]
     ]
@@ -260,17 +257,15 @@ def test_the_findings_come_once_in_the_order_of_the_handlers(loop: Loop) -> None
         (False, True),
         (True, False),
     ]
-    assert check.pids == set()
     assert set(loop.selector.get_map()) == watched_before
 
 
 def test_the_last_words_of_a_process_are_heard_with_its_death(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
-    check = HandlersCheck(loop, ["nowhere:x"], NEVER_S, told.append)
-    check.start()
-    for pid in check.pids:
-        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
-    check.reap()
+    HandlersCheck(loop, ["nowhere:x"], NEVER_S, told.append)
+    for child in loop.children:
+        os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+    loop.reap()
     assert [result.is_unknown for result in told[0]] == [True]
 
 
@@ -280,11 +275,10 @@ def test_an_import_is_killed_with_what_it_started_and_a_cancelled_one_says_nothi
 ) -> None:
     told: list[list[CheckResult]] = []
     check = HandlersCheck(loop, ["hanging:x"], NEVER_S if is_cancelled else 0.0, told.append)
-    check.start()
     pids = pids_in(here)  # no timer fires before the loop turns
     if is_cancelled:
         check.kill()
-    turn_until_over(loop, check)
+    turn_until_over(loop)
     assert len(told) == (0 if is_cancelled else 1)
     for pid in pids:
         wait_until_gone(pid)
@@ -292,9 +286,8 @@ def test_an_import_is_killed_with_what_it_started_and_a_cancelled_one_says_nothi
 
 def test_one_with_nothing_to_check_is_over_at_once(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
-    check = HandlersCheck(loop, [], NEVER_S, told.append)
-    check.start()
-    assert check.is_over
+    HandlersCheck(loop, [], NEVER_S, told.append)
+    loop.turn()
     assert told == [[]]
 
 

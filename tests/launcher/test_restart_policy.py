@@ -2,11 +2,11 @@
 
 import pytest
 
+from balancer.process import restart_policy
 from balancer.process.restart_policy import (
     DELAY_MAX_S,
     FAILED_STARTS_WINDOW_S,
     FIRST_DELAY_S,
-    JITTER,
     READY_LONG_ENOUGH_S,
     RestartPolicy,
 )
@@ -16,15 +16,19 @@ LONG = READY_LONG_ENOUGH_S
 SHORT = READY_LONG_ENOUGH_S - 0.001
 
 
+@pytest.fixture(autouse=True)
+def without_jitter(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(restart_policy, "JITTER", 0.0)
+
+
 def died(
     policy: RestartPolicy,
     ready_for_s: float | None,
     *,
     at: float = NOW,
     held_request: bool = False,
-    jitter: float = 0.0,
 ) -> float | None:
-    return policy.delay_s(at, ready_for_s=ready_for_s, held_request=held_request, jitter=jitter)
+    return policy.delay_s(at, ready_for_s=ready_for_s, held_request=held_request)
 
 
 @pytest.mark.parametrize(
@@ -65,11 +69,16 @@ def test_requests_that_kill_do_not_slow_the_slot_down() -> None:
     assert [died(policy, 0.01, held_request=True) for _ in range(50)] == [0.0] * 50
 
 
-@pytest.mark.parametrize("jitter", [-1.0, -0.5, 0.0, 1.0])
-def test_jitter_spreads_the_delays(jitter: float) -> None:
-    delay_s = died(RestartPolicy(), SHORT, jitter=jitter)
-    assert delay_s == pytest.approx(FIRST_DELAY_S * (1 + JITTER * jitter))
-    assert delay_s == pytest.approx(FIRST_DELAY_S, rel=0.2)
+def test_jitter_spreads_the_delays(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.undo()
+    delays_s = [died(RestartPolicy(), SHORT) for _ in range(1000)]
+    assert 0.8 * FIRST_DELAY_S <= min(delays_s) < 0.85 * FIRST_DELAY_S
+    assert 1.15 * FIRST_DELAY_S < max(delays_s) <= 1.2 * FIRST_DELAY_S
+
+
+def test_the_longest_delay_can_be_lowered() -> None:
+    policy = RestartPolicy(delay_max_s=0.3)
+    assert [died(policy, SHORT) for _ in range(4)] == pytest.approx([0.1, 0.2, 0.3, 0.3])
 
 
 def test_after_the_fifth_failed_start_within_a_minute_nobody_tries_any_more() -> None:

@@ -51,7 +51,7 @@ class Child(SupervisedProcess):
         self.exit_causes.append(process.exit_cause)
 
     def turn(self):
-        self.loop.after(INTERVAL_S, self.reap)
+        self.loop.after(INTERVAL_S, lambda: None)
         self.loop.turn()
 
     def wait_until(self, condition):
@@ -145,7 +145,7 @@ def assert_that_it_answers_pings(process, loop, condition):
     """Start the process. It must answer three pings after the condition has become true."""
 
     def turn():
-        loop.after(INTERVAL_S, process.reap)
+        loop.after(INTERVAL_S, lambda: None)
         loop.turn()
 
     process.start()

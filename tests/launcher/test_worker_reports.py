@@ -1,10 +1,12 @@
 """What a worker says to its launcher, whole, in pieces, and what it should not have said."""
 
 import json
+import selectors
+import socket
 
 import pytest
 
-from balancer.process.worker_reports import REPORT_BYTES_MAX, ReportParser
+from balancer.process.worker_reports import REPORT_BYTES_MAX, read_reports
 
 READY = {"event": "ready", "endpoint": "ipc:///somewhere"}
 FAILED = {"event": "boot_error", "error": "ValueError: no", "traceback": "…"}
@@ -15,10 +17,24 @@ def lines(*reports: object) -> bytes:
     return b"".join(json.dumps(report).encode() + b"\n" for report in reports)
 
 
+def reports_after_each(*chunks: bytes) -> list[list[object]]:
+    """Send the chunks over a socket. Return the reports that each of them has completed."""
+    found: list[list[object]] = []
+    ours, theirs = socket.socketpair()
+    with ours, theirs, selectors.DefaultSelector() as selector:
+        read_reports(ours, selector, lambda report: found[-1].append(report))
+        for chunk in chunks:
+            found.append([])
+            while chunk:
+                chunk = chunk[theirs.send(chunk[:4096]) :]
+                for key, _ in selector.select():
+                    key.data()
+    return found
+
+
 def test_reports_are_read_however_they_arrive() -> None:
-    assert list(ReportParser().take(lines(READY, WORN, FAILED))) == [READY, WORN, FAILED]
-    reports = ReportParser()
-    in_pieces = [list(reports.take(bytes((byte,)))) for byte in lines(READY, FAILED)]
+    assert reports_after_each(lines(READY, WORN, FAILED)) == [[READY, WORN, FAILED]]
+    in_pieces = reports_after_each(*(bytes((byte,)) for byte in lines(READY, FAILED)))
     assert [report for some in in_pieces for report in some] == [READY, FAILED]
 
 
@@ -37,11 +53,8 @@ def test_reports_are_read_however_they_arrive() -> None:
     ],
 )
 def test_nonsense_is_told_from_reports(line: bytes) -> None:
-    assert list(ReportParser().take(line + b"\n")) == [None]
+    assert reports_after_each(line + b"\n") == [[None]]
 
 
 def test_a_line_without_end_is_nonsense_before_it_fills_the_memory() -> None:
-    reports = ReportParser()
-    assert list(reports.take(b"x" * REPORT_BYTES_MAX)) == []
-    assert list(reports.take(b"x")) == [None]
-    assert list(reports.take(lines(READY))) == [READY]
+    assert reports_after_each(b"x" * REPORT_BYTES_MAX, b"x", lines(READY)) == [[], [None], [READY]]

@@ -58,7 +58,7 @@ def new_slot(loop: Loop, log: Log, config: Config) -> WorkerSlot:
         on_not_replaced=lambda slot, trouble: None,
         on_settled=lambda slot: None,
     )
-    return WorkerSlot("a-1", "a", "m:a", 0, cast(LauncherContext, context), cast(Any, observer))
+    return WorkerSlot("a-1", "a", "m:a", 0, cast(LauncherContext, context), observer, observer)
 
 
 def test_a_failed_start_is_repeated_later(loop: Loop, log: Log) -> None:

@@ -177,7 +177,7 @@ class ControlServer:
         self._announcements = announcements
         self._started_at = datetime.now(UTC)
         self._balancer = balancer
-        self._queries = BalancerQueries(self._loop, balancer)
+        self.queries = BalancerQueries(self._loop, balancer)
         self._connections: dict[ControlConnection, None] = {}
         """Open connections, ordered by their latest request, the oldest first."""
         self._listener = listen(context.config.name, context.config.runtime_dir)
@@ -197,11 +197,11 @@ class ControlServer:
             (idle or next(iter(self._connections))).close()
         self._connections[ControlConnection(connection, self._loop, self._ask, self._forget)] = None
 
-    def _forget(self, connection: "ControlConnection") -> None:
+    def _forget(self, connection: ControlConnection) -> None:
         self._connections.pop(connection, None)
         self._context.console.feed.unsubscribe(connection.send_event)
 
-    def _ask(self, connection: "ControlConnection", command: Message) -> None:
+    def _ask(self, connection: ControlConnection, command: Message) -> None:
         # Keep the most recently active connection last.
         self._connections[connection] = self._connections.pop(connection, None)
         if command["op"] == "events":
@@ -218,7 +218,7 @@ class ControlServer:
                 self._shutdown.on_stop_request()
             case {"op": "trace"}:
                 query = _trace_query(command)
-                self._queries.ask(query, lambda answer: reply(_trace_reply(answer)))
+                self.queries.ask(query, lambda answer: reply(_trace_reply(answer)))
             case {"op": "restart_older", "worker": str() | None, "since": float() | None}:
                 reply({"op": "restart_older", **self._restart_older(command)})
             case {"op": op}:
@@ -268,7 +268,7 @@ class ControlServer:
                 return self._operations.set_endpoints(pool, endpoints)
         return None
 
-    def _send_events(self, command: Message, connection: "ControlConnection") -> None:
+    def _send_events(self, command: Message, connection: ControlConnection) -> None:
         """Send the latest events, and with ``follow`` all new ones until the client disconnects."""
         number, feed = command.get("last", EVENTS_MAX), self._context.console.feed
         latest = feed.latest(number if isinstance(number, int) else EVENTS_MAX)
@@ -278,9 +278,7 @@ class ControlServer:
         if not connection.is_following:
             connection.answer({"op": "events", "count": len(latest)})
             return
-        feed.unsubscribe(
-            connection.send_event
-        )  # a repeated ``follow`` must not deliver events twice
+        feed.unsubscribe(connection.send_event)  # a second ``follow`` must not double the events
         feed.subscribe(connection.send_event)
         connection.answer(None)
 
@@ -297,11 +295,7 @@ class ControlServer:
             state["cluster"]["starting_pools"] = self._announcements.starting_pools
             reply({"op": "status", **state})
 
-        self._queries.ask({"op": "status"}, combine)
-
-    def on_answer(self, number: int, answer: Message) -> None:
-        """Handle the balancer's answer to a query."""
-        self._queries.on_answer(number, answer)
+        self.queries.ask({"op": "status"}, combine)
 
 
 def _trace_query(command: Message) -> Message:

@@ -16,6 +16,7 @@ from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.workers.rolling_restart import describe_failed_restart
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.text.number_format import plural
 from balancer.text.printable_text import quoted
 
 _ONLY_ENDPOINTS = "there are only endpoints here: restart each worker where it was started"
@@ -44,6 +45,7 @@ class Operations:
     ) -> None:
         self._context = context
         self._supervisor = supervisor
+        self._rolling_restart = supervisor.rolling_restart
         self._dask = dask
         self._shutdown = shutdown
 
@@ -71,27 +73,32 @@ class Operations:
     def restart(self, worker: str | None) -> CommandResult:
         """Replace one worker, or all, by new processes. Each is in rotation before the old one
         stops."""
-        if self._context.config.on is not None:
-            return self._restart_on_engine(worker)
-        if worker is not None:
-            slot = self._slot(worker)
-            if slot.is_drained:
+        config = self._context.config
+        if config.on is not None:
+            self._check_on_engine(worker)
+            self._dask.restart(worker)
+            number = sum(pool.workers for pool in config.pools)
+        elif worker is not None:
+            if self._slot(worker).is_drained:
                 raise CommandRefused(f"{worker} is drained: 'ready {worker}' brings it back")
-            if not self._supervisor.restart([worker]):
+            if not (number := self._rolling_restart.restart([worker])):
                 return CommandResult(f"{worker} is about to be replaced already", False)
+        else:
+            self._refuse_in_reload()
+            if not any(pool.handler for pool in config.pools):
+                return CommandResult(_ONLY_ENDPOINTS, False)
+            names = [
+                one.name for one in self._supervisor if not (one.is_given_up or one.is_retired)
+            ]
+            if not names:
+                return CommandResult("no worker is running: 'ready WORKER' starts one", False)
+            if not (number := self._rolling_restart.restart(names)):
+                return CommandResult("all workers are about to be replaced already", False)
+        if worker is not None:
             return CommandResult(f"{worker} is replaced once its successor is ready")
-        self._refuse_in_reload()
-        if not any(pool.handler for pool in self._context.config.pools):
-            return CommandResult(_ONLY_ENDPOINTS, False)
-        names = [
-            slot.name for slot in self._supervisor if not slot.is_given_up and not slot.is_retired
-        ]
-        if not names:
-            return CommandResult("no worker is running: 'ready WORKER' starts one", False)
-        number = self._supervisor.restart(names)
-        if not number:
-            return CommandResult("all workers are about to be replaced already", False)
-        return CommandResult(f"{_workers(number)} to be replaced, one at a time in each pool")
+        return CommandResult(
+            f"{plural(number, 'worker')} to be replaced, one at a time in each pool"
+        )
 
     def restart_older(self, worker: str | None, since: float) -> bool:
         """Restart the workers without a process that started after ``since``. Return True when
@@ -107,7 +114,7 @@ class Operations:
             started_at, trouble = slot.failed_replacement
             if started_at > since:
                 raise CommandRefused(f"{slot.name} {describe_failed_restart(trouble)}")
-        self._supervisor.restart([one.name for one in outdated if one.processes.successor is None])
+        self._rolling_restart.restart(one.name for one in outdated if not one.processes.successor)
         processes = (process for slot in slots for process in slot.processes)
         return not outdated and all(process.started_at > since for process in processes)
 
@@ -117,14 +124,6 @@ class Operations:
         if slots := [slot for slot in named if not slot.is_drained and not slot.is_retired]:
             return slots
         raise CommandRefused(_ALL_DRAINED if named else _ONLY_ENDPOINTS)
-
-    def _restart_on_engine(self, worker: str | None) -> CommandResult:
-        self._check_on_engine(worker)
-        self._dask.restart(worker)
-        if worker is not None:
-            return CommandResult(f"{worker} is replaced once its successor is ready")
-        number = sum(pool.workers for pool in self._context.config.pools)
-        return CommandResult(f"{_workers(number)} to be replaced, one at a time in each pool")
 
     def _check_on_engine(self, worker: str | None) -> None:
         self._refuse_at_the_end()
@@ -162,13 +161,15 @@ class Operations:
                 f"{workers} workers are not possible: 1 to {WORKERS_MAX - others} are"
             )
         if workers == pool.workers:
-            return CommandResult(f"pool {pool_name} has {_workers(workers)} already", False)
+            return CommandResult(f"pool {pool_name} has {plural(workers, 'worker')} already", False)
         pools = (
             replace(other, workers=workers) if other is pool else other for other in config.pools
         )
-        owner = self._supervisor if config.on is None else self._dask
-        owner.scale(replace(config, pools=tuple(pools)))
-        return CommandResult(f"pool {pool_name} goes from {pool.workers} to {_workers(workers)}")
+        self._context.config = replace(config, pools=tuple(pools))
+        (self._rolling_restart if config.on is None else self._dask).scale()
+        return CommandResult(
+            f"pool {pool_name} goes from {pool.workers} to {plural(workers, 'worker')}"
+        )
 
     def scale_by(self, step: int) -> CommandResult:
         """Add workers to the first pool that has a handler; a negative ``step`` removes them."""
@@ -245,9 +246,5 @@ class Operations:
             raise CommandRefused("the cluster is stopping")
 
     def _refuse_in_reload(self) -> None:
-        if self._supervisor.is_reloading:
+        if self._rolling_restart.is_reloading:
             raise CommandRefused("a reload is under way: try again when it is done")
-
-
-def _workers(number: int) -> str:
-    return f"{number} worker{'s' * (number != 1)}"

@@ -2,6 +2,7 @@
 workers."""
 
 from collections.abc import Callable
+from operator import attrgetter
 
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config
@@ -15,6 +16,12 @@ from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.text.command_name import how_to_install
 
 FILES_SHOWN_MAX = 3
+_FIXED_OPTIONS = (
+    *("name", "bind", "key", "on", "max_body", "log_format", "ipc_access", "runtime_dir", "reload"),
+    *("http", "dashboard", "dashboard_admin", "allowed_hosts", "tls_cert", "tls_key", "token"),
+)
+_FIELDS = {"max_body": "limits.max_body_bytes", "ipc_access": "ipc_mode"}
+"""The fields of ``Config`` that are not named after their option."""
 
 
 def missing_package() -> str:
@@ -40,7 +47,7 @@ class SourceWatcher(SupervisedProcess):
 
     def __init__(self, context: LauncherContext, on_saved: Callable[[], None]) -> None:
         super().__init__(context, is_wanted=context.config.reload)
-        self.arguments = [f"--import-path={folder}" for folder in context.import_path]
+        self.arguments = context.import_path
         self._on_saved = on_saved
 
     def _on_failing(self, cause: str) -> None:
@@ -65,8 +72,7 @@ class SourceWatcher(SupervisedProcess):
 class Reload:
     """Check a new configuration or new code, and apply it if it can be used.
 
-    If anything is wrong, an error is logged and the workers continue as they are. The caller
-    calls ``reap`` on every SIGCHLD.
+    If anything is wrong, an error is logged and the workers continue as they are.
     """
 
     def __init__(
@@ -86,16 +92,6 @@ class Reload:
         self._must_read = False
         """True if the next reload also reads the configuration."""
         self.watcher = SourceWatcher(context, self._begin)
-
-    @property
-    def pids(self) -> set[int]:
-        """Pids of the check's processes that may not have been reaped."""
-        return self._check.pids if self._check is not None else set()
-
-    @property
-    def is_over(self) -> bool:
-        """True if no process of the check is left."""
-        return self._check is None or self._check.is_over
 
     def request(self) -> None:
         """Start a reload of the configuration and the handlers."""
@@ -133,11 +129,6 @@ class Reload:
                 environments_by_handler(config), self._context.import_path, self._context.release()
             ),
         )
-        self._check.start()
-
-    def reap(self) -> None:
-        if self._check is not None:
-            self._check.reap()
 
     def stop(self) -> None:
         """Cancel the reload, and start no other."""
@@ -173,25 +164,8 @@ class Reload:
 
 def refuse_what_cannot_change(old: Config, new: Config) -> None:
     """Raise ConfigError if the two differ in an option that needs a restart of the cluster."""
-    fixed = {
-        "name": (old.name, new.name),
-        "bind": (old.bind, new.bind),
-        "key": (old.key, new.key),
-        "on": (old.on, new.on),
-        "max_body": (old.limits.max_body_bytes, new.limits.max_body_bytes),
-        "log_format": (old.log_format, new.log_format),
-        "dashboard": (old.dashboard, new.dashboard),
-        "ipc_access": (old.ipc_mode, new.ipc_mode),
-        "dashboard_admin": (old.dashboard_admin, new.dashboard_admin),
-        "runtime_dir": (old.runtime_dir, new.runtime_dir),
-        "allowed_hosts": (old.allowed_hosts, new.allowed_hosts),
-        "http": (old.http, new.http),
-        "tls_cert": (old.tls_cert, new.tls_cert),
-        "tls_key": (old.tls_key, new.tls_key),
-        "token": (old.token, new.token),
-        "reload": (old.reload, new.reload),
-    }
-    for name, (before, after) in fixed.items():
+    for name in _FIXED_OPTIONS:
+        before, after = map(attrgetter(_FIELDS.get(name, name)), (old, new))
         if before != after:
             raise ConfigError(
                 f"{name} cannot change while the cluster runs (from {before} to {after}): "

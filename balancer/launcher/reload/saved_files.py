@@ -3,11 +3,9 @@
 The launcher cannot watch files itself: ``watchfiles`` blocks its caller and loads asyncio.
 """
 
-import argparse
 import contextlib
 import os
 import selectors
-import socket
 import sys
 import sysconfig
 from collections.abc import Iterable, Iterator, Sequence
@@ -84,16 +82,13 @@ def shown(path: str) -> str:
 
 
 def main() -> None:
-    """Watch until the launcher ends."""
-    parser = argparse.ArgumentParser(prog="python -m balancer.launcher.reload.saved_files")
-    parser.add_argument("--import-path", action="append", default=[])
-    arguments = parent_death.attach_to_launcher(parser)
+    """Watch until the launcher ends. The arguments are the workers' import path, if it is set."""
+    connection = parent_death.attach_to_launcher()
     selector = selectors.DefaultSelector()
-    connection = socket.socket(fileno=arguments.launcher_fd)
     # The launcher sends nothing but pings.
     launcher: Channel = Channel(connection, selector, lambda ping: launcher.send(ping), sys.exit)
     try:
-        for message in reports(source_folders(arguments.import_path or sys.path)):
+        for message in reports(source_folders(sys.argv[1:] or sys.path)):
             if message is not None:
                 launcher.send(message)
             for key, _ in selector.select(0):

@@ -29,9 +29,8 @@ class DaskProcess(SupervisedProcess):
         if self.is_wanted:
             create_key_file(str(context.worker_key))
 
-    def scale(self, config: Config) -> None:
-        """Apply a configuration in which only the numbers of workers have changed."""
-        self._context.config = config
+    def scale(self) -> None:
+        """Apply the latest configuration, in which only the numbers of workers have changed."""
         self._supervisor.reconfigure_balancer()
         self._send_config("scale")
 

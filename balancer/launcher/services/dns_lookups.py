@@ -3,7 +3,6 @@
 The system's resolver may block for many seconds, so each name has a thread of its own.
 """
 
-import argparse
 import json
 import socket
 import threading
@@ -114,11 +113,5 @@ def serve(launcher: socket.socket) -> None:
             threading.Thread(target=follow, args=arguments, daemon=True).start()
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser()
-    arguments = parent_death.attach_to_launcher(parser)
-    serve(socket.socket(fileno=arguments.launcher_fd))
-
-
 if __name__ == "__main__":
-    main()
+    serve(parent_death.attach_to_launcher())

@@ -6,6 +6,7 @@ from balancer.config.addresses import check_is_local
 from balancer.control.channel import Message
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
+from balancer.text.number_format import plural
 
 
 class DnsProcess(SupervisedProcess):
@@ -41,10 +42,10 @@ class DnsProcess(SupervisedProcess):
         if name not in self._lists.dns_names:
             return
         if error := message.get("error") or self._refusal(message["addresses"]):
-            kept = _addresses(len(self._lists.found.get(name, ())))
+            kept = plural(len(self._lists.found.get(name, ())), "address", "addresses")
             self._log(f"cannot look up {name} ({error}); it keeps its {kept}", "warning")
             return
-        self._log(f"{name} has {_addresses(len(message['addresses']))}")
+        self._log(f"{name} has {plural(len(message['addresses']), 'address', 'addresses')}")
         self._lists.set_found(name, message["addresses"])
         self._on_change()
 
@@ -55,7 +56,3 @@ class DnsProcess(SupervisedProcess):
         except ValueError as error:
             return str(error)
         return ""
-
-
-def _addresses(number: int) -> str:
-    return f"{number} address{'es' * (number != 1)}"

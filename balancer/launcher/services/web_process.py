@@ -62,7 +62,7 @@ class WebProcess(SupervisedProcess):
     def _on_started(self) -> None:
         assert self.process is not None
         assert self._listener is not None
-        with contextlib.suppress(OSError):  # it has ended already, and ``reap`` will notice
+        with contextlib.suppress(OSError):  # it has ended already, and will be restarted
             send_listener(self.process.connection, self._listener)
         config = self._context.config
         access = {

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.worker_slot import WorkerSlot
+from balancer.text.number_format import plural
 
 
 def describe_failed_restart(trouble: str) -> str:
@@ -216,7 +217,7 @@ class RollingRestart:
         for other in self._slots.values():
             if other.processes.recycle_reason:
                 self._queue.add(other.pool, other.name)
-        self._log(
+        self._context.log(
             f"reload stopped at {slot.name}, whose new process cannot start ({trouble}): "
             "workers that were not replaced yet go on as they are",
             "error",
@@ -231,15 +232,11 @@ class RollingRestart:
         for slot in unwanted:
             slot.retire()
         retired = f", {len(unwanted)} retired" if unwanted else ""
-        workers = f"{len(wanted)} worker{'s' * (len(wanted) != 1)}"
-        done = f"the new code runs in {workers}"
+        done = f"the new code runs in {plural(len(wanted), 'worker')}"
         if self._is_new_config:
             done = f"{len(wanted)} workers follow the new configuration"
             done = done if wanted else "the new configuration applies"
-        self._log(f"reloaded: {done}{retired}")
-
-    def _log(self, text: str, level: str = "info") -> None:
-        self._context.console.write("cluster", text, level, event="cluster")
+        self._context.log(f"reloaded: {done}{retired}")
 
 
 class ReplacementQueue:

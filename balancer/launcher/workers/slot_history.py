@@ -1,6 +1,5 @@
 """What has happened in a worker slot: its deaths, the backoff that follows, and its log lines."""
 
-import random
 import time
 from typing import Any
 
@@ -55,19 +54,14 @@ class DeathRecord:
         """Return the delay before the next start, and count that start as a restart. Return None if
         the slot has failed for good."""
         delay_s = self._policy.delay_s(
-            self.died_at,
-            ready_for_s=self._ready_for_s,
-            held_request=self._held_request,
-            jitter=random.uniform(-1, 1),
+            self.died_at, self._ready_for_s, held_request=self._held_request
         )
         self.restarts += delay_s is not None
         return delay_s
 
     def successor_delay_s(self) -> float:
         """Return the delay before the next attempt after a successor has failed."""
-        delay_s = self._successor_policy.delay_s(
-            time.monotonic(), ready_for_s=None, held_request=False, jitter=random.uniform(-1, 1)
-        )
+        delay_s = self._successor_policy.delay_s(time.monotonic(), None)
         return DELAY_MAX_S if delay_s is None else delay_s
 
     def forget_failures(self) -> None:

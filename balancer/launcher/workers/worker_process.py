@@ -9,7 +9,7 @@ from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL, wor
 from balancer.process.child_process import ABORT_GRACE_S, Process, python
 from balancer.process.event_loop import ResettableTimer
 from balancer.process.restart_policy import RestartCause
-from balancer.process.worker_reports import Report, ReportReader
+from balancer.process.worker_reports import Report, read_reports
 
 SIGTERM_TO_ALL_S = 0.5
 """If all processes get a SIGTERM at once, the launcher may notice its own this much later than a
@@ -100,7 +100,8 @@ class WorkerProcess:
             environment=environment,
             directory=directory,
         )
-        self._reports = ReportReader(self._process.connection, selector, self._on_report)
+        self._reports = read_reports(self._process.connection, selector, self._on_report)
+        context.loop.on_exit(self._process, self._on_exit)
         self._timer.set(context.config.startup_timeout_s, self._on_startup_timeout)
 
     @property
@@ -257,11 +258,9 @@ class WorkerProcess:
             self.kill_reason, self.restart_cause = reason, restart_cause
             self._process.kill_group()
 
-    def reap(self) -> None:
-        """Reap the process if it has ended. ``on_ended`` follows once the balancer has reported
-        which request it held, or after a timeout."""
-        if not self.is_alive or not self._process.reap():
-            return
+    def _on_exit(self) -> None:
+        """Handle the end of the process. ``on_ended`` follows once the balancer has reported which
+        request it held, or after a timeout."""
         self.died_at = time.monotonic()
         if not self.kill_reason:
             self.restart_cause = self._cause_of_exit()

@@ -11,7 +11,7 @@ from balancer.launcher.workers.slot_history import DeathRecord, WorkerLog
 from balancer.launcher.workers.worker_process import ProcessObserver, WorkerProcess
 from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import ResettableTimer
-from balancer.process.restart_policy import RestartCause
+from balancer.process.restart_policy import RestartCause, describe_delay
 from balancer.process.worker_reports import Report
 
 
@@ -20,12 +20,17 @@ class SlotObserver(Protocol):
 
     def on_boot_error(self, slot: "WorkerSlot", process: WorkerProcess, report: Report) -> None: ...
     def on_failed(self, slot: "WorkerSlot") -> None: ...
+    def on_routes(self, pool: str, routes: tuple[str, ...], descriptions: str) -> None: ...
+    def on_restart(self, restart_cause: RestartCause) -> None: ...
+
+
+class ReplacementObserver(Protocol):
+    """Receives the events that decide which slot is replaced next. ``RollingRestart`` is one."""
+
     def on_recycle_requested(self, slot: "WorkerSlot") -> None: ...
     def on_not_replaced(self, slot: "WorkerSlot", trouble: str) -> None: ...
     def on_settled(self, slot: "WorkerSlot") -> None: ...
-    def on_routes(self, pool: str, routes: tuple[str, ...], descriptions: str) -> None: ...
     def on_leaving_long(self, slot: "WorkerSlot") -> None: ...
-    def on_restart(self, restart_cause: RestartCause) -> None: ...
 
 
 class WorkerSlot:
@@ -39,6 +44,7 @@ class WorkerSlot:
         number: int,
         context: LauncherContext,
         observer: SlotObserver,
+        replacements: ReplacementObserver,
     ) -> None:
         self.name = name
         self.pool = pool
@@ -61,6 +67,7 @@ class WorkerSlot:
         """When the latest successor that failed was started, and why it failed."""
         self._context = context
         self._observer = observer
+        self._replacements = replacements
         self._replacement_reason, self._replacement_at = "", 0.0
         self._is_stopping = False
         self._restart_timer = ResettableTimer(context.loop)
@@ -102,9 +109,9 @@ class WorkerSlot:
         self._observer.on_restart(self.death_record.restart_cause)
         if delay_s == 0:
             self.start()
-            return "restarting at once"
-        self._restart_timer.set(delay_s, self.start)
-        return f"restarting in {delay_s:.1f} s"
+        else:
+            self._restart_timer.set(delay_s, self.start)
+        return f"restarting {describe_delay(delay_s)}"
 
     def _give_up(self, why: str) -> None:
         self.why = why
@@ -180,10 +187,10 @@ class WorkerSlot:
         if old is not None:
             self._observer.on_restart(RestartCause.RECYCLED)
             usual_s = self._context.config.limits.reclaim_after_s
-            self._context.loop.after(usual_s, lambda: self._observer.on_leaving_long(self))
+            self._context.loop.after(usual_s, lambda: self._replacements.on_leaving_long(self))
         self._report_if_settled()
         if successor.recycle_reason:
-            self._observer.on_recycle_requested(self)
+            self._replacements.on_recycle_requested(self)
 
     def _on_no_successor(self, trouble: str) -> None:
         """Handle a successor that cannot take over: the current process continues."""
@@ -197,20 +204,20 @@ class WorkerSlot:
         else:
             self.start()
         self.failed_replacement = self._replacement_at, trouble
-        self._observer.on_not_replaced(self, trouble)
+        self._replacements.on_not_replaced(self, trouble)
         self._report_if_settled()
 
     def on_recycle_requested(self, process: WorkerProcess) -> None:
         """Handle a process that has reached a limit. A successor is recycled after it has taken
         over."""
         if process is self.processes.current:
-            self._observer.on_recycle_requested(self)
+            self._replacements.on_recycle_requested(self)
 
     def _report_if_settled(self) -> None:
         """Report this in the next turn of the loop, because the caller may be in the middle of
         changing slots."""
         if self.processes.is_settled:
-            self._context.loop.after(0, lambda: self._observer.on_settled(self))
+            self._context.loop.after(0, lambda: self._replacements.on_settled(self))
 
     # --- retire, drain, stop ----------------------------------------------------------------------
 

@@ -2,7 +2,7 @@
 failed."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from itertools import count
 
@@ -15,7 +15,7 @@ from balancer.config.pools import (
     with_reported_routes,
 )
 from balancer.control.channel import Message
-from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
+from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, Fail, LauncherContext
 from balancer.launcher.workers.rolling_restart import RollingRestart
 from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.launcher.workers.worker_slot import WorkerSlot
@@ -24,14 +24,14 @@ from balancer.process.worker_reports import Report
 
 
 class WorkerSupervisor:
-    """Own all worker slots. ``fail`` ends the cluster; it takes the reason and the exit code."""
+    """Own all worker slots."""
 
-    def __init__(self, context: LauncherContext, fail: Callable[[str, int], None]) -> None:
+    def __init__(self, context: LauncherContext, fail: Fail) -> None:
         self._context = context
         self._fail = fail
         self._slots: dict[str, WorkerSlot] = {}
         self._slot_numbers = count()
-        self._rolling_restart = RollingRestart(context, self._slots, self._add)
+        self.rolling_restart = RollingRestart(context, self._slots, self._add)
         self._tracebacks: set[str] = set()
         self._boot_failed: set[str] = set()
         self._routes: dict[str, tuple[str, ...]] = {}
@@ -60,11 +60,6 @@ class WorkerSupervisor:
         return any(slot.processes.is_any_alive for slot in self)
 
     @property
-    def pids(self) -> set[int]:
-        """Pids of processes that may not have been reaped."""
-        return {process.pid for slot in self for process in slot.processes}
-
-    @property
     def loading_pools(self) -> set[str]:
         """The pools whose functions are not known yet, because their first worker still starts."""
         config = self._context.config
@@ -85,11 +80,6 @@ class WorkerSupervisor:
         for slot in self:
             slot.start()
 
-    def reap(self) -> None:
-        for slot in self:
-            for process in slot.processes:
-                process.reap()
-
     def reload(self, config: Config) -> None:
         """Apply a new configuration: the limits immediately, then the workers one after another."""
         for pool in self.config_with_routes().pools:
@@ -103,50 +93,32 @@ class WorkerSupervisor:
         self._context.endpoints.configure(config)
         self.reconfigure_balancer()
         self.forget_errors()
-        self._rolling_restart.reload(is_new_config=True)
+        self.rolling_restart.reload(is_new_config=True)
 
     def reload_code(self) -> None:
         """Replace the workers by new ones, which import their handlers again."""
         self.forget_errors()
-        self._rolling_restart.reload(is_new_config=False)
+        self.rolling_restart.reload(is_new_config=False)
 
     def stop(self) -> None:
         """Let all workers finish their requests, and kill those that do not stop in time."""
-        self._rolling_restart.stop()
         for slot in self:
             slot.stop()
 
     def kill(self) -> None:
         """Kill all workers and start no other."""
-        self._rolling_restart.stop()
         for slot in self:
             slot.kill()
 
     def find(self, name: str) -> WorkerSlot | None:
         return self._slots.get(name)
 
-    def restart(self, names: Sequence[str]) -> int:
-        """Replace these workers, one at a time in each pool. Return how many of them were not about
-        to be replaced already."""
-        return self._rolling_restart.restart(names)
-
-    @property
-    def is_reloading(self) -> bool:
-        return self._rolling_restart.is_reloading
-
-    def scale(self, config: Config) -> None:
-        """Apply a configuration in which only the numbers of workers have changed."""
-        self._context.config = config
-        self._rolling_restart.scale()
-
-    def stop_replacing(self) -> None:
-        """Begin no further replacement, because the cluster is shutting down."""
-        self._rolling_restart.stop()
-
     def _add(self, name: str, pool: str, handler: str) -> WorkerSlot:
         number = next(self._slot_numbers)
-        slot = self._slots[name] = WorkerSlot(name, pool, handler, number, self._context, self)
-        return slot
+        self._slots[name] = WorkerSlot(
+            name, pool, handler, number, self._context, self, self.rolling_restart
+        )
+        return self._slots[name]
 
     def on_routes(self, pool: str, routes: tuple[str, ...], descriptions: str) -> None:
         """Record what a new worker has reported of its handler. The balancer learns of a change
@@ -211,7 +183,7 @@ class WorkerSupervisor:
         match message:
             case {"op": "ready"}:
                 slot.on_ready(process)
-                self._rolling_restart.on_taken_over(slot)
+                self.rolling_restart.on_taken_over(slot)
             case {"op": "released"}:
                 process.on_released()
             case {"op": "lost", "cause": cause, "request": request}:
@@ -276,15 +248,3 @@ class WorkerSupervisor:
 
     def on_restart(self, restart_cause: RestartCause) -> None:
         self.restarts[restart_cause] += 1
-
-    def on_recycle_requested(self, slot: WorkerSlot) -> None:
-        self._rolling_restart.on_recycle_requested(slot)
-
-    def on_not_replaced(self, slot: WorkerSlot, trouble: str) -> None:
-        self._rolling_restart.on_not_replaced(slot, trouble)
-
-    def on_settled(self, slot: WorkerSlot) -> None:
-        self._rolling_restart.on_settled(slot)
-
-    def on_leaving_long(self, slot: WorkerSlot) -> None:
-        self._rolling_restart.on_leaving_long(slot)

@@ -1,6 +1,5 @@
 """Run the gateway, as the launcher starts it: ``python -m balancer.remote.gateway``."""
 
-import argparse
 import os
 import signal
 import socket
@@ -85,12 +84,11 @@ def _avoid_preemption() -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m balancer.remote.gateway")
-    arguments = attach_to_launcher(parser)
+    launcher = attach_to_launcher()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # the launcher stops this process last
     _avoid_preemption()
-    program = GatewayProgram(socket.socket(fileno=arguments.launcher_fd))
+    program = GatewayProgram(launcher)
     program.run()
     os._exit(0)  # libzmq would wait for the sockets of open handshakes
 

@@ -3,7 +3,6 @@
 import json
 import math
 import os
-import random
 import shutil
 import signal
 import tempfile
@@ -16,7 +15,7 @@ from balancer.process import parent_death
 from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import REMOTE_DELAY_MAX_S, RestartPolicy, describe_delay
-from balancer.process.worker_reports import Report, ReportReader
+from balancer.process.worker_reports import Report, read_reports
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR
 from balancer.worker.supervisor_files import SharedDeadline, socket_path
 
@@ -54,7 +53,7 @@ class KeyedWorker:
         except NoProcess:
             self._remove_directory()
             raise
-        self._reports = ReportReader(self.process.connection, loop.selector, self._on_report)
+        self._reports = read_reports(self.process.connection, loop.selector, self._on_report)
 
     def abort(self) -> None:
         """Have the worker print its stack and end."""
@@ -115,6 +114,7 @@ class Supervisor:
         except (NoProcess, OSError) as error:
             self._restart_or_end(EXIT_BOOT_ERROR, f"cannot start: {error}", None)
         else:
+            self._loop.on_exit(self._worker.process, partial(self._on_exit, self._worker))
             self._watch(self._worker)
 
     def paths(self, secrets: Sequence[bytes]) -> list[str]:
@@ -153,8 +153,7 @@ class Supervisor:
                 self._log(f"error: {text}")
 
     def _watch(self, worker: KeyedWorker) -> None:
-        if worker.process.reap():
-            self._on_exit(worker)
+        if worker is not self._worker:
             return
         worker.frozen_checks = worker.frozen_checks + 1 if worker.process.is_frozen else 0
         if worker.frozen_checks == FROZEN_CHECKS_MAX:
@@ -187,9 +186,8 @@ class Supervisor:
             now = monotonic()
             delay_s = self._policy.delay_s(
                 now,
-                ready_for_s=now - worker.ready_at if worker and worker.ready_at else 0.0,
+                now - worker.ready_at if worker and worker.ready_at else 0.0,
                 held_request=worker is not None and worker.held_request,
-                jitter=random.uniform(-1, 1),
             )
             self._log(f"worker {self._name} {what}; restarting {describe_delay(delay_s)}")
             self._loop.after(delay_s or 0.0, self.start)
