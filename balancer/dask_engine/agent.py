@@ -1,4 +1,4 @@
-"""Inside a Dask worker: run worker processes for as long as the engine stays connected."""
+"""The agent inside each Dask worker, which runs our worker processes while the engine is there."""
 
 import asyncio
 import contextlib
@@ -28,8 +28,8 @@ SILENCE_MAX_S = 30.0
 
 
 def install(operation: str, dask_worker: Any) -> None:
-    """Have the Dask worker accept one connection that asks for this operation. Dask may log the
-    arguments of this call, so the secret is none of them."""
+    """Register the agent in a Dask worker, as the handler of one connection that asks for
+    ``operation``. Dask may log the arguments of this call, so the secret is none of them."""
 
     async def serve(comm: Any) -> None:
         del dask_worker.handlers[operation]
@@ -45,7 +45,8 @@ def install(operation: str, dask_worker: Any) -> None:
 
 
 class Agent:
-    """Follow the commands of one engine, and report what its processes do."""
+    """Start and stop worker processes on this machine as the engine says, and report their
+    events."""
 
     def __init__(self, comm: Any, directory: Path, ip: str) -> None:
         self._comm = comm
@@ -57,7 +58,7 @@ class Agent:
         self._reports: list[Message] = []
 
     async def run(self) -> None:
-        """Return when the engine has ended or is silent, and all processes are gone."""
+        """Obey the engine until it ends or falls silent, then kill all worker processes."""
         reporting = asyncio.create_task(self._report())
         try:
             with contextlib.suppress(OSError):  # a closed connection, or a timeout
@@ -124,14 +125,14 @@ class Agent:
                 await asyncio.sleep(POLL_S)
 
     def _poll(self) -> None:
-        """Look at the processes. Signals such as SIGCHLD belong to Dask."""
+        """Read the output and reports of the processes, and reap them. SIGCHLD belongs to Dask."""
         for key, _ in self._selector.select(0):
             key.data()
         self._processes = {id: one for id, one in self._processes.items() if one.poll()}
 
 
 class AgentProcess:
-    """Pass the worker's own reports to ``report``, and the events ``output`` and ``exited``."""
+    """One worker process of an agent. ``report`` gets its reports, its output and its exit."""
 
     def __init__(
         self,
@@ -175,7 +176,8 @@ class AgentProcess:
         self._process.kill_group()
 
     def poll(self) -> bool:
-        """Report what has happened. Return False once the process has ended."""
+        """Kill the process if it is overdue, and report its exit. Return False once it has
+        ended."""
         if time.monotonic() >= self._kill_at:
             self._process.kill_group()
         has_ended = self._process.reap()

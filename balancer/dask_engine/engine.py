@@ -26,14 +26,15 @@ FIRST_ROUNDS_MAX = 15
 
 
 class RestartFailed(Exception):
-    """The text says why, and what to do."""
+    """A restart of workers on Dask cannot be completed. The text says why, and what to do."""
 
 
 class Restart:
-    """Wait for the replacement of the workers that exist now: the named one, or all."""
+    """One requested restart of a worker, or of all, which is tracked until it is complete."""
 
     def __init__(self, name: str | None, waiter: float | None, hosts_timeout_s: float) -> None:
-        """``waiter`` identifies the command that waits for the result, if there is one."""
+        """Track the restart of ``name``, or of all with None. ``waiter`` identifies the command
+        that waits for the result, if there is one."""
         self.name = name
         self.waiter = waiter
         self._began_at = time.monotonic()
@@ -65,7 +66,7 @@ class Restart:
 
 
 class Engine:
-    """Own the hosts, the workers and the placement of each pool."""
+    """Keep the configured workers running on Dask, and tell the launcher their addresses."""
 
     def __init__(self, launcher: LauncherLink, settings: Message) -> None:
         self._launcher = launcher
@@ -83,7 +84,7 @@ class Engine:
         )
 
     async def run(self) -> None:
-        """Run until the launcher says stop, and the hosts have removed what they had."""
+        """Obey the launcher until it says stop, then stop the workers and disconnect the hosts."""
         await self._load(self._settings)
         self._launcher.listen()
         async with asyncio.TaskGroup() as group:
@@ -112,7 +113,7 @@ class Engine:
             await asyncio.sleep(ROUND_S)
 
     def _report_if_over(self, restart: Restart) -> bool:
-        """Return True, and tell the launcher, if the restart is complete or has failed."""
+        """Tell the launcher the result of the restart if it has one. Return True in that case."""
         pools = self._pools.values()
         try:
             if not restart.is_complete(pools, self._workers.values(), self._watch.hosts):
@@ -185,7 +186,7 @@ class Engine:
 
 
 def _change(worker: PlacedWorker, command: Message) -> None:
-    """Do to one worker what a user or the balancer asks for."""
+    """Replace, abort or kill one worker, as a user or the balancer has asked."""
     worker.is_blameless = True
     match command:
         case {"op": "replace" | "recycle"}:

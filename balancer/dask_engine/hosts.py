@@ -28,7 +28,7 @@ _KEEP_AWAKE = "failover_cluster_is_running"
 
 
 class Host:
-    """One Dask worker. Each has a connection of its own, so a lost one delays no other."""
+    """The connection to the agent in one Dask worker. A lost one delays no other."""
 
     def __init__(self, address: str, threads: int) -> None:
         self.address = address
@@ -50,7 +50,8 @@ class Host:
         self._commands.put_nowait({"op": op, **fields})
 
     def ship(self, version: Version, used: Set[str]) -> None:
-        """Send the code if the host lacks it. The host then keeps only the used versions."""
+        """Send this version of the code to the host if it lacks it, and have unused ones
+        deleted."""
         if version.id not in self._versions:
             unused = list(self._versions - used)
             self._versions = (self._versions & used) | {version.id}
@@ -94,7 +95,10 @@ class Host:
 
 
 class SchedulerWatch:
-    """Keep ``hosts`` current. A problem at the start ends the cluster; a later one is logged."""
+    """Ask the Dask scheduler for its workers at intervals, and keep a ``Host`` for each.
+
+    A problem at the start ends the cluster; a later one is logged.
+    """
 
     def __init__(
         self,
@@ -119,8 +123,11 @@ class SchedulerWatch:
         self._is_closed = False
 
     async def run(self) -> None:
-        """Follow the scheduler. The workers go on while it is frozen or out of reach from here.
-        If it ends, Dask closes its workers, and ours end with them."""
+        """Poll the scheduler for ever, and connect again after an error.
+
+        The workers go on while it is frozen or out of reach from here. If it ends, Dask closes its
+        workers, and ours end with them.
+        """
         while True:
             try:
                 await self._follow()
@@ -156,8 +163,8 @@ class SchedulerWatch:
                 await asyncio.wait_for(client.close(), POLL_S)
 
     async def _keep_awake(self, client: Any) -> None:
-        """Keep one task waiting for a resource that no Dask worker has. A scheduler with a waiting
-        task is not idle, and it forgets the task when this client disconnects."""
+        """Prevent the scheduler's idle timeout, with one task that waits for a resource that no
+        Dask worker has. The scheduler forgets the task when this client disconnects."""
         try:
             while True:
                 key = f"{_KEEP_AWAKE}-{os.urandom(16).hex()}"

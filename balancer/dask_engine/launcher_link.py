@@ -48,7 +48,7 @@ class LauncherLink:
             self.send("log", source=source, text=text, level=level, fields=fields)
 
     def fail(self, error: str, exit_code: int) -> None:
-        """End the cluster."""
+        """Ask the launcher to end the cluster with this error and exit code."""
         self.send("failed", error=error, exit_code=exit_code)
 
     async def close(self) -> None:

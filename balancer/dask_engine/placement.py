@@ -76,9 +76,9 @@ class PlacedWorker:
 
 
 class Placement:
-    """Keep a worker in each slot of a pool.
+    """Keep a worker in each slot of a pool, spread evenly over the hosts.
 
-    A replaced worker stops only after its successor is ready and the balancer has released it.
+    A replaced worker stops only after its replacement is ready and the balancer has released it.
     """
 
     def __init__(
@@ -91,7 +91,8 @@ class Placement:
         *,
         had_workers: bool,
     ) -> None:
-        """``hosts`` and ``workers`` (by id) are shared by all pools."""
+        """Create the placement of an empty pool. All pools share ``hosts`` and ``workers`` (by
+        id)."""
         self.name = pool
         self.size = 0
         self.current: dict[int, PlacedWorker] = {}
@@ -114,7 +115,7 @@ class Placement:
         self._logged_errors: set[str] = set()
 
     def use(self, version: Version) -> None:
-        """Replace all workers that have another version."""
+        """Make this version of the code the current one. Workers with another are then replaced."""
         self._version = version
         self._failed_at.clear()
         self._logged_errors.clear()
@@ -136,7 +137,7 @@ class Placement:
     # --- starting ---------------------------------------------------------------------------------
 
     def update(self) -> None:
-        """Fill the empty slots. If there are none, begin the next replacement."""
+        """Start workers for the empty slots. If none is starting, begin the next replacement."""
         self._vacate_slots()
         for number in range(1, self.size + 1):
             is_empty = number not in self.current and number not in self._starting
@@ -203,7 +204,8 @@ class Placement:
     # --- what the balancer and the agents report --------------------------------------------------
 
     def on_use(self, worker: PlacedWorker, in_use: Container[str], round_number: int) -> None:
-        """Handle the addresses that the balancer uses after it has got those of this round."""
+        """Record whether the balancer uses this worker. Kill it if it stays unreachable, and stop
+        it if it was replaced and the balancer has released it."""
         worker.is_in_use, now = worker.address in in_use, time.monotonic()
         if worker.is_in_use:
             worker.seen_at = now
@@ -261,7 +263,8 @@ class Placement:
             self._on_failed_start(worker, worker.error or cause)
 
     def _on_failed_start(self, worker: PlacedWorker, error: str) -> None:
-        """Give a version up that has failed on every host and never worked."""
+        """Record a failed start. If new code has failed on every host, go back to the last code
+        that worked, or end the cluster if there is none."""
         if not self._record_failure(worker, error) or self._proven is self._version:
             return
         if self._proven is None:
@@ -273,7 +276,8 @@ class Placement:
             self.use(self._proven)
 
     def _record_failure(self, worker: PlacedWorker, error: str) -> bool:
-        """Pause the worker's host. Return True if all hosts have failed."""
+        """Start no worker on this worker's host for a while. Return True if all hosts have
+        failed."""
         self._failed_at[worker.host] = time.monotonic()
         have_all_failed = all(host in self._failed_at for host in self._hosts)
         if have_all_failed:

@@ -29,7 +29,8 @@ class Version:
 
 
 def pack(config: Config, directory: str) -> Version:
-    """Return the code as it is now. Raise ValueError if it is too large, or OSError."""
+    """Zip the Python files in the directory, for the hosts. Raise ValueError if they are too large,
+    or OSError."""
     root, packed, size_bytes = Path(directory).resolve(), io.BytesIO(), 0
     with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as archive:
         for path in _python_files(root):

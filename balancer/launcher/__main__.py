@@ -1,4 +1,4 @@
-"""Run a cluster for another process, which gives its configuration over a socket.
+"""The launcher of a ``Cluster`` in a Python program, which sends the configuration over a socket.
 
 The cluster ends when the other end of the socket is closed, so it never outlives its owner.
 """

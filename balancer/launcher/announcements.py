@@ -15,8 +15,11 @@ that fails because of a wrong configuration fails within this time, and prints o
 
 
 class Announcements:
-    """A cluster is ready when clients can connect and it has a worker. One that starts no workers
-    and gets its endpoints later needs no worker for that."""
+    """Track the start of the cluster, and announce when it is ready.
+
+    A cluster is ready when clients can connect and it has a worker. One that starts no workers and
+    gets its endpoints later needs no worker for that.
+    """
 
     def __init__(self, context: LauncherContext) -> None:
         self._context = context
@@ -37,7 +40,7 @@ class Announcements:
         self._is_start_over = False
 
     def start(self) -> None:
-        """Log what the cluster starts. Raise the limit of open files for that, or warn."""
+        """Log how many workers the cluster starts, and raise the limit of open files for them."""
         config = self._context.config
         workers = sum(pool.workers for pool in config.pools)
         endpoints = sum(len(pool.endpoints) for pool in config.pools)
@@ -67,14 +70,17 @@ class Announcements:
         self.on_ready("worker")
 
     def on_failure(self) -> None:
-        """Announce nothing more, however long the other processes take to end."""
+        """Suppress the announcement of readiness, because the cluster has failed."""
         self._has_failed = True
         self._release_timer.cancel()
 
     @property
     def starting_pools(self) -> list[str]:
-        """The pools with workers of which none has been ready yet. Once there was no such pool, the
-        list stays empty: a pool that is added later must not take a serving cluster out of use."""
+        """The names of the pools that still wait for their first ready worker.
+
+        Once the list was empty, it stays so: a pool that is added later must not take a serving
+        cluster out of use.
+        """
         if self._is_start_over:
             return []
         pools = map(self._context.endpoints.apply, self._context.config.pools)
@@ -82,7 +88,7 @@ class Announcements:
 
 
 def _notify_ready(address: str) -> None:
-    """Report the end of the start. The cluster runs on if the report cannot be delivered."""
+    """Tell systemd that the cluster is ready (sd_notify(3)). Ignore a failure to do so."""
     if not address:
         return
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:

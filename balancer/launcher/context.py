@@ -34,13 +34,14 @@ class LauncherContext:
 
     @property
     def worker_key(self) -> str | None:
-        """The key file for connections to workers. An engine gets a secret for this run alone, so
-        that the cluster's own key never travels."""
+        """The key file for connections to workers. Workers on Dask get a secret for this run alone,
+        so that the cluster's own key never travels."""
         return self.config.key if self.config.on is None else f"{self.directory.path}/workers.key"
 
     @property
     def balancer_address(self) -> str:
-        """Where the balancer itself listens. It needs no key there."""
+        """The address at which the balancer listens: a private one if the CURVE gateway has
+        ``bind``."""
         private = f"ipc://{self.directory.path}/clients"
         return private if self.config.clients_need_key else self.config.bind
 
@@ -49,6 +50,9 @@ class LauncherContext:
         self.console.write("cluster", text, level, event="cluster")
 
     def release(self) -> Release | None:
-        """Return the release for a new worker, or None for the launcher's own. A Python program
-        names an ``import_path``, and its workers must run the same code as that program."""
+        """Return the directory and interpreter for a new worker, or None for the launcher's own.
+
+        A Python program names an ``import_path``, and its workers must run the same code as that
+        program.
+        """
         return None if self.import_path else self.deploy_symlink.target()

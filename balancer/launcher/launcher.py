@@ -82,7 +82,7 @@ def _has_terminal() -> bool:
 
 
 class Launcher:
-    """Own all parts of the launcher, and connect them with signals and with each other."""
+    """The launcher's main object: create its parts, connect them, and run the event loop."""
 
     def __init__(
         self,
@@ -168,7 +168,7 @@ class Launcher:
         return self.shutdown.exit_code
 
     def end_with(self, owner: socket.socket) -> None:
-        """Kill everything as soon as the other end of this socket is closed."""
+        """Have the cluster killed when its owner closes the other end of this socket."""
 
         def on_closed() -> None:
             self._loop.selector.unregister(owner)

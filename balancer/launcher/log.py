@@ -85,7 +85,7 @@ class Feed:
 
 
 class LogBuffer:
-    """Hold lines, and count those for which there is no room.
+    """A bounded buffer of log lines that are not written yet. It counts the lines that it drops.
 
     The cluster's own lines and the output of processes have separate limits. So a worker that never
     stops printing cannot hide the death of another worker.
@@ -111,7 +111,7 @@ class LogBuffer:
             self.dropped += 1
 
     def add_output(self, source: str, line: str) -> None:
-        """Add a line that a process has printed. Drop an older one of it if there is no room."""
+        """Add a line that a process has printed. A full buffer keeps only its latest lines."""
         numbered = next(self._numbers), line
         if len(self._output) < LINES_MAX and self._output_characters < OUTPUT_CHARACTERS_MAX:
             self._output.append(numbered)
@@ -138,7 +138,7 @@ class Console:
     """
 
     def __init__(self, log_format: str, descriptor: int | None = None) -> None:
-        """Write to ``descriptor``, or to stderr without one."""
+        """Start the thread that writes the log to ``descriptor``, by default to stderr."""
         self.feed = Feed()
         """Receives all lines that have a field ``event``."""
         self._descriptor = _stderr() if descriptor is None else descriptor
@@ -155,7 +155,8 @@ class Console:
         self._has_started.wait()
 
     def write(self, source: str, text: str, level: str = "info", **fields: Any) -> None:
-        """Log one line, or several if the text has several. All but the first begin with "| "."""
+        """Write a message to the log. If it has several lines, all but the first begin with "|
+        "."""
         if "event" in fields:
             self.publish(source, text, level, **fields)
         line = self._format(source, text, level, fields)
@@ -171,14 +172,14 @@ class Console:
         self.feed.publish(_record(source, text, level, fields))
 
     def release(self) -> None:
-        """Write the lines that were held back, and from now on every line immediately."""
+        """Stop holding the log back: write the buffered lines now, and later ones immediately."""
         with self._wake:
             self._is_held = False
             self._wake.notify()
 
     def close(self, timeout_s: float) -> None:
-        """Write the remaining lines, unless the log was never released. Wait at most
-        ``timeout_s``."""
+        """Write the remaining lines and end the thread, within ``timeout_s``. A log that was never
+        released writes nothing."""
         with self._wake:
             self._is_closing = True
             self._wake.notify()

@@ -34,7 +34,8 @@ class Shutdown:
 
     @property
     def has_begun(self) -> bool:
-        """True from the first stop signal, stop command or failure."""
+        """True if the cluster is shutting down, after a stop signal, a stop command or a
+        failure."""
         return not self._balancer.is_wanted
 
     def on_stop_signal(self) -> None:
@@ -56,7 +57,7 @@ class Shutdown:
             self._kill_all()
 
     def on_stop_request(self) -> None:
-        """Handle a stop command or a closed terminal. Unlike a signal, a second one changes
+        """Begin the shutdown for a stop command or a closed terminal. A second call does
         nothing."""
         if not self._stop_signals:
             self.on_stop_signal()

@@ -68,7 +68,7 @@ class SupervisedProcess:
         return self.process.pid if self.process is not None else None
 
     def start(self) -> None:
-        """Start the process if it is wanted, and neither runs nor waits for its restart."""
+        """Start the process. Do nothing if it runs, waits for its restart, or is not wanted."""
         if not self.is_wanted or self.process is not None or self._restart_timer.due_at is not None:
             return
         self._ready_at, self._ping_sent_at, self._missed_pings = None, None, 0
@@ -134,10 +134,10 @@ class SupervisedProcess:
         return Process(command, self._context.loop.selector, self._on_output, outlives_sigterm=True)
 
     def _on_started(self) -> None:
-        """Send a new process what it must know."""
+        """Send its settings to a process that has just been started."""
 
     def _on_ready(self) -> None:
-        """Handle a process's first answer to a ping. ``was_ever_ready`` is set afterwards."""
+        """Handle the end of a process's start. ``was_ever_ready`` is set afterwards."""
 
     def _on_message(self, message: Message) -> None:
         """Handle a message of the process."""
@@ -146,7 +146,8 @@ class SupervisedProcess:
         """Handle the end of a process, whether or not another one follows."""
 
     def _on_failing(self, cause: str) -> None:
-        """Handle too many failed starts. They are repeated unless this clears ``is_wanted``."""
+        """Handle a process that has failed to start too often. Clear ``is_wanted`` to give it
+        up."""
 
     def _on_output(self, line: str) -> None:
         self._context.console.write(self.name, f"| {line}", "error", output=True)
@@ -171,7 +172,8 @@ class SupervisedProcess:
     # --- heartbeat --------------------------------------------------------------------------------
 
     def _ping(self) -> None:
-        """Begin an interval. One ping is enough until it is answered: the channel loses none."""
+        """Ping the process and schedule the next check. An unanswered ping is not sent again,
+        because the channel loses none."""
         if self._ping_sent_at is None:
             self._ping_sent_at = time.monotonic()
             self.send({"op": "pulse"})

@@ -24,7 +24,7 @@ _RUN_MODULE = str(Path(__file__).with_name("run_module.py"))
 
 
 class NoProcess(Exception):
-    """The system has no process, memory or file descriptor left. The text says which."""
+    """A process cannot be started: the system has no process, memory or file descriptor left."""
 
 
 class Process:
@@ -120,8 +120,7 @@ class Process:
         self.signal(signal.SIGABRT)
 
     def kill_group(self) -> None:
-        """Kill the process with all processes that it started and that have not left its
-        session."""
+        """Kill the process and its process group, which has the processes that it started."""
         if self.exit_cause is None:
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)

@@ -12,14 +12,17 @@ from typing import NamedTuple
 
 
 class Release(NamedTuple):
-    """Where a process starts, and with which interpreter."""
+    """The working directory and the Python interpreter of one deployed version of the project."""
 
     directory: str
     executable: str
 
 
 class DeploySymlink:
-    """The path with a link that led to the working directory at the start, if there was one."""
+    """The symbolic link, such as ``current``, that led to the working directory at the start.
+
+    Without such a link, it changes nothing.
+    """
 
     def __init__(self) -> None:
         self._link = next(filter(_is_link_to_working_directory, _paths_of_the_start()), None)
@@ -40,8 +43,8 @@ class DeploySymlink:
 
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
-        """Work in the link's target meanwhile, if that is possible. The launcher does not stay
-        there, because a relative ipc address must keep its meaning."""
+        """Change the working directory to the link's target for the block, if that is possible. The
+        launcher does not stay there, because a relative ipc address must keep its meaning."""
         with contextlib.ExitStack() as stack:
             if self._link is not None:
                 with contextlib.suppress(OSError):

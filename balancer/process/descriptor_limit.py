@@ -12,8 +12,8 @@ _MACOS_OPEN_MAX = 10_240
 
 
 def raise_descriptor_limit() -> int:
-    """Raise the soft limit as far as the system allows, and return it. Child processes inherit
-    it."""
+    """Raise the soft limit of open files as far as the system allows, and return it. Child
+    processes inherit it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return DESCRIPTORS_MAX
@@ -29,7 +29,8 @@ def raise_descriptor_limit() -> int:
 
 
 def shortage_warning(limit: int, workers: int) -> str:
-    """Return what to do if the limit is too low for so many workers, or else an empty text."""
+    """Return a warning if the limit of open files is too low for the workers, else an empty
+    text."""
     needed = DESCRIPTORS_PER_WORKER * workers + OTHER_DESCRIPTORS
     if limit >= needed:
         return ""

@@ -1,4 +1,4 @@
-"""An event loop that starts faster than asyncio: file descriptors, timers and signals."""
+"""An event loop that starts faster than asyncio: file descriptors, timers, signals, children."""
 
 import contextlib
 import heapq
@@ -49,8 +49,8 @@ class Loop:
         self.selector.register(self._signals, selectors.EVENT_READ, self._read_signals)
 
     def on_signal(self, number: int, callback: Callable[[], None]) -> None:
-        """Run ``callback`` on the loop after the signal, not in the middle of the code that the
-        signal interrupts."""
+        """Run ``callback`` on the loop whenever the signal arrives, not in the middle of the code
+        that the signal interrupts."""
         self._signal_handlers[number] = callback
         signal.signal(number, lambda *_: None)
 
@@ -62,7 +62,8 @@ class Loop:
         self.children[child] = callback
 
     def reap(self) -> None:
-        """Handle SIGCHLD. One signal may stand for several processes, so ask all of them."""
+        """Reap the watched children that have ended, and run their callbacks. One SIGCHLD may stand
+        for several of them."""
         for child in list(self.children):
             if child.reap():
                 self.children.pop(child)()
@@ -127,7 +128,7 @@ class ResettableTimer:
 
     @property
     def due_at(self) -> float | None:
-        """When the callback will run; None if the alarm is not set."""
+        """When the callback will run; None if the timer is not set."""
         return self._timer.when if self._timer.callback is not None else None
 
     def set(self, delay_s: float, callback: Callable[[], None]) -> None:

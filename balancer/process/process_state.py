@@ -7,7 +7,7 @@ from contextlib import suppress
 
 
 def exit_cause(exit_code: int) -> str:
-    """Return the words for an exit code, which is negative for a signal."""
+    """Describe an exit code in words, such as "killed by SIGKILL". A negative one is a signal."""
     if exit_code >= 0:
         return f"exited with code {exit_code}"
     with suppress(ValueError):
@@ -16,14 +16,14 @@ def exit_cause(exit_code: int) -> str:
 
 
 def is_frozen(pid: int) -> bool:
-    """Return True if a signal or a debugger has stopped the process. Only Linux tells."""
+    """Return True if a signal or a debugger has stopped the process. Linux only."""
     with suppress(OSError), open(f"/proc/{pid}/stat", "rb") as file:
         return file.read().rpartition(b") ")[2][:1] in (b"T", b"t")
     return False
 
 
 def descendants(pid: int) -> Iterator[int]:
-    """Yield the children of the process, their children and so on. Only Linux tells."""
+    """Yield the pids of the process's children, their children and so on. Linux only."""
     with suppress(OSError):
         for thread in os.listdir(f"/proc/{pid}/task"):
             with suppress(OSError), open(f"/proc/{pid}/task/{thread}/children") as file:

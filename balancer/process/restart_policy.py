@@ -16,7 +16,7 @@ FAILED_STARTS_WINDOW_S = 60.0
 
 @dataclass(slots=True)
 class RestartPolicy:
-    """Backoff and crash-loop limit of one slot.
+    """The backoff between restarts of one process, and the limit of its failed starts.
 
     The death of a process that held a request counts against the request, any other death against
     the slot.
@@ -29,7 +29,8 @@ class RestartPolicy:
     def delay_s(
         self, now: float, ready_for_s: float | None, *, held_request: bool = False
     ) -> float | None:
-        """Return the delay before the next start; None if the slot has failed for good.
+        """Record a death, and return the backoff before the next start. Return None after too many
+        failed starts.
 
         ``ready_for_s`` is None if the process never became ready. Delays vary at random, so that
         slots which failed together do not restart together.
@@ -48,12 +49,12 @@ class RestartPolicy:
 
 
 def describe_delay(delay_s: float | None) -> str:
-    """Return the words that follow "restarting" in the log."""
+    """Return a backoff as the log states it: "at once" or "in 0.4 s"."""
     return f"in {delay_s:.1f} s" if delay_s else "at once"
 
 
 class RestartCause(StrEnum):
-    """Why a process was followed by another one."""
+    """Why a worker process was restarted. The status and the metrics count restarts by this."""
 
     SIGNAL = "signal"
     EXIT = "exit"

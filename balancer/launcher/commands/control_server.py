@@ -236,7 +236,7 @@ class ControlServer:
         return {"since": since, "done": is_done}
 
     def _run_operation(self, op: str, command: Message) -> dict[str, Any]:
-        """Run a command. The reply says what was done, or why it was refused."""
+        """Run a command on workers, and return the reply: what was done, or why it was refused."""
         try:
             result = self._call_operation(command)
         except CommandRefused as error:

@@ -23,8 +23,8 @@ def assemble(
     started_at: datetime,
     counted: Mapping[str, Any],
 ) -> dict[str, Any]:
-    """Return the reply to ``status``. ``counted`` is the balancer's part, empty if it does not
-    answer."""
+    """Return the reply to the command ``status``. ``counted`` has the balancer's counters, and is
+    empty if the balancer does not answer."""
     workers, now = counted.get("workers", {}), time.monotonic()
     queue = counted.get("queue", {"length": 0, "bytes": 0})
     ping_s = balancer.ping_s

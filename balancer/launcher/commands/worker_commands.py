@@ -60,7 +60,7 @@ class Operations:
         return CommandResult(f"{worker} finishes its current request, then stops")
 
     def ready(self, worker: str) -> CommandResult:
-        """Start a worker that was drained or has failed for good."""
+        """Start a worker that was drained, or was given up after failed starts."""
         slot = self._slot(worker)
         if slot.processes.successor is not None:
             return CommandResult(f"{worker} is starting already", False)
@@ -101,8 +101,11 @@ class Operations:
         )
 
     def restart_older(self, worker: str | None, since: float) -> bool:
-        """Restart the workers without a process that started after ``since``. Return True when
-        no older process is left. Refuse to go on if a new one could not start."""
+        """Restart the workers whose processes are older than ``since``, for ``restart --wait``.
+
+        Return True when no older process is left. Raise CommandRefused if a new one could not
+        start.
+        """
         if self._context.config.on is not None:
             self._check_on_engine(worker)
             if error := self._dask.poll_restart(worker, since):
@@ -199,7 +202,8 @@ class Operations:
         return CommandResult(text)
 
     def _read_endpoints(self, pool_name: str, texts: list[object]) -> tuple[str, ...]:
-        """Return the pool's new list if a configuration file could have it, too."""
+        """Check new endpoints of a pool by the rules for the configuration file, and return
+        them."""
         config = self._context.config
         try:
             entries = read_all(ENDPOINT, texts, "endpoints")

@@ -25,7 +25,7 @@ _FIELDS = {"max_body": "limits.max_body_bytes", "ipc_access": "ipc_mode"}
 
 
 def missing_package() -> str:
-    """Return what to install before files can be watched, in one line; empty if nothing."""
+    """Return an error text if the package ``watchfiles`` is missing, else an empty text."""
     import importlib.util
 
     if importlib.util.find_spec("watchfiles") is not None:
@@ -82,7 +82,7 @@ class Reload:
         dask: DaskProcess,
         read: Callable[[], Config],
     ) -> None:
-        """``read`` returns the new configuration or raises ConfigError."""
+        """Prepare for reloads. ``read`` returns the new configuration or raises ConfigError."""
         self._context = context
         self._supervisor = supervisor
         self._dask = dask
@@ -138,7 +138,7 @@ class Reload:
             self._check.kill()
 
     def _conclude(self, new_config: Config | None, results: list[CheckResult]) -> None:
-        """Apply the new configuration, or only new code if there is none."""
+        """Finish a reload after the check of its handlers: apply it, or log why it is refused."""
         self._check = None
         if self._must_start_again:
             self._must_start_again = False
@@ -163,7 +163,7 @@ class Reload:
 
 
 def refuse_what_cannot_change(old: Config, new: Config) -> None:
-    """Raise ConfigError if the two differ in an option that needs a restart of the cluster."""
+    """Raise ConfigError if the new configuration changes an option that needs a restart."""
     for name in _FIXED_OPTIONS:
         before, after = map(attrgetter(_FIELDS.get(name, name)), (old, new))
         if before != after:

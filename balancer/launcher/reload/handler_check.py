@@ -64,7 +64,7 @@ class HandlersCheck:
         on_output: Callable[[str, str], None] = lambda handler, line: None,
         settings: ImportSettings | None = None,
     ) -> None:
-        """``timeout_s`` limits each import, counted from the start of its process. ``on_output``
+        """Start one process for each handler, which has ``timeout_s`` to import it. ``on_output``
         receives the handler and each line that its import printed."""
         self._on_done = on_done
         self._is_killed = False
@@ -178,7 +178,6 @@ class _Import:
     def _conclude(
         self, error: str, traceback: str = "", is_unknown: bool = False, import_s: float = 0.0
     ) -> None:
-        """Store the result. Only the first one counts; later ones describe just the end of the
-        process."""
+        """Store the result of the import, unless there is one already."""
         if self.result is None:
             self.result = CheckResult(self._handler, error, is_unknown, traceback, import_s)

@@ -26,14 +26,15 @@ STARTED_AFTER_MS = 100
 
 
 class SourceFilter(PythonFilter):
-    """Accepts Python files, but no installed packages, caches, editor backups or files of git."""
+    """The filter for watched files: Python files, but no installed packages, caches or backups."""
 
     ignore_dirs = (*PythonFilter.ignore_dirs, "site-packages")
 
 
 def source_folders(import_path: Sequence[str]) -> list[Path]:
-    """Return the current directory and the folders of ``import_path`` that hold neither installed
-    packages nor the standard library. Leave out folders that lie in another one."""
+    """Return the folders to watch: the current directory, and those of ``import_path`` that hold
+    neither installed packages nor the standard library. Leave out folders that lie in another
+    one."""
     names = ("stdlib", "platstdlib", "purelib", "platlib")
     installed = {Path(sysconfig.get_path(name)).resolve() for name in names}
     installed.add(Path(__file__).resolve().parents[3])  # where this package is
@@ -45,8 +46,8 @@ def source_folders(import_path: Sequence[str]) -> list[Path]:
 
 
 def reports(folders: Sequence[Path]) -> Iterator[Message | None]:
-    """Yield a message when the watch has begun, and then one for each group of saved files. Yield
-    None several times a second in between."""
+    """Watch the folders, and yield the messages for the launcher: one when the watch has begun,
+    then one for each group of saved files. Yield None several times a second in between."""
     has_begun = False
     for changes in watch(
         *folders,
@@ -68,8 +69,8 @@ def reports(folders: Sequence[Path]) -> Iterator[Message | None]:
 
 
 def forget_bytecode(paths: Iterable[str]) -> None:
-    """Remove what Python has compiled from these files. It would use it again for a file that has
-    the same size as before and was saved in the same second."""
+    """Delete the cached bytecode of these files. Python would reuse it for a file that has the same
+    size as before and was saved in the same second."""
     for path in paths:
         with contextlib.suppress(OSError):  # there is none
             os.unlink(cache_from_source(path))
@@ -82,7 +83,7 @@ def shown(path: str) -> str:
 
 
 def main() -> None:
-    """Watch until the launcher ends. The arguments are the workers' import path, if it is set."""
+    """Report saved files until the launcher ends. The arguments are the workers' import path."""
     connection = parent_death.attach_to_launcher()
     selector = selectors.DefaultSelector()
     # The launcher sends nothing but pings.

@@ -1,1 +1,1 @@
-"""Supervise the processes beside the workers: the balancer, the gateways and the helpers."""
+"""The processes beside the workers: the balancer, the gateways, the dashboard, DNS and Dask."""

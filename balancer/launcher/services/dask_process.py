@@ -1,4 +1,4 @@
-"""Supervise the process that runs the workers on Dask, and connect it with the balancer."""
+"""The launcher's side of the Dask process: send it commands, pass on its workers' addresses."""
 
 import os
 
@@ -41,15 +41,15 @@ class DaskProcess(SupervisedProcess):
         self._send_config("reload", waiter)
 
     def restart(self, worker: str | None, waiter: float | None = None) -> None:
-        """Replace one worker, with the code that was shipped last, or all, with new code."""
+        """Replace the named worker with the code that was shipped last, or all with new code."""
         if worker is None:
             self.reload(self._context.config, waiter)
         else:
             self.send({"op": "restart", "worker": worker, "waiter": waiter})
 
     def poll_restart(self, worker: str | None, waiter: float) -> str | None:
-        """Begin a restart at the first call of a waiter. Return None while it is under way, then
-        its error or an empty text."""
+        """Start a restart for a waiting command, or check on it if ``waiter`` has asked before.
+        Return None while it is under way, then its error or an empty text."""
         if waiter not in self._restart_errors:
             self._restart_errors[waiter] = None
             self.restart(worker, waiter)

@@ -1,4 +1,4 @@
-"""Report the addresses of names to the launcher, which starts this module as a process.
+"""The DNS process: look up the names of ``dns://`` endpoints, and report their addresses.
 
 The system's resolver may block for many seconds, so each name has a thread of its own.
 """
@@ -24,8 +24,12 @@ REPEATS_MAX = 120
 
 
 class KnownAddresses:
-    """The addresses of one name. An address is added at once. It is dropped when it is missing from
-    too many different answers, or when one answer is repeated so often that it must be complete."""
+    """The addresses of one DNS name, collected over answers that may each be partial.
+
+    Consul, for example, answers with three addresses that it draws at random. An address is added
+    at once. It is dropped when it is missing from too many different answers, or when one answer is
+    repeated so often that it must be complete.
+    """
 
     def __init__(self, found: Iterable[str] = ()) -> None:
         self._chances = dict.fromkeys(found, 1.0)
@@ -37,7 +41,7 @@ class KnownAddresses:
         """The addresses that the latest repeated answer has removed."""
 
     def update(self, addresses: Iterable[str]) -> list[str]:
-        """Take the next answer, and return the addresses that the name has now."""
+        """Record the next DNS answer, and return the addresses that the name has now."""
         if (answer := set(addresses)) != self._answer:
             self._on_other_answer(answer)
         self._repeats += 1
@@ -78,7 +82,7 @@ def look_up(name: str) -> Message:
 def follow(
     name: str, found: Iterable[str], must_stop: threading.Event, report: Callable[[Message], None]
 ) -> None:
-    """Report the first result of the name, and each that differs from the one before. ``found``
+    """Look the name up every second until ``must_stop``, and report each changed result. ``found``
     has the addresses that an earlier process has reported."""
     previous, known = None, KnownAddresses(found)
     while not must_stop.is_set():
@@ -92,7 +96,7 @@ def follow(
 
 
 def serve(launcher: socket.socket) -> None:
-    """Follow the names of the launcher's latest message, until it closes the socket."""
+    """Keep a look-up thread for each name that the launcher asks for, and answer its pings."""
     lock = threading.Lock()
     stops: dict[str, threading.Event] = {}
 

@@ -1,4 +1,4 @@
-"""Supervise the process that looks up the names of ``dns://`` endpoints."""
+"""The launcher's side of the DNS process: tell it the names, and apply their addresses."""
 
 from collections.abc import Callable
 
@@ -17,13 +17,13 @@ class DnsProcess(SupervisedProcess):
     effect_of_restart = "and the endpoints stay as they are"
 
     def __init__(self, context: LauncherContext, on_change: Callable[[], None]) -> None:
-        """``on_change`` is called when a name has new addresses."""
+        """Prepare the process. ``on_change`` is called when a name has new addresses."""
         super().__init__(context)
         self._lists = context.endpoints
         self._on_change = on_change
 
     def update(self) -> None:
-        """Tell the process which names there are now. Start it if it is needed."""
+        """Send the current ``dns://`` names to the process, and start it if it is needed."""
         if self.process is None:
             self.start()
         else:

@@ -1,4 +1,4 @@
-"""The workers' addresses in each pool, as commands, name look-ups and an engine change them."""
+"""The current worker addresses of each pool, which commands, DNS and Dask can change."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -11,7 +11,8 @@ from balancer.config.value_types import WORKERS_MAX
 
 
 class EndpointLists:
-    """Give each address a slot, which it keeps for as long as it is listed."""
+    """The worker addresses of all pools. Each address keeps its slot for as long as it is
+    listed."""
 
     def __init__(self) -> None:
         self.entries: dict[str, tuple[str, ...]] = {}
@@ -30,7 +31,7 @@ class EndpointLists:
         return [one for entries in self.entries.values() for one in entries if is_dns_name(one)]
 
     def configure(self, config: Config) -> None:
-        """Take each list that differs from that of the previous configuration. The other pools keep
+        """Apply the endpoints of a new configuration. A pool whose list is unchanged there keeps
         what a command has set."""
         before, after = _lists_of(self._config), _lists_of(config)
         self._config = config
@@ -67,8 +68,8 @@ class EndpointLists:
         return replace(pool, endpoints=ordered, slot_numbers=tuple(sorted(numbers.values())))
 
     def _assign_slots(self) -> None:
-        """Number the addresses. Leave out those that have a slot in another pool, and those above
-        the limit of workers: a name may stand for any addresses."""
+        """Give each address a slot number. Leave out those that have a slot in another pool, and
+        those above the limit of workers: a DNS name may stand for any addresses."""
         self.found = {name: self.found[name] for name in self.dns_names if name in self.found}
         fixed = [entries for name, entries in self.entries.items() if name not in self._changing]
         taken = {address for entries in fixed for address in entries}

@@ -27,14 +27,14 @@ class WebProcess(SupervisedProcess):
     """Time that the server gets to send its last responses."""
 
     def __init__(self, context: LauncherContext, address: str | None, fail: Fail) -> None:
-        """``address`` is None if no such server is configured."""
+        """Prepare a server at ``address``. With None, no process is ever started."""
         super().__init__(context, is_wanted=address is not None)
         self._address = address or ""
         self._fail = fail
         self._listener: socket.socket | None = None
 
     def configuration(self) -> Message:
-        """Return what this server must know beside its address."""
+        """Return the settings of this kind of server, which each new process is sent."""
         raise NotImplementedError
 
     def announcement(self, url: str) -> str:
@@ -92,7 +92,7 @@ class WebProcess(SupervisedProcess):
 
 
 class HttpProcess(WebProcess):
-    """The process that passes HTTP requests on to the balancer."""
+    """The supervised HTTP gateway, which passes HTTP requests on to the balancer."""
 
     name = "http"
     module = "balancer.web.gateway"
@@ -122,7 +122,7 @@ class HttpProcess(WebProcess):
             self.send({"op": "update", "cluster": cluster})
 
     def drain(self) -> None:
-        """Have new requests refused, because the cluster is about to stop."""
+        """Tell the gateway to refuse new requests, because the cluster is about to stop."""
         if not self._is_draining:
             self._is_draining = True
             self.send({"op": "drain"})
@@ -151,7 +151,7 @@ class HttpProcess(WebProcess):
 
 
 class DashboardProcess(WebProcess):
-    """The process that serves the page about the cluster and its metrics."""
+    """The supervised dashboard, which serves the cluster's web page and its metrics."""
 
     name = "dashboard"
     module = "balancer.web.dashboard"

@@ -16,7 +16,7 @@ def describe_failed_restart(trouble: str) -> str:
 
 
 class RollingRestart:
-    """Start successors, one slot at a time in each pool.
+    """Replace worker processes without an outage, one slot at a time in each pool.
 
     With the option ``reload`` all slots begin at once, but only if the configuration or the code
     has changed.
@@ -49,7 +49,7 @@ class RollingRestart:
         self._is_stopped = False
 
     def stop(self) -> None:
-        """Begin no further replacement."""
+        """Start no further replacement, because the cluster is shutting down."""
         self._is_stopped = True
 
     def on_recycle_requested(self, slot: WorkerSlot) -> None:
@@ -105,8 +105,8 @@ class RollingRestart:
                 slot.retire()
 
     def on_not_replaced(self, slot: WorkerSlot, trouble: str) -> None:
-        """Handle a successor that could not start: stop the reload, cancel the restarts that a user
-        has requested, or try again later."""
+        """Handle a replacement that could not start: stop the reload, cancel the restarts that a
+        user has requested, or try again later."""
         if self._is_stopped:
             return
         if slot.name in self._by_reload:
@@ -125,15 +125,14 @@ class RollingRestart:
         self._context.loop.after(delay_s, lambda: self.on_recycle_requested(slot))
 
     def on_taken_over(self, slot: WorkerSlot) -> None:
-        """Replace a process again that has just taken over, if a newer reload came while it was
-        starting. Do not wait for the old process, which may be busy for long."""
+        """Queue the slot again if a newer reload came while its new process was starting. Do not
+        wait for the old process, which may be busy for long."""
         if slot.name in self._pending_handlers and not slot.is_retired:
             self._queue.add(slot.pool, slot.name)
             self._begin_next()
 
     def on_settled(self, slot: WorkerSlot) -> None:
-        """Begin the next replacement, because this slot has no process that is starting or
-        leaving."""
+        """Finish the replacement in this slot, whose old process has ended, and begin the next."""
         if self._is_stopped or not slot.processes.is_settled:
             return
         self._queue.end(slot.name)
@@ -147,8 +146,8 @@ class RollingRestart:
         self._end_reload_if_done()
 
     def on_leaving_long(self, slot: WorkerSlot) -> None:
-        """Begin the next replacement although an old process of this slot may still be busy. One
-        that hangs may be so for as long as its client waits."""
+        """Begin the next replacement without waiting any longer for this slot's old process. One
+        that hangs may stay busy for as long as its client waits."""
         if slot.processes.successor is None:
             self._queue.end(slot.name)
             self._begin_next()
@@ -172,7 +171,7 @@ class RollingRestart:
                     self._queue.end(name)
 
     def _begin(self, name: str) -> bool:
-        """Begin the replacement of a slot's process. Return False if there is no reason left."""
+        """Begin to replace a slot's process. Return False if it no longer needs a replacement."""
         was_requested = name in self._requested
         self._requested.discard(name)
         slot = self._slots.get(name)
@@ -272,7 +271,7 @@ class ReplacementQueue:
                 yield slot
 
     def end(self, slot: str) -> None:
-        """Finish the replacement of the slot, if there is one."""
+        """Mark the slot's replacement as finished, so that the next one in its pool can begin."""
         self._in_progress = {
             pool: other for pool, other in self._in_progress.items() if other != slot
         }

@@ -26,7 +26,7 @@ class DeathRecord:
         """Stack of the last process if it hung; kept until another process is in rotation."""
         self._policy = RestartPolicy()
         self._successor_policy = RestartPolicy()
-        """Kept separately, because a successor that cannot start is no failure of the slot: its
+        """Kept separately, because a replacement that cannot start is no failure of the slot: its
         current process keeps running."""
         self._ready_for_s: float | None = None
         self._held_request = False
@@ -51,8 +51,8 @@ class DeathRecord:
         self._ready_for_s, self._held_request = None, False
 
     def delay_s(self) -> float | None:
-        """Return the delay before the next start, and count that start as a restart. Return None if
-        the slot has failed for good."""
+        """Return the backoff before the next start, and count that start as a restart. Return None
+        if the slot is given up."""
         delay_s = self._policy.delay_s(
             self.died_at, self._ready_for_s, held_request=self._held_request
         )
@@ -60,7 +60,7 @@ class DeathRecord:
         return delay_s
 
     def successor_delay_s(self) -> float:
-        """Return the delay before the next attempt after a successor has failed."""
+        """Return the delay before the next attempt after a replacement has failed."""
         delay_s = self._successor_policy.delay_s(time.monotonic(), None)
         return DELAY_MAX_S if delay_s is None else delay_s
 
@@ -112,11 +112,11 @@ class WorkerLog:
         )
 
     def write_death_while_leaving(self, process: WorkerProcess) -> None:
-        """Log that a process that was to finish its last request did not end by itself."""
+        """Log that a replaced or drained process was killed or crashed instead of stopping."""
         self.write(f"{_describe_end(process)}; it was leaving", "warning")
 
     def publish_stack(self, stack: str, request: str | None) -> None:
-        """Record the stack of a hung process for subscribers. The log has it already, because the
+        """Publish the stack of a hung process as an event. The log has it already, because the
         process has printed it."""
         self._console.publish(
             self._worker, stack, "warning", worker=self._worker, event="stack", request=request

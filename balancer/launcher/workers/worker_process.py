@@ -29,7 +29,7 @@ LINKS_LOST_MAX = 3
 
 
 class ProcessObserver(Protocol):
-    """Receives the events of a process and decides what follows."""
+    """The owner of a worker process, which handles its events. ``WorkerSlot`` is one."""
 
     def on_booted(self, process: "WorkerProcess") -> None: ...
     def on_boot_error(self, process: "WorkerProcess", report: Report) -> None: ...
@@ -119,7 +119,7 @@ class WorkerProcess:
 
     @property
     def cause(self) -> str:
-        """How the process ended, once it has."""
+        """The exit code or signal by which the process has ended, as text."""
         return str(self._process.exit_cause)
 
     # --- its reports and its link -----------------------------------------------------------------
@@ -133,8 +133,8 @@ class WorkerProcess:
         self._send("dial", endpoint=self.endpoint, stream_path=self._stream_path, beside=beside)
 
     def expect_rotation(self) -> None:
-        """Kill the process if it is not in rotation within ``startup_timeout``. The older process
-        waits for its successor, and that wait must have an end."""
+        """Set a timer that kills the process unless the balancer puts it into rotation within
+        ``startup_timeout``. The process that it replaces must not wait for ever."""
         self._timer.set(self._context.config.startup_timeout_s, self._on_startup_timeout)
 
     def on_in_rotation(self) -> None:
@@ -228,8 +228,8 @@ class WorkerProcess:
             self._timer.set(LOST_LINK_GRACE_S, self._on_still_alive)
 
     def _on_still_alive(self) -> None:
-        """Kill a process that is alive without its link, but only if the broken link is its own
-        fault."""
+        """Handle a process that has outlived its link: kill it if it is frozen or keeps losing
+        links, else have it connected again."""
         if self._links_lost >= LINKS_LOST_MAX or self._process.is_frozen:
             self.kill("it was frozen or its link broke", RestartCause.UNRESPONSIVE)
         else:
@@ -281,8 +281,8 @@ class WorkerProcess:
         return RestartCause.EXIT if (self._process.exit_code or 0) >= 0 else RestartCause.SIGNAL
 
     def _settle(self) -> None:
-        """Report the end of the process. It is known by now which request it held, if it ever will
-        be."""
+        """Tell the observer that the process has ended, without waiting any longer for the
+        balancer."""
         self._timer.cancel()
         self._observer.on_ended(self)
 

@@ -16,7 +16,7 @@ from balancer.process.worker_reports import Report
 
 
 class SlotObserver(Protocol):
-    """Owner of all slots, which handles the events that concern more than one."""
+    """The owner of all slots, which handles the events that concern more than one."""
 
     def on_boot_error(self, slot: "WorkerSlot", process: WorkerProcess, report: Report) -> None: ...
     def on_failed(self, slot: "WorkerSlot") -> None: ...
@@ -25,7 +25,7 @@ class SlotObserver(Protocol):
 
 
 class ReplacementObserver(Protocol):
-    """Receives the events that decide which slot is replaced next. ``RollingRestart`` is one."""
+    """The receiver of the events that decide which slot is replaced next: ``RollingRestart``."""
 
     def on_recycle_requested(self, slot: "WorkerSlot") -> None: ...
     def on_not_replaced(self, slot: "WorkerSlot", trouble: str) -> None: ...
@@ -58,13 +58,13 @@ class WorkerSlot:
         self.has_failed = False
         """True if the slot stays empty until a user asks for a process, because none can start."""
         self.is_given_up = False
-        """True if the slot is removed from the balancer and only a successor can fill it."""
+        """True if the slot is removed from the balancer and only a replacement can fill it."""
         self.is_retired = False
         self.is_drained = False
         """True if the slot stays empty until a user asks for a process."""
         self.was_ever_ready = False
         self.failed_replacement = (0.0, "")
-        """When the latest successor that failed was started, and why it failed."""
+        """When the latest replacement that failed was started, and why it failed."""
         self._context = context
         self._observer = observer
         self._replacements = replacements
@@ -91,7 +91,8 @@ class WorkerSlot:
             self.log.write(f"{error}; {self._restart()}", "warning", event="died")
 
     def _restart(self, *, is_asked_for: bool = False) -> str:
-        """Start another process now or later, or give the slot up. Return what is done, as text."""
+        """Restart the dead process now or after a backoff, or give the slot up. Return the log
+        text."""
         cause = self.death_record.last_death
         if self.processes.successor is not None:
             self.why = cause
@@ -119,7 +120,7 @@ class WorkerSlot:
         self._context.send_to_balancer({"op": "removed", "slot": self.name})
 
     def on_balancer_started(self) -> None:
-        """Tell a new balancer what it must know of the slot."""
+        """Tell a new balancer about this slot: its processes, or that it was given up."""
         if self.is_given_up and self.processes.successor is None:
             self._context.send_to_balancer({"op": "removed", "slot": self.name})
         self.processes.connect_new_balancer()
@@ -148,14 +149,14 @@ class WorkerSlot:
     # --- replacement ------------------------------------------------------------------------------
 
     def fill(self, handler: str, why: str) -> None:
-        """Start a process for a slot that was drained or has failed for good."""
+        """Start a process for an empty slot that was drained or given up."""
         self.is_drained = self.has_failed = False
         self.replace(handler, why)
 
     def replace(self, handler: str, why: str) -> None:
-        """Start a successor, which takes over from the current process if there is one.
+        """Start a replacement, which takes over from the current process if there is one.
 
-        ``on_settled`` follows when that is finished. If the successor fails, ``on_not_replaced``
+        ``on_settled`` follows when that is finished. If the replacement fails, ``on_not_replaced``
         comes first.
         """
         assert self.processes.successor is None, "a successor is starting already"
@@ -169,14 +170,14 @@ class WorkerSlot:
             self._context.loop.after(0, lambda: self._on_no_successor(trouble))
 
     def replace_busy(self, process: WorkerProcess, request: str | None) -> None:
-        """Start a successor of a process that is busy for unusually long. The old one may still
+        """Start a replacement for a process that is busy for unusually long. It may still
         finish."""
         has_successor = self.processes.successor is not None
         if process is self.processes.current and not has_successor and not self._is_stopping:
             self.replace(self.handler, f"{process.pid} is still busy with request {request}")
 
     def _take_over(self, successor: WorkerProcess) -> None:
-        """Make the successor the current process, and let the old one finish."""
+        """Make the replacement the current process, and let the old one finish."""
         old = self.processes.hand_over()
         self.handler = successor.handler
         self.death_record.forget_failures()
@@ -193,7 +194,7 @@ class WorkerSlot:
             self._replacements.on_recycle_requested(self)
 
     def _on_no_successor(self, trouble: str) -> None:
-        """Handle a successor that cannot take over: the current process continues."""
+        """Handle a replacement that has failed to start: the current process continues."""
         if self._is_stopping or self.is_retired:
             return
         if self.processes.current is not None:
@@ -208,22 +209,22 @@ class WorkerSlot:
         self._report_if_settled()
 
     def on_recycle_requested(self, process: WorkerProcess) -> None:
-        """Handle a process that has reached a limit. A successor is recycled after it has taken
+        """Handle a process that has reached a limit. A replacement is recycled after it has taken
         over."""
         if process is self.processes.current:
             self._replacements.on_recycle_requested(self)
 
     def _report_if_settled(self) -> None:
-        """Report this in the next turn of the loop, because the caller may be in the middle of
-        changing slots."""
+        """Report that no process of the slot is starting or leaving, if that is so. Do it in the
+        next turn of the loop, because the caller may be in the middle of changing slots."""
         if self.processes.is_settled:
             self._context.loop.after(0, lambda: self._replacements.on_settled(self))
 
     # --- retire, drain, stop ----------------------------------------------------------------------
 
     def retire(self) -> None:
-        """Give up the slot and let its processes finish. ``on_settled`` follows when the last one
-        has ended."""
+        """Remove the slot from its pool, and let its processes finish. ``on_settled`` follows when
+        the last one has ended."""
         self.is_retired = True
         self._release()
 
@@ -264,7 +265,8 @@ class WorkerSlot:
         process.on_lost(request)
 
     def on_link_lost(self, process: WorkerProcess) -> None:
-        """Handle a process that runs without a link."""
+        """Connect the balancer again to a process that has lost its link, or stop one that is
+        leaving."""
         if process in self.processes.leaving:
             process.stop()  # it cannot receive requests any more
         else:
@@ -307,9 +309,9 @@ class WorkerSlot:
 
 
 class SlotProcesses:
-    """All processes that were started for a slot and are not known to have ended.
+    """The processes of one slot: the current one, its replacement, and those that are leaving.
 
-    At most one is the current process, and at most one its successor. Any number may be leaving.
+    At most one is the current process, and at most one its replacement. Any number may be leaving.
     """
 
     def __init__(
@@ -351,7 +353,8 @@ class SlotProcesses:
         return self.current.recycle_reason if self.current is not None else ""
 
     def serves_since(self, instant: float) -> bool:
-        """Return True if a process that started after this instant has got into rotation."""
+        """Return True if the current process started after this instant and has been in
+        rotation."""
         current = self.current
         return current is not None and current.was_ever_in_rotation and current.started_at > instant
 
@@ -378,7 +381,7 @@ class SlotProcesses:
     # --- which one is current ---------------------------------------------------------------------
 
     def hand_over(self) -> WorkerProcess | None:
-        """Make the successor the current process. Return the process that it replaces, if any,
+        """Make the replacement the current process. Return the process that it replaces, if any,
         which is leaving now."""
         old, self.current, self.successor = self.current, self.successor, None
         if old is not None:
@@ -386,7 +389,7 @@ class SlotProcesses:
         return old
 
     def release_all(self) -> None:
-        """Let the current process and its successor leave."""
+        """Take the current process and its replacement out of the slot, and let them finish."""
         current, successor = self.current, self.successor
         self.current = self.successor = None
         if successor is not None:
@@ -396,7 +399,8 @@ class SlotProcesses:
             self._release(current)
 
     def _release(self, process: WorkerProcess) -> None:
-        """Let a process leave. A linked one is stopped when the balancer has released the link."""
+        """Let a process finish and stop. A linked one is stopped when the balancer has released the
+        link."""
         self.leaving.append(process)
         if not process.is_linked:
             process.stop()
@@ -404,9 +408,9 @@ class SlotProcesses:
     # --- links to the balancer --------------------------------------------------------------------
 
     def connect(self, process: WorkerProcess) -> None:
-        """Connect the balancer to the current process or to its successor, if that has no link.
+        """Connect the balancer to the current process or to its replacement, if that has no link.
 
-        The current process gets no link while its successor has one, because a newer link ends
+        The current process gets no link while its replacement has one, because a newer link ends
         older ones.
         """
         if not process.is_booted or process.is_linked:
@@ -428,6 +432,6 @@ class SlotProcesses:
 
     def _dial(self, process: WorkerProcess) -> None:
         """Tell the balancer to connect. The link of the current process stays open beside that of
-        its successor."""
+        its replacement."""
         self.incarnation += 1
         process.dial(self.incarnation, beside=process is self.successor)

@@ -1,5 +1,4 @@
-"""All worker slots: their processes, the balancer's messages about them, and when a pool has
-failed."""
+"""Manage all worker slots, pass them the balancer's messages, and detect a failed pool."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -24,7 +23,7 @@ from balancer.process.worker_reports import Report
 
 
 class WorkerSupervisor:
-    """Own all worker slots."""
+    """The owner of all worker slots. It also builds the configuration that the balancer gets."""
 
     def __init__(self, context: LauncherContext, fail: Fail) -> None:
         self._context = context
@@ -50,7 +49,7 @@ class WorkerSupervisor:
         self._told_loading = self.loading_pools
 
     def __iter__(self) -> Iterator[WorkerSlot]:
-        """Iterate in the order of the configuration. Slots that it no longer names come last."""
+        """Iterate over the slots in the order of the configuration. Removed ones come last."""
         wanted = [name for name, _, _ in self._context.config.worker_slots()]
         names = dict.fromkeys([*wanted, *self._slots])
         return iter([self._slots[name] for name in names if name in self._slots])
@@ -67,7 +66,7 @@ class WorkerSupervisor:
         return {name for name in unknown if self._may_start(name)}
 
     def _may_start(self, pool: str) -> bool:
-        """Return False if no worker of the pool will start without a command or a reload."""
+        """Return True if a worker of the pool can still start without a command or a reload."""
         slots = [slot for slot in self._slots.values() if slot.pool == pool]
         return not slots or any(
             slot.processes.is_any_alive or not (slot.has_failed or slot.is_drained)
@@ -128,7 +127,7 @@ class WorkerSupervisor:
             self.reconfigure_balancer()
 
     def follow_loading_pools(self) -> None:
-        """Tell the balancer if a pool has given up its start, or has begun it again."""
+        """Reconfigure the balancer if the set of pools that are still loading has changed."""
         if self.loading_pools != self._told_loading:
             self.reconfigure_balancer()
 
@@ -139,8 +138,11 @@ class WorkerSupervisor:
         self._context.send_to_balancer(message)
 
     def config_with_routes(self) -> Config:
-        """Return the latest configuration. A pool without ``routes`` has those of its workers'
-        functions. With HTTP, one without functions that have names gets its own name."""
+        """Return the latest configuration, with each pool's current routes and endpoints.
+
+        A pool without ``routes`` has those of its workers' functions. With HTTP, one without
+        functions that have names gets its own name.
+        """
         config = self._context.config
         # Only workers need the variables, which may be large or secret.
         bare = [replace(pool, env=(), worker=()) for pool in config.pools]
@@ -151,7 +153,8 @@ class WorkerSupervisor:
         return replace(config, pools=pools, key=self._context.worker_key)
 
     def config_for_balancer(self) -> Config:
-        """Return the latest configuration, with the pools of workers that have not ended yet."""
+        """Return the configuration for a new balancer. It includes removed pools that still have
+        workers."""
         config = self.config_with_routes()
         leftover = [self._former_pools[name] for name in self._removed_pools()]
         return replace(config, pools=(*config.pools, *leftover))
@@ -175,7 +178,8 @@ class WorkerSupervisor:
             self.reconfigure_balancer()  # it forgets these pools with their last workers
 
     def on_balancer_message(self, message: Message) -> None:
-        """Handle what the balancer says of a worker process. Ignore it if the process is gone."""
+        """Pass the balancer's message about a worker process to its slot, unless the process is
+        gone."""
         slot = self._slots.get(message["slot"])
         process = slot.processes.find(message["incarnation"]) if slot is not None else None
         if slot is None or process is None:
@@ -217,13 +221,14 @@ class WorkerSupervisor:
             self._judge_boot_failure(slot.pool, report["error"])
 
     def is_new_error(self, traceback: str) -> bool:
-        """Return True for each traceback once, until the next reload."""
+        """Return True if this traceback has not been logged since the last reload, and remember
+        it."""
         is_new = traceback not in self._tracebacks
         self._tracebacks.add(traceback)
         return is_new
 
     def forget_errors(self) -> None:
-        """Have every traceback logged again."""
+        """Forget which tracebacks were logged, so that each is logged once more."""
         self._tracebacks.clear()
 
     def _is_starting(self, pool: str) -> bool:
@@ -240,8 +245,8 @@ class WorkerSupervisor:
             self._fail(f"no worker of pool '{pool}' could start: {error}", POOL_FAILED)
 
     def on_failed(self, failed: WorkerSlot) -> None:
-        """End the cluster if this was the last slot of its pool that had not failed for good. With
-        the option ``reload`` the cluster waits for the next save instead."""
+        """Handle a slot that was given up: end the cluster if all slots of its pool are. With the
+        option ``reload`` the cluster waits for the next save instead."""
         of_pool = [slot for slot in self if slot.pool == failed.pool]
         if all(slot.has_failed for slot in of_pool) and not self._context.config.reload:
             self._fail(f"every worker of pool '{failed.pool}' failed: {failed.why}", POOL_FAILED)

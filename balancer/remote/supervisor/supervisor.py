@@ -1,4 +1,4 @@
-"""Keep one worker process running: end it if it hangs, and restart it if it ends."""
+"""Supervise the process of a worker with a key: kill it if it hangs or freezes, and restart it."""
 
 import json
 import math
@@ -133,7 +133,7 @@ class Supervisor:
             self._log(f"worker {self._name} stops")
 
     def _interrupt(self) -> None:
-        """Stop the worker, or kill it if it is stopping already."""
+        """Handle Ctrl-C: stop the worker, or kill it at the second one."""
         if self._is_stopping and self._worker is not None:
             self._worker.process.kill_group()
         self._stop()
@@ -194,10 +194,15 @@ class Supervisor:
 
 
 class LaunchedSupervisor(Supervisor):
-    """Ends with its first worker process. A negative ``exit_code`` is the number of a signal."""
+    """The supervisor of a worker on Dask, which leaves hangs and restarts to the Dask engine.
+
+    It passes on reports, signals and the exit status, and ends with its first worker process. A
+    negative ``exit_code`` is the number of a signal.
+    """
 
     def attach(self, launcher_fd: int, launcher_pid: int | None, stop_signal: int) -> None:
-        """Report on this descriptor, and end with the launcher. Call this before ``start``."""
+        """Connect to the agent that started us: report on ``launcher_fd``, pass signals on, and die
+        with it. Call this before ``start``."""
         self._launcher_fd = launcher_fd
         if launcher_pid is not None:
             parent_death.die_with_parent(launcher_pid)
@@ -230,7 +235,7 @@ def send_report(launcher_fd: int, report: Report) -> None:
 
 
 def end_by_signal(number: int) -> None:
-    """End this process as the worker has ended."""
+    """End this process by the signal that has ended the worker, so that our parent sees it."""
     if number != signal.SIGKILL:
         signal.signal(number, signal.SIG_DFL)
     os.kill(os.getpid(), number)
