@@ -1,5 +1,6 @@
 """Python clients of a cluster: ``Client``, ``AsyncClient`` and a command line."""
 
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from balancer.process.supported_systems import refuse_windows
@@ -15,12 +16,7 @@ refuse_windows()
 
 def __getattr__(name: str) -> Any:
     # Import on demand: asyncio takes longer to load than all the rest, and few programs need it.
-    if name == "AsyncClient":
-        from balancer.client.async_client import AsyncClient
-
-        return AsyncClient
-    if name == "Client":
-        from balancer.client.client import Client
-
-        return Client
+    if name in __all__:
+        module = "async_client" if name == "AsyncClient" else "client"
+        return getattr(import_module(f"{__name__}.{module}"), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

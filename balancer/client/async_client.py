@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import warnings
 import weakref
 from collections import deque
 from collections.abc import (
@@ -20,26 +19,23 @@ from types import TracebackType
 from typing import Any, Unpack
 
 from balancer.client.calls import CallOptions, Request
-from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S
+from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, BaseClient
 from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, LoopConnection
 from balancer.client.connection.dialer import KeyPath
 from balancer.client.map_window import WINDOW, Plan, prepare_map
-from balancer.client.named_calls import CallableByName, NeedsAsyncWith, SuggestsNamedCalls
+from balancer.client.named_calls import CallableByName
 from balancer.client.streams import StreamSteps, async_pieces_of
-from balancer.errors import error_for, outcome
+from balancer.errors import outcome
 from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
 
 
-class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
+class AsyncClient(BaseClient):
     """A connection to a balancer for asyncio tasks, with any number of requests in flight.
 
     It reconnects and sends requests again as ``Client`` does. It belongs to the event loop in which
     the first call is made. Close it with ``await client.close()``, or use ``async with``.
     """
-
-    _is_closed = True
-    """True before ``__init__`` has finished and after ``close()``."""
 
     def __init__(
         self,
@@ -50,13 +46,7 @@ class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
     ) -> None:
         """Start to connect. No error is raised if no balancer is running: calls wait for one.
 
-        - ``address``: the address of the cluster, or a list of addresses. If the connection is
-          lost, the client uses the next address.
-        - ``timeout``: seconds for each call that sets no timeout of its own. By default 30, or the
-          cluster's ``deadline`` if that is longer.
-        - ``key``: the path of the cluster's key file. All tcp connections are then encrypted.
-
-        Raises TypeError or ValueError if an address, the timeout or the key file is invalid.
+        The arguments and exceptions are those of ``Client``.
         """
         self._timeout_s = checked_seconds("timeout", timeout)
         self._connection = LoopConnection(address, key)
@@ -79,9 +69,7 @@ class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
         client drops the reply; the request may still run.
         """
         reply = await self.send(payload, timeout=timeout, once=once, id=id, **options)
-        if reply.status != 200:
-            raise error_for(reply)
-        return reply.body
+        return outcome(reply, False)
 
     @CallableByName
     def submit(
@@ -98,16 +86,12 @@ class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
         The arguments, the limit of calls in flight and the effect of ``cancel()`` are those of
         ``Client.submit``.
         """
-        timeout_s = self._timeout_s if timeout is None else timeout
-        request = Request.pack(payload, timeout_s=timeout_s, once=once, id=id, **options)
+        request = self._pack(payload, timeout, once, id, options)
         self._connection.check_open()
         return self._connection.start(self._result_of(request))
 
     async def _result_of(self, request: Request) -> Any:
-        reply = await self._connection.exchange(request)
-        if reply.status != 200:
-            raise error_for(reply)
-        return reply.body
+        return outcome(await self._connection.exchange(request), False)
 
     async def send(
         self,
@@ -123,8 +107,7 @@ class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
         The arguments are those of ``Client.call``. No ClusterError is raised: check
         ``reply.status``.
         """
-        timeout_s = self._timeout_s if timeout is None else timeout
-        request = Request.pack(payload, timeout_s=timeout_s, once=once, id=id, **options)
+        request = self._pack(payload, timeout, once, id, options)
         call = self._connection.submit(request)
         try:
             await call.owner
@@ -169,13 +152,12 @@ class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
         id: bytes | str | None = None,
         **options: Unpack[CallOptions],
     ) -> AsyncGenerator[Any, None]:
-        """Return an asynchronous iterator over the pieces that the handler yields, as they come.
+        """Return an asynchronous iterator over the chunks that the handler yields, as they come.
 
         The arguments and exceptions are those of ``Client.stream``. After a ``break`` in a loop the
         worker is freed when Python collects the iterator; ``aclose()`` frees it at once.
         """
-        timeout_s = self._timeout_s if timeout is None else timeout
-        request = Request.pack(payload, timeout_s=timeout_s, once=once, id=id, **options)
+        request = self._pack(payload, timeout, once, id, options)
         return async_pieces_of(self._connection, StreamSteps(request), self)
 
     async def close(self) -> None:
@@ -183,10 +165,6 @@ class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
         self._is_closed = True
         await self._connection.stop_cancelled()
         self._connection.close()
-
-    def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
-        if not self._is_closed:
-            warn(f"unclosed {self!r}", ResourceWarning, source=self)
 
     async def __aenter__(self) -> "AsyncClient":
         return self
@@ -205,10 +183,7 @@ class AsyncClient(NeedsAsyncWith, SuggestsNamedCalls):
 
 
 class _Source:
-    """Read payloads one at a time, without blocking.
-
-    A task fetches the next payload of an asynchronous iterable.
-    """
+    """The payloads of a map, read without blocking. A task fetches each asynchronous one."""
 
     def __init__(
         self, payloads: Iterable[Any] | AsyncIterable[Any], on_fetched: Callable[[], None]
@@ -270,8 +245,8 @@ class _Map:
     async def answers(
         self, return_exceptions: bool, payloads: dict[int, Any] | None = None
     ) -> AsyncIterator[Any]:
-        """Yield the results. At the end, drop the requests still in flight. If the ``payloads`` are
-        given by the numbers of their items, yield a pair of payload and result."""
+        """Yield the map's results, each in a pair with its payload if ``payloads`` is given. At the
+        end, drop the requests still in flight."""
         try:
             while not self._plan.is_done:
                 self._wake_up.clear()
@@ -289,7 +264,7 @@ class _Map:
             await self._source.close()
 
     def _send_next(self) -> bool:
-        """Send what the plan allows now. Return True if it waits for the next payload."""
+        """Send the items that the window allows. Return True if the next payload is missing."""
         plan, now, is_payload_missing = self._plan, monotonic(), False
         if plan.wants_item(now):
             payloads = self._source.take()

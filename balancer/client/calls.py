@@ -31,11 +31,6 @@ LARGE_LOSSES_MAX = 2
 ends one loss earlier; otherwise it would use up the allowed losses of all other calls in flight."""
 
 
-def losses_max(payload_bytes: int) -> int:
-    """Return the number of lost connections after which a call ends."""
-    return LARGE_LOSSES_MAX if payload_bytes > LARGE_BYTES else LOSSES_MAX
-
-
 DRAINING = b"draining"
 REFUSAL_BYTES = 1024
 """The reason of a refusal is within the first bytes of a reply; only these are searched."""
@@ -52,17 +47,17 @@ Owner = TypeVar("Owner")
 
 
 class DefaultTimeout(float):
-    """Seconds that no caller has chosen. They grow with a cluster's longer ``deadline``."""
+    """A timeout that the caller did not set. A cluster with a longer ``deadline`` extends it."""
 
 
 DEFAULT_TIMEOUT_S = DefaultTimeout(30)
 
 
 class CallOptions(TypedDict, total=False):
-    """Options of a call beside ``timeout``, ``once`` and ``id``. None is the default of each."""
+    """The keyword options of a call other than ``timeout``, ``once`` and ``id``."""
 
     try_timeout: float | None
-    """Seconds for each worker."""
+    """The time limit of each attempt, in seconds."""
     priority: int | None
     """0 is served first, then 1 (the default), then 2."""
     route: str | None
@@ -88,7 +83,7 @@ class Request:
     """The id by which the balancer recognizes a repeated request. A request with ``once`` but
     without an id ends when its connection is lost."""
     extra: Mapping[str, Any] | None = None
-    """Further fields of the header, for streams."""
+    """Header fields that only the messages of a stream have."""
     wants_types: ClassVar[bool] = True
 
     @classmethod
@@ -151,11 +146,11 @@ class Request:
     @property
     def losses_max(self) -> int:
         """Return the number of lost connections after which the call ends."""
-        return losses_max(len(self.payload))
+        return LARGE_LOSSES_MAX if len(self.payload) > LARGE_BYTES else LOSSES_MAX
 
 
 class PlainRequest(Request):
-    """A request whose result is read as a plain client reads it."""
+    """A request whose result is decoded to plain msgpack values, without dates or other types."""
 
     __slots__ = ()
     wants_types = False
@@ -163,7 +158,7 @@ class PlainRequest(Request):
 
 @dataclass(slots=True, eq=False)
 class Call(Generic[Owner]):
-    """One request that was submitted. The call has ended when ``answer`` is set."""
+    """The state of one request on a connection. The call has ended when ``answer`` is set."""
 
     id: bytes
     request: Request
@@ -189,8 +184,7 @@ class Call(Generic[Owner]):
         return self.request.timeout_s + self.extension_s
 
     def extend(self, deadline_s: float) -> None:
-        """Give the call the time that it has in a cluster with this ``deadline``, if that is
-        more."""
+        """Extend a default timeout to the cluster's ``deadline``, if that is longer."""
         more_s = self.request.timeout_with(deadline_s) - self.timeout_s
         if more_s > 0:
             self.deadline, self.extension_s = self.deadline + more_s, self.extension_s + more_s
@@ -205,19 +199,24 @@ class Call(Generic[Owner]):
         return self.deadline + GRACE_S
 
     def frames(self, now: float) -> list[bytes]:
-        """Encode the call with the time that is left at ``now``."""
-        request = self.request
-        timeout_ms = round((self.deadline - now) * 1000) or 1
-        options = request.try_timeout_s, request.once, request.priority, request.route, request.key
-        if request.request_id is None and request.extra is None:
-            header = _repeated_header(timeout_ms, *options)
-        else:
-            header = _header(timeout_ms, *options, id=request.request_id, **request.extra or {})
+        """Return the call's message. Its header has the time that is left at ``now``."""
+        request, try_timeout_s = self.request, self.request.try_timeout_s
+        is_unique = request.request_id is not None or request.extra is not None
+        header = (client_request.encode_header if is_unique else _repeated_header)(
+            timeout_ms=round((self.deadline - now) * 1000) or 1,
+            try_timeout_ms=try_timeout_s and max(1, int(try_timeout_s * 1000)),
+            once=request.once or None,
+            priority=request.priority,
+            route=request.route,
+            key=request.key,
+            id=request.request_id,
+            **request.extra or {},
+        )
         return [self.id, b"", header, request.payload]
 
     def was_refused(self, answer: bytes) -> bool:
-        """Return True if its cluster gave the call up because it stops. The call must then be sent
-        on the next connection. Return False if it may have run and must not run twice."""
+        """Check if ``answer`` is a stopping cluster's refusal that allows sending the call again.
+        If so, mark the call as unsent and return True."""
         reply = read_drain_refusal(answer)
         if reply is None:
             return False
@@ -236,8 +235,8 @@ class Call(Generic[Owner]):
         return [self.id, b"", *client_request.encode_request(None, hello=True, cancel=True, id=id)]
 
     def reply(self) -> Reply:
-        """Decode the answer. This happens here so that it takes the time of the thread that made
-        the call, not of the one that reads the socket."""
+        """Decode the answer of an ended call. The calling thread does this, so that the thread
+        that reads the socket is not delayed."""
         if isinstance(self.answer, Reply):
             return self.answer
         assert self.answer is not None
@@ -257,31 +256,11 @@ class Call(Generic[Owner]):
         return reply
 
 
-def _header(
-    timeout_ms: int,
-    try_timeout_s: float | None,
-    once: bool,
-    priority: int | None,
-    route: str | None,
-    key: str | None,
-    **others: Any,
-) -> bytes:
-    return client_request.encode_header(
-        timeout_ms=timeout_ms,
-        try_timeout_ms=None if try_timeout_s is None else max(1, int(try_timeout_s * 1000)),
-        once=once or None,
-        priority=priority,
-        route=route,
-        key=key,
-        **others,
-    )
-
-
-_repeated_header = lru_cache(maxsize=64)(_header)
+_repeated_header = lru_cache(maxsize=64)(client_request.encode_header)
 
 
 def read_drain_refusal(answer: bytes) -> Reply | None:
-    """Return the reply if the balancer gave up the request because its cluster is stopping."""
+    """Decode an answer if it says that the cluster is stopping; otherwise return None."""
     try:
         reply = decode_reply(answer)
     except encoding.WireError:
@@ -290,7 +269,7 @@ def read_drain_refusal(answer: bytes) -> Reply | None:
 
 
 def hello_frames() -> list[bytes]:
-    """Return the message that asks a balancer for its ``life`` and its limits."""
+    """Return the message that asks a balancer for its cluster's run id and its limits."""
     return [HELLO_ID, b"", *client_request.encode_request(None, hello=True)]
 
 
@@ -330,7 +309,7 @@ def timed_out_reply(call: Call[Any]) -> Reply:
 
 
 def describe_refusals(refusals: Mapping[str, str]) -> str:
-    """Return a sentence for each address and the reason of its refusal."""
+    """Return an error text that tells, for each address, why it refused the handshake."""
     return " ".join(f"The cluster at {at} {_REFUSALS[reason]}." for at, reason in refusals.items())
 
 

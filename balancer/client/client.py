@@ -1,20 +1,20 @@
-"""The blocking client. Threads may share it."""
+"""``Client``, which blocks and may be shared by threads, and the base class of both clients."""
 
 import warnings
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Unpack
+from typing import TYPE_CHECKING, Any, NoReturn, Unpack
 
 from balancer.client.calls import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
 from balancer.client.calls import Call, CallOptions, Request
 from balancer.client.connection.dialer import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.map_window import WINDOW, Plan, prepare_map
-from balancer.client.named_calls import CallableByName, NeedsWith, SuggestsNamedCalls
+from balancer.client.named_calls import CallableByName
 from balancer.client.streams import StreamSteps, pieces_of
-from balancer.errors import error_for, outcome
+from balancer.errors import outcome
 from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
 
@@ -24,7 +24,41 @@ if TYPE_CHECKING:
 DEFAULT_ADDRESS = "tcp://127.0.0.1:5555"
 
 
-class Client(NeedsWith, SuggestsNamedCalls):
+class BaseClient:
+    """What ``Client`` and ``AsyncClient`` share: the default timeout, and errors for wrong use."""
+
+    _usual_name = "client"
+    _timeout_s: float
+    _is_closed = True
+    """True before ``__init__`` has finished and after ``close()``."""
+
+    def _pack(
+        self, payload: Any, timeout: float | None, once: bool, id: Any, options: CallOptions
+    ) -> Request:
+        timeout_s = self._timeout_s if timeout is None else timeout
+        return Request.pack(payload, timeout_s=timeout_s, once=once, id=id, **options)
+
+    def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
+        if not self._is_closed:
+            warn(f"unclosed {self!r}", ResourceWarning, source=self)
+
+    if not TYPE_CHECKING:  # type checkers still report these mistakes
+
+        def __getattr__(self, name: str) -> NoReturn:
+            hint = f"to call a task of that name, write {self._usual_name}.call.{name}(…)"
+            raise AttributeError(f"{type(self).__name__} has no attribute {name!r}; {hint}")
+
+        def __enter__(self, *_: object) -> NoReturn:
+            raise TypeError("write 'async with AsyncClient(…)', or use a Client")
+
+        def __aenter__(self, *_: object) -> NoReturn:
+            name = type(self).__name__
+            raise TypeError(f"write 'with {name}(…)'; for calls with await, use an AsyncClient")
+
+        __exit__, __aexit__ = __enter__, __aenter__
+
+
+class Client(BaseClient):
     """A connection to a balancer, with any number of requests in flight. Threads may share it.
 
     If the connection is lost, the client connects to the next address and sends the unanswered
@@ -35,8 +69,6 @@ class Client(NeedsWith, SuggestsNamedCalls):
     garbage-collected unclosed releases its resources, too, but with a ResourceWarning.
     """
 
-    _is_closed = True
-    """True before ``__init__`` has finished and after ``close()``."""
     _submitted: "SubmittedCalls | None" = None
 
     def __init__(
@@ -91,10 +123,7 @@ class Client(NeedsWith, SuggestsNamedCalls):
         ValueError if an argument is invalid, and one of these or OverflowError if msgpack cannot
         carry the payload.
         """
-        reply = self.send(payload, timeout=timeout, once=once, id=id, **options)
-        if reply.status != 200:
-            raise error_for(reply)
-        return reply.body
+        return outcome(self.send(payload, timeout=timeout, once=once, id=id, **options), False)
 
     @CallableByName
     def submit(
@@ -115,8 +144,7 @@ class Client(NeedsWith, SuggestsNamedCalls):
         The client has up to 64 submitted calls in flight. Further ones wait until it sends them,
         and their timeout begins then.
         """
-        timeout_s = self._timeout_s if timeout is None else timeout
-        return self._submit(Request.pack(payload, timeout_s=timeout_s, once=once, id=id, **options))
+        return self._submit(self._pack(payload, timeout, once, id, options))
 
     def _submit(self, request: Request) -> "CallFuture":
         # Imported here, because concurrent.futures takes long to load and few programs need it.
@@ -141,10 +169,7 @@ class Client(NeedsWith, SuggestsNamedCalls):
 
         The arguments are those of ``call``. No ClusterError is raised: check ``reply.status``.
         """
-        timeout_s = self._timeout_s if timeout is None else timeout
-        return self._exchange(
-            Request.pack(payload, timeout_s=timeout_s, once=once, id=id, **options)
-        )
+        return self._exchange(self._pack(payload, timeout, once, id, options))
 
     def _exchange(self, request: Request) -> Reply:
         return self._connection.exchange(request).reply()
@@ -200,17 +225,15 @@ class Client(NeedsWith, SuggestsNamedCalls):
         id: bytes | str | None = None,
         **options: Unpack[CallOptions],
     ) -> Iterator[Any]:
-        """Return an iterator over the pieces that the handler yields, as they come.
+        """Return an iterator over the chunks that the handler yields, as they come.
 
         The arguments are those of ``call``, but ``timeout`` and ``try_timeout`` apply to each
-        piece. A handler that returns its result gives one piece.
+        chunk. A handler that returns its result gives one chunk.
 
         The worker is busy until the iterator has ended or is closed, as by ``break`` in a ``for``
-        loop. Raises what ``call`` raises, after the pieces so far.
+        loop. Raises what ``call`` raises, after the chunks so far.
         """
-        timeout_s = self._timeout_s if timeout is None else timeout
-        request = Request.pack(payload, timeout_s=timeout_s, once=once, id=id, **options)
-        return self._pieces_of(request)
+        return self._pieces_of(self._pack(payload, timeout, once, id, options))
 
     def _pieces_of(self, request: Request) -> Iterator[Any]:
         return pieces_of(self._connection, StreamSteps(request), self)
@@ -218,47 +241,32 @@ class Client(NeedsWith, SuggestsNamedCalls):
     def _run_plan(
         self, plan: Plan[Request], requests: Iterator[Request | Exception]
     ) -> Iterator[tuple[int, Reply | Exception]]:
-        waiter = Waiter()
+        connection, waiter = self._connection, Waiter()
         in_flight: dict[Call[Waiter], int] = {}
         try:
             while not plan.is_done:
-                self._send_next(plan, requests, waiter, in_flight)
+                if plan.wants_item(monotonic()):
+                    request = next(requests, None)
+                    if request is None:
+                        plan.complete()
+                    else:
+                        plan.add(request)
+                while (item := plan.next_to_send(monotonic())) is not None:
+                    in_flight[connection.submit(item[1], waiter)] = item[0]
                 call = waiter.take()
                 if call is None and plan.must_wait(monotonic()):
-                    call = self._connection.wait(waiter, plan.wakes_at(monotonic()))
+                    call = connection.wait(waiter, plan.wakes_at(monotonic()))
                 if call in in_flight:
                     plan.timeout_s = call.timeout_s
                     plan.ended(in_flight.pop(call), call.reply(), monotonic())
                 yield from plan.answers()
         finally:
-            self._connection.forget(waiter)
-
-    def _send_next(
-        self,
-        plan: Plan[Request],
-        requests: Iterator[Request | Exception],
-        waiter: Waiter,
-        in_flight: dict[Call[Waiter], int],
-    ) -> None:
-        now = monotonic()
-        if plan.wants_item(now):
-            request = next(requests, None)
-            if request is None:
-                plan.complete()
-            else:
-                plan.add(request)
-        while (item := plan.next_to_send(now)) is not None:
-            number, request = item
-            in_flight[self._connection.submit(request, waiter)] = number
+            connection.forget(waiter)
 
     def close(self) -> None:
         """Close the connection. Calls that other threads still wait for raise ``Unavailable``."""
         self._is_closed = True
         self._connection.close()
-
-    def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
-        if not self._is_closed:
-            warn(f"unclosed {self!r}", ResourceWarning, source=self)
 
     def __enter__(self) -> "Client":
         return self

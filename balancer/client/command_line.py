@@ -30,7 +30,6 @@ from balancer.values.payloads import plain_form
 from balancer.wire.reply import Reply
 
 EXIT_FAILED = 1
-EXIT_USAGE = 2
 _PROMPT = "You: "
 _REPLY_PREFIX = "Load Balancer: "
 _EXIT_WORD = "exit"
@@ -154,7 +153,7 @@ def _run_prompt(client: Client, style: Style) -> int:
 
 
 def _send_text(client: Client, style: Style, text: str) -> tuple[bool, str]:
-    """Send one request. Return True if it was answered, and the text to print."""
+    """Send one request. Return whether it succeeded, and the text to print."""
     try:
         with _message_if_slow():
             reply = client.send(style.request(text), route=style.route, key=style.key)
@@ -213,7 +212,7 @@ def _parser(environ: Mapping[str, str]) -> argparse.ArgumentParser:
         "or the cluster's deadline if that is longer)",
     )
     parser.add_argument("--route", help="the route of the requests, if the pools have routes")
-    add_key_options(parser, environ)
+    _add_key_options(parser, environ)
     parser.add_argument("--json", action="store_true", help="requests and results are JSON values")
     parser.add_argument(
         "-v",
@@ -239,13 +238,13 @@ def _default_addresses(environ: Mapping[str, str]) -> list[str]:
 
 
 def _accept_any_text() -> None:
-    """Accept input that is not valid UTF-8, and output that cannot be encoded."""
+    """Set the standard streams to tolerate bytes and characters that their encoding lacks."""
     for stream in (sys.stdin, sys.stdout, sys.stderr):
         assert isinstance(stream, io.TextIOWrapper)
         stream.reconfigure(errors="surrogateescape" if stream is sys.stdin else "backslashreplace")
 
 
-def add_key_options(parser: argparse.ArgumentParser, environ: Mapping[str, str]) -> None:
+def _add_key_options(parser: argparse.ArgumentParser, environ: Mapping[str, str]) -> None:
     """Add the options that set ``key_file`` and ``session_key``."""
     parser.add_argument(
         "--key-file",
@@ -273,8 +272,8 @@ class _EitherKey(argparse.Action):
 
 
 def _is_key_file(path: str) -> bool:
-    """Return True also for a key file that cannot be used, so that the client reports it and does
-    not connect without encryption."""
+    """Return True if the path is a key file. An unreadable or damaged one counts, too, so that the
+    client reports it and does not connect without encryption."""
     if not os.path.isfile(path):
         return False
     from balancer.net.keys.key_file import FILE_BYTES_MAX, FORMAT
@@ -284,8 +283,11 @@ def _is_key_file(path: str) -> bool:
     return True
 
 
+# --- replies as text or JSON, with control characters escaped to protect the terminal ------------
+
+
 def body_text(body: Any) -> str:
-    """Return a str unchanged, and any other value as JSON."""
+    """Return the text to print for a result: a str as it is, any other value as JSON."""
     return printable_block(body if isinstance(body, str) else _json(body, (", ", ": ")))
 
 

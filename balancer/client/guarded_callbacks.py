@@ -9,8 +9,8 @@ T = TypeVar("T")
 
 
 class GuardedFuture(Future[T]):
-    """Logs each exception of a callback. Futures of Python let SystemExit through, which would end
-    the thread that sets the other futures, too."""
+    """A future that logs every exception of its callbacks. Python's own lets SystemExit through,
+    which would end the thread that sets the other futures, too."""
 
     def add_done_callback(self, fn: Callable[[Future[T]], object]) -> None:
         def call_back(future: Future[T]) -> None:

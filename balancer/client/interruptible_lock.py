@@ -21,7 +21,7 @@ class InterruptibleLock:
         self._lock: Any = threading.RLock()  # only its owner can release it
 
     def is_interrupted(self) -> bool:
-        """Return True if a signal handler calls this and its own thread has the lock."""
+        """Return True if this thread has the lock, as when a signal handler interrupted it."""
         return bool(self._lock._is_owned())
 
     def run(self, work: Callable[..., Result], *arguments: Any) -> Result:
@@ -62,6 +62,5 @@ class InterruptibleLock:
 
 
 def _was_raised_by_handler(error: RuntimeError) -> bool:
-    """Return True if a signal handler raised the error after the release. Otherwise the release
-    itself raised it, because the lock had not been acquired."""
+    """Return True if a signal handler raised the error, and not the release of an unheld lock."""
     return error.__traceback__ is not None and error.__traceback__.tb_next is not None

@@ -52,7 +52,7 @@ class _Item(Generic[Payload]):
     payload: Payload
     sent_at: float = 0.0
     send_number: int = 0
-    """The number of this sending, counted over all items."""
+    """The position of its latest send among all sends of the map."""
     had_others_in_flight: bool = False
     must_run_alone: bool = False
     failures: int = 0
@@ -60,8 +60,8 @@ class _Item(Generic[Payload]):
 
 
 class Plan(Generic[Payload]):
-    """The state of one ``map``. It has no clock and no socket: the caller passes the time, sends
-    the items, waits, and reports the replies."""
+    """Decides which items of one ``map`` are sent when. It has no clock and no socket: the caller
+    passes the time, sends the items, waits, and reports the replies."""
 
     def __init__(
         self,
@@ -72,8 +72,8 @@ class Plan(Generic[Payload]):
         keep_going: bool = False,
         ordered: bool = True,
     ) -> None:
-        """Set the limits. With ``keep_going`` the map continues after a failed item. Unless it is
-        ``ordered``, each answer can be taken as soon as it is there."""
+        """Start an empty plan. With ``keep_going`` the map continues after a failed item. Without
+        ``ordered``, answers can be taken in the order of their arrival."""
         if window < 1:
             raise ValueError(f"window must be 1 or more, not {window}")
         self._keep_going = keep_going
@@ -90,7 +90,7 @@ class Plan(Generic[Payload]):
         self._items: dict[int, _Item[Payload]] = {}
         """The items without an answer, by number."""
         self._to_send: list[int] = []
-        """A heap, so that the item with the lowest number is sent first."""
+        """The numbers of the items to send, as a heap: the lowest is sent first."""
         self._in_flight: dict[int, _Item[Payload]] = {}
         self._running_alone: int | None = None
         """The number of the item in flight that must be alone, if there is one."""

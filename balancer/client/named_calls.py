@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 from types import MethodType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, NoReturn, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 Owner = TypeVar("Owner")
 P = ParamSpec("P")
@@ -23,20 +23,8 @@ def _wrong_arguments(name: str, arguments: tuple[Any, ...]) -> TypeError:
     )
 
 
-class SuggestsNamedCalls:
-    """A base class of clients. It explains ``client.resize``, where ``.call`` is missing."""
-
-    _usual_name = "client"
-
-    if not TYPE_CHECKING:  # type checkers still report unknown names
-
-        def __getattr__(self, name: str) -> NoReturn:
-            hint = f"to call a task of that name, write {self._usual_name}.call.{name}(…)"
-            raise AttributeError(f"{type(self).__name__} has no attribute {name!r}; {hint}")
-
-
 class _NamedCall(partial[R]):
-    """A method with a route. It is a ``partial``, so ``inspect`` sees whether it is async."""
+    """A client's method with a fixed route. ``inspect`` can see if a ``partial`` is async."""
 
     def __call__(self, /, *arguments: Any, **options: Any) -> R:
         if len(arguments) != 1 and (arguments or not options.keys() & {"payload", "payloads"}):
@@ -45,7 +33,7 @@ class _NamedCall(partial[R]):
 
 
 class BoundCall(Generic[P, R]):
-    """The method ``call`` of one client. Its attributes are functions of the cluster."""
+    """A client's method such as ``call``. Its attributes call the cluster's functions by name."""
 
     __slots__ = ("__wrapped__", "_check")
 
@@ -59,7 +47,7 @@ class BoundCall(Generic[P, R]):
         return self.__wrapped__(*arguments, **options)
 
     def __getattr__(self, name: str) -> Callable[P, R]:
-        """Return ``call`` with the route ``name``, which serves the function of that name."""
+        """Return the method with the route ``name``, which selects the function of that name."""
         if name.startswith("_"):  # what Python's own functions ask of a method
             found: Callable[P, R] = getattr(self.__wrapped__, name)
             return found
@@ -69,14 +57,14 @@ class BoundCall(Generic[P, R]):
 
 
 class CallableByName(Generic[Owner, P, R]):
-    """A decorator for the method ``call``: its attributes then are the functions of the cluster."""
+    """Decorates a client's method, so that ``client.call.resize(…)`` calls with that route."""
 
     def __init__(
         self,
         method: Callable[Concatenate[Owner, P], R],
         check: Callable[[Any, str], None] | None = None,
     ) -> None:
-        """``check`` gets the client and a name. It raises an exception if the name has no use."""
+        """Wrap ``method``. ``check(client, name)`` raises an exception if the name is unusable."""
         self._method = method
         self._check = check
 
@@ -88,26 +76,3 @@ class CallableByName(Generic[Owner, P, R]):
         if client is None:
             return self._method
         return BoundCall(MethodType(self._method, client), self._check)
-
-
-class NeedsWith:
-    """A base class for what blocks."""
-
-    if not TYPE_CHECKING:
-
-        def __aenter__(self, *_: object) -> NoReturn:
-            name = type(self).__name__
-            raise TypeError(f"write 'with {name}(…)'; for calls with await, use an AsyncClient")
-
-        __aexit__ = __aenter__
-
-
-class NeedsAsyncWith:
-    """A base class for what uses asyncio."""
-
-    if not TYPE_CHECKING:
-
-        def __enter__(self, *_: object) -> NoReturn:
-            raise TypeError("write 'async with AsyncClient(…)', or use a Client")
-
-        __exit__ = __enter__

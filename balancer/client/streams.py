@@ -1,7 +1,7 @@
-"""Streams: results that come piece by piece.
+"""Streams: results that arrive in chunks.
 
-Each piece is the answer to a request of its own. The client asks for the next piece before it
-passes on the last one, so the worker works while the caller does. At most two pieces are in the
+Each chunk is the answer to a request of its own. The client asks for the next chunk before it
+passes on the last one, so the worker works while the caller does. At most two chunks are in the
 client at a time: one that the caller has, and one that it has not asked for yet.
 """
 
@@ -23,28 +23,27 @@ if TYPE_CHECKING:
 
 ID_BYTES = 8
 ONE, PIECE, END = 200, 206, 204
-"""The status of the only result of a handler, of a piece of a stream, and of the stream's end."""
+"""The status of an ordinary result, of a chunk of a stream, and of the end of a stream."""
 _NIL = encode_payload(None)
 
 
 class StreamSteps:
-    """The messages of one stream, and what the replies to them mean."""
+    """The requests that open, continue and close one stream, and the reader of their replies."""
 
     def __init__(self, request: Request) -> None:
-        """Begin with this request."""
+        """Build the messages for a stream that ``request`` opens."""
         id = os.urandom(ID_BYTES)
         self.first = replace(request, extra={"hello": True, "stream": id})
         following = type(request)(_NIL, request.timeout_s, try_timeout_s=request.try_timeout_s)
         self.next = replace(following, extra={"hello": True, "next": id})
         self.close = replace(following, extra={"hello": True, "close": id})
         self.is_over = False
-        """True if the stream has ended well. After an error it may still be open, because the piece
+        """True if the stream has ended well. After an error it may still be open, because the chunk
         may have been lost on its way."""
         self._pieces = 0
 
     def read(self, reply: Reply) -> bool:
-        """Return True if the reply has a piece, and False at the end. Raise the error that ended
-        the stream."""
+        """Return True if the reply has a chunk, and False at the end. Raise if it is an error."""
         self.is_over = reply.status in (ONE, END)
         if reply.status == END:
             return False
@@ -56,7 +55,7 @@ class StreamSteps:
         return True
 
     def _explained(self, reply: Reply) -> Reply:
-        """Add how many pieces came before the error. An error of the handler stays as it is."""
+        """Add the number of received chunks to an error's text, unless the handler raised it."""
         if not self._pieces or reply.reason == "handler_error":
             return reply
         count = plural(self._pieces, "piece")
@@ -69,7 +68,7 @@ _TOO_OLD = "Error 501: Not Implemented. This cluster is too old for streams: upd
 
 
 def pieces_of(connection: SharedConnection, steps: StreamSteps, client: object) -> Iterator[Any]:
-    """Yield the pieces of a stream. Tell the balancer if the caller wants no more.
+    """Yield the chunks of a stream. Close the stream if the caller leaves early.
 
     ``client`` is kept meanwhile, because its connection is closed when it is garbage-collected.
     """
@@ -100,7 +99,7 @@ def pieces_of(connection: SharedConnection, steps: StreamSteps, client: object) 
 async def async_pieces_of(
     connection: "LoopConnection", steps: StreamSteps, client: object
 ) -> AsyncGenerator[Any, None]:
-    """Do what ``pieces_of`` does, on an event loop."""
+    """Yield the chunks of a stream on an event loop. Close it if the caller leaves early."""
     call = connection.submit(steps.first)
     try:
         connection.streams.add(id(steps.first))

@@ -1,4 +1,4 @@
-"""Calls that their callers do not wait for. Each has a future, and a thread sets these futures.
+"""``Client.submit``: each call has a future, and a thread sets these futures.
 
 The thread runs while there are such calls, and ends a second after the last one. Other calls of the
 client then need no thread switch.
@@ -50,37 +50,6 @@ class CallFuture(GuardedFuture[Any]):
             self.set_running_or_notify_cancel()  # this wakes those that wait for the future
 
 
-class _Unsent:
-    """The calls that are not sent yet: by priority, and in their order within one."""
-
-    def __init__(self) -> None:
-        self._by_priority: list[OrderedDict[Waiter, Request]] = [OrderedDict() for _ in PRIORITIES]
-
-    def add(self, waiter: Waiter, request: Request) -> None:
-        priority = DEFAULT_PRIORITY if request.priority is None else request.priority
-        self._by_priority[priority][waiter] = request
-
-    def first(self) -> tuple[Waiter, Request] | None:
-        """Return the next call to send, without removing it."""
-        for calls in self._by_priority:
-            for call in calls.items():
-                return call
-        return None
-
-    def remove(self, waiter: Waiter) -> bool:
-        """Remove a call. Return False if it is not here."""
-        for calls in self._by_priority:  # noqa: SIM110  (a generator takes twice as long)
-            if calls.pop(waiter, None) is not None:
-                return True
-        return False
-
-    def remove_all(self) -> list[Waiter]:
-        waiters = [waiter for calls in self._by_priority for waiter in calls]
-        for calls in self._by_priority:
-            calls.clear()
-        return waiters
-
-
 class SubmittedCalls:
     """The submitted calls of one client. Any thread may use this at any time."""
 
@@ -93,7 +62,8 @@ class SubmittedCalls:
         garbage-collected closes its connection."""
         self._lock = InterruptibleLock()
         """Protects the following attributes."""
-        self._unsent = _Unsent()
+        self._unsent: list[OrderedDict[Waiter, Request]] = [OrderedDict() for _ in PRIORITIES]
+        """For each priority, the calls that wait until fewer are in flight."""
         self._in_flight: set[Waiter] = set()
         self._has_thread = False
         self._is_idle = False
@@ -126,7 +96,7 @@ class SubmittedCalls:
         """Stop the call of a future that was cancelled."""
         if self._connection.is_foreign:
             return
-        if self._lock.run(self._unsent.remove, waiter):
+        if self._lock.run(self._remove_unsent, waiter):
             self._set(waiter, UNSENT)
         else:
             self._connection.cancel(waiter)  # this ends the call, and the thread learns it
@@ -144,34 +114,41 @@ class SubmittedCalls:
         if not self._has_thread:
             threading.Thread(target=self._run, name="submitted calls", daemon=True).start()
             self._has_thread = True
-        self._unsent.add(waiter, request)
+        priority = DEFAULT_PRIORITY if request.priority is None else request.priority
+        self._unsent[priority][waiter] = request
         try:
             self._send_next()
         except BaseException:
-            self._unsent.remove(waiter)
+            self._remove_unsent(waiter)
             raise
         if self._is_idle:
             self._waiter.inbox.put(None)
 
     def _send_next(self) -> None:
         """Send as many calls as may be in flight."""
-        while len(self._in_flight) < IN_FLIGHT_MAX and (call := self._unsent.first()) is not None:
-            waiter, request = call
-            self._connection.submit(request, waiter)
-            self._in_flight.add(waiter)
-            self._unsent.remove(waiter)
+        for calls in self._unsent:
+            while calls and len(self._in_flight) < IN_FLIGHT_MAX:
+                waiter = next(iter(calls))
+                self._connection.submit(calls[waiter], waiter)
+                self._in_flight.add(waiter)
+                del calls[waiter]
+
+    def _remove_unsent(self, waiter: Waiter) -> bool:
+        """Remove a call that is not sent yet. Return False if it was sent."""
+        return any(calls.pop(waiter, None) is not None for calls in self._unsent)
 
     def _on_ended(self, waiter: Waiter) -> list[Waiter]:
-        """Send the next calls. Return those that cannot be sent, because the client was closed."""
+        """Send the next calls after one has ended. If the client is closed, return the unsent."""
         self._in_flight.discard(waiter)
         try:
             self._send_next()
         except RuntimeError:
-            return self._unsent.remove_all()
+            unsent, self._unsent = self._unsent, [OrderedDict() for _ in PRIORITIES]
+            return [waiter for calls in unsent for waiter in calls]
         return []
 
     def _may_end(self) -> bool:
-        """Return True if the thread must end now. The next call then starts another one."""
+        """Return True if no call is in flight, so that the thread ends. A call starts another."""
         self._has_thread = bool(self._in_flight)
         return not self._has_thread
 

@@ -5,11 +5,12 @@ from html import escape
 
 from tests.benchmarks.rounds import Results
 from tests.benchmarks.rows_of_echo import OUTSTANDING, section_of
-from tests.benchmarks.table import OURS, number
+from tests.benchmarks.table import number
 
 FIGURE = "req/s"
+OURS = ("strict", "batch", "client", "client+batch")
 PANEL_WIDTH = 380
-NAME_WIDTH = 70
+NAME_WIDTH = 85
 VALUE_WIDTH = 60
 BAR_HEIGHT = 14
 BAR_STEP = 19

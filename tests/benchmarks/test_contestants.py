@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.benchmarks import picture, report, table
+from tests.benchmarks import clients, picture, report, table
 from tests.benchmarks.contestants import CONTESTANTS, Setting
 from tests.benchmarks.plans import Kind, Plan
 from tests.benchmarks.processes import PeerFailed
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.system
 
 ECHO = replace(next(row for row in ROWS if row.name == "echo"), settings=(Setting(workers=1),))
 FEW = Scale(requests_max=40)
-CHOSEN = ["direct", "loop", "strict"]
+CHOSEN = ["direct", "loop", "strict", "client"]
 
 
 def test_the_echo_row_has_a_figure_of_everybody() -> None:
@@ -59,7 +59,7 @@ def test_requests_at_their_times_are_all_answered() -> None:
     assert outcome.elapsed_s > 0.19
 
 
-@pytest.mark.parametrize("contestant", ["direct", "executor"])
+@pytest.mark.parametrize("contestant", ["direct", "executor", "client"])
 def test_who_answers_wrong_is_found_out(contestant: str) -> None:
     turn = Turn(contestant, Setting(workers=1, job="builtins:len"), FEW, {})
     with (
@@ -101,3 +101,9 @@ def test_nothing_outlives_its_turn() -> None:
         during = process_tree(os.getpid())
         assert {*running.pids, running.load.pid} <= during - before
     assert process_tree(os.getpid()) - before == set()
+
+
+def test_each_method_of_our_clients_is_compared_with_a_bare_socket() -> None:
+    _, *lines = clients.compare(rounds=2, plan_s=5.0, requests_max=40)
+    assert [line.split()[0] for line in lines] == list(clients.METHODS)
+    assert all(float(line.split()[4]) > 0 for line in lines)

@@ -23,7 +23,7 @@ from balancer.client.connection.dialer import KeyPath
 from balancer.wire.reply import Reply
 
 AsyncCall = Call[Any]
-"""The owner is a future that is done when the call has ended, or a function that is called then."""
+"""A call on an event loop. Its owner is a future or a callback, which learns when it has ended."""
 CallTask = asyncio.Task[Any]
 
 
@@ -34,8 +34,7 @@ class _ClosesWhenCollected:
         weakref.finalize(self, connection.close)
 
     def drop_reference(self) -> None:
-        """Do nothing. The event loop drops its reference to this object after the call, and so the
-        connection is closed."""
+        """Serve as a callback that keeps this object alive until the event loop drops it."""
 
 
 class _Places:
@@ -45,10 +44,10 @@ class _Places:
         self._free = count
         self._numbers = itertools.count()
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
-        """A heap. The numbers keep the order within a priority."""
+        """The waiting tasks, as a heap. The numbers keep the order within a priority."""
 
     async def take(self, priority: int | None) -> None:
-        """Wait for a place. The caller must ``give_back`` it."""
+        """Acquire the semaphore. The caller must ``give_back`` its place."""
         if self._free:
             self._free -= 1
             return
@@ -133,7 +132,7 @@ class LoopConnection:
     # --- submitted calls ------------------------------------------------------------------------
 
     def start(self, work: Coroutine[Any, Any, Any]) -> CallTask:
-        """Run a coroutine that awaits ``exchange`` in a task of its own."""
+        """Start the task of a submitted call, and track it until it ends."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -163,7 +162,7 @@ class LoopConnection:
             await asyncio.wait(self._tasks)
 
     async def stop_cancelled(self) -> None:
-        """Let the tasks run that were cancelled just now, so that they can stop their calls."""
+        """Yield to the loop once, so that cancelled tasks can send their ``cancel`` messages."""
         if self._tasks:
             await asyncio.sleep(0)
 
@@ -175,7 +174,7 @@ class LoopConnection:
         if self._connection.is_foreign or (self._loop is not None and self._loop.is_closed()):
             return  # no task can wait any more
         self._tell_owners()
-        self._update_readers()
+        self._update_watched()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -201,7 +200,7 @@ class LoopConnection:
         self._connection.advance(monotonic())
         self._advanced_at = monotonic()
         self._tell_owners()
-        self._update_readers()
+        self._update_watched()
         self._is_advancing = False
         if self._connection.has_news():
             self._set_timer(-math.inf)
@@ -209,7 +208,7 @@ class LoopConnection:
             self._set_timer(self._connection.next_deadline())
 
     def _tell_owners(self) -> None:
-        """Tell the owners of all calls that have ended."""
+        """Complete the future, or run the callback, of each call that has ended."""
         ended = self._connection.ended
         while ended:
             owner = ended[0].owner
@@ -219,7 +218,7 @@ class LoopConnection:
                 owner.set_result(None)
             ended.popleft()
 
-    def _update_readers(self) -> None:
+    def _update_watched(self) -> None:
         """Have the event loop watch the descriptors of the current sockets."""
         if self._loop is None or self._watched_generation == self._connection.generation:
             return

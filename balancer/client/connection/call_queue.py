@@ -1,4 +1,4 @@
-"""The calls that have not been sent to a balancer yet."""
+"""The queue of a connection's unsent calls, and the deadlines of all its calls."""
 
 import math
 from collections import OrderedDict, deque
@@ -45,7 +45,7 @@ class CallQueue(Generic[Owner]):
         self._is_hello_sent = False
         self._next_hello_at = 0.0
         self._holds_all = False
-        """A call without a timeout is held, so later calls wait behind it to keep their order."""
+        """True while a call without a timeout is held. Later calls wait behind it, in order."""
 
     def __bool__(self) -> bool:
         return bool(self.unsent or self.held)
@@ -63,7 +63,7 @@ class CallQueue(Generic[Owner]):
         (self.held if self._holds_all or request.needs_welcome else self.unsent)[call.id] = call
 
     def reset(self, calls: Iterable[Call[Owner]]) -> None:
-        """Start again for a new connection: queue the ``calls`` that no socket carries."""
+        """Rebuild the queue for a new connection from those ``calls`` that are not in flight."""
         held: dict[bytes, Call[Owner]] = {}
         unsent: OrderedDict[bytes, Call[Owner]] = OrderedDict()
         holds_all = False
@@ -82,7 +82,7 @@ class CallQueue(Generic[Owner]):
         self._is_hello_sent = welcome is not None
 
     def release(self, dealer: Dealer, now: float) -> Iterator[tuple[Call[Owner], Reply]]:
-        """Send the hello if necessary. Once it is answered, move the held calls to ``unsent``.
+        """Release the held calls once the balancer has answered the hello. Send it if necessary.
 
         Yield each call that this balancer must not get, with the reply that ends it.
         """
@@ -152,11 +152,11 @@ def _needs_only_deadline(request: Request) -> bool:
     return type(request.timeout_s) is DefaultTimeout and not request.needs_welcome
 
 
-SLACK = 64
+_STALE_DEADLINES_MAX = 64
 
 
 class CallDeadlines(Generic[Owner]):
-    """A heap of deadlines. It skips ended calls, which are no longer in ``calls``."""
+    """The deadlines of open calls, as a heap. It skips calls that have left ``calls``."""
 
     def __init__(self, calls: Mapping[bytes, Call[Owner]]) -> None:
         self._calls = calls
@@ -164,7 +164,7 @@ class CallDeadlines(Generic[Owner]):
 
     def add(self, call: Call[Any]) -> None:
         """Remember the deadline of a new call."""
-        if len(self._heap) > SLACK + 2 * len(self._calls):
+        if len(self._heap) > _STALE_DEADLINES_MAX + 2 * len(self._calls):
             # Remove the entries of ended calls. Most calls end long before their deadline, so a
             # fast client would otherwise keep an entry for every call of the last thirty seconds.
             self._heap = [end for end in self._heap if end[1] in self._calls]

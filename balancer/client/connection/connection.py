@@ -1,5 +1,5 @@
-"""One connection to a balancer with many requests in flight. No method blocks, so threads and event
-loops can each wait in their own way.
+"""One connection to a balancer, with the rules for sending requests again. No method blocks, so
+threads and event loops can each wait in their own way.
 
 A request is given to a socket only after the ZMTP handshake. A request that was never given to a
 socket is therefore certain not to have run. When a connection ends, the client opens a new socket,
@@ -91,7 +91,7 @@ class Connection(Generic[Owner]):
         self.blocked: tuple[int, ...] = ()
         """The descriptors to poll for output."""
         self.generation = 1
-        """Changes with the sockets and ``blocked``. A new socket may reuse an old descriptor."""
+        """A counter that grows when the descriptors to poll change, even if a number is reused."""
         self._dealer: Dealer | None = self._dialer.open_first(now)
 
     # --- questions of the event loop ------------------------------------------------------------
@@ -170,7 +170,7 @@ class Connection(Generic[Owner]):
             self._end(call, cancelled_reply(call))
 
     def advance(self, now: float) -> None:
-        """Read, reconnect, send and expire calls, without blocking. Then look into ``ended``."""
+        """Read, reconnect, send and expire calls, without blocking. Ended calls go to ``ended``."""
         if self.is_closed:
             return
         if now >= self._check_silence_at:
@@ -318,8 +318,8 @@ class Connection(Generic[Owner]):
         self._close_dealer(dealer)
 
     def _end_or_requeue(self, call: Call[Owner]) -> None:
-        """Handle a call that will get no answer on its connection. Queue it for the next one, or
-        end it if it must not run twice and the cluster cannot tell whether it has run."""
+        """Queue a call again after its connection was lost. End it instead if it must not run
+        twice and the cluster cannot tell whether it has run."""
         call.dealer = None
         call.losses += 1
         can_recognize = call.cluster_run_id and call.request.request_id is not None

@@ -14,9 +14,9 @@ from balancer.wire.zmtp.zmtp_frames import COMMAND, MORE, encode_command
 from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
 
 REPLY_BYTES_MAX = 1024 * 1024 * 1024
-"""Far above any sensible max_body: no reply that the balancer accepts may end the connection."""
+"""The largest reply that a client accepts; far above any sensible max_body."""
 REPLY_FRAMES = 3
-"""The call's id, an empty frame and the answer."""
+"""The frames of a reply: the call's id, an empty frame and the answer."""
 HEARTBEAT_INTERVAL_S = 1
 HEARTBEAT_TIMEOUT_S = 3
 
@@ -39,17 +39,17 @@ class Dealer(ABC):
     address: str
     secret: bytes | None = None
     refusal = ""
-    """The reason, if the handshake has failed because of a key."""
+    """Why the handshake has failed, if a key was the cause; otherwise empty."""
     needs_libzmq = False
-    """The peer has begun a handshake that this socket could not finish."""
+    """True if the peer has begun a handshake that this socket could not finish."""
     is_ready = False
-    """The handshake is done."""
+    """True after the handshake."""
     is_broken = False
-    """The connection has ended or can no longer be trusted."""
+    """True if the connection has ended or can no longer be trusted."""
     is_half_sent = False
-    """A signal handler interrupted ``send``. Nothing more can be sent, but answers still arrive."""
+    """True if a signal handler interrupted ``send``. Answers still arrive; nothing can be sent."""
     is_blocked = False
-    """Output is waiting: call ``flush`` when the first of the ``filenos`` is writable."""
+    """True if output is waiting: call ``flush`` when the first of the ``filenos`` is writable."""
 
     @abstractmethod
     def filenos(self) -> tuple[int, ...]:

@@ -26,17 +26,16 @@ PAUSE_MIN_S = 0.02
 PAUSE_MAX_S = 0.2
 DRAINING_PAUSE_MIN_S = 0.05
 DRAINING_PAUSE_MAX_S = 1.0
-"""Bounds of the pause between two attempts to find the replacement of a stopping cluster."""
+"""Bounds of the backoff between two attempts to find the replacement of a stopping cluster."""
 FORGET_DRAINING_S = 5.0
 _PATH_BYTES_MAX = 103 if sys.platform == "darwin" else 107
 HINT = "give an address such as 'tcp://127.0.0.1:5555', or several of them in a list"
 
 
 class ReconnectPolicy:
-    """The addresses in rotation, with random pauses so that clients do not return all at once."""
+    """Chooses the next address and when to connect, with a random backoff."""
 
     def __init__(self, address: str | Sequence[str], now: float) -> None:
-        """Raise TypeError or ValueError if there is no address."""
         self.addresses = _as_list(address)
         self.next_at = self._last_at = now
         self._count = 0
@@ -110,7 +109,7 @@ class Dialer:
     def __init__(
         self, address: str | Sequence[str], key: KeyPath, now: float, *, may_be_plain: bool
     ) -> None:
-        """Raise TypeError or ValueError if there is no address, or the key file cannot be used."""
+        """Check the addresses and read the key file. Raise TypeError or ValueError if invalid."""
         self.policy = ReconnectPolicy(address, now)
         self._keys = None
         if key is not None:
@@ -125,7 +124,7 @@ class Dialer:
         self._plain_address = _local_address(first) if may_be_plain else None
         self._libzmq: LibzmqSockets | None = None
         self.refusals: dict[str, str] = {}
-        """The reason for each address that has refused its latest handshake."""
+        """The addresses that have refused their latest handshake, each with the reason."""
         self._refused_secrets: set[bytes | None] = set()
         """The secrets that the current address has refused."""
         self._refusals_in_a_row = 0
@@ -158,8 +157,8 @@ class Dialer:
             return None
 
     def record_end(self, dealer: Dealer, now: float) -> bool:
-        """Schedule the connection after this one. Return True if all addresses have just refused
-        the handshake, so that calls need not wait."""
+        """Record that a connection has ended, and schedule the next. Return True if all addresses
+        have just refused the handshake, so that calls need not wait."""
         self.policy.schedule(now)
         if dealer.needs_libzmq:
             self._plain_address = None

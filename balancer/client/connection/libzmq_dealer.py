@@ -1,4 +1,4 @@
-"""A client's sockets of libzmq: for keys, other machines and peers other than our balancer.
+"""A client's libzmq sockets, used for keys, other machines and peers other than our balancer.
 
 The options have measured reasons. IMMEDIATE is 0 and RECONNECT_IVL is an hour. With 1 and -1,
 libzmq discards replies that have arrived but were not read when the connection ends. Nothing may be
@@ -65,7 +65,7 @@ class LibzmqDealer(Dealer):
         self._frames: list[bytes] = []
         """The frames of the message that is being read or that the caller still handles."""
         self._has_lost_message = False
-        """A message was lost, and it is unknown which."""
+        """True if an interrupt has lost a message or an event, and it is unknown which."""
         self._socket = context.socket(zmq.DEALER)
         # These bypass pyzmq's wrapper, which doubles the cost of each frame.
         self._send: Callable[[bytes, int], None] = MethodType(Socket.send, self._socket)

@@ -27,14 +27,14 @@ from balancer.client.connection.dialer import KeyPath
 from balancer.client.interruptible_lock import InterruptibleLock
 
 SLEEP_MAX_S = 1.0
-"""A signal that arrives between Python's last check and the start of the sleep does not end the
-sleep. Ctrl-C is then noticed after this time at the latest."""
+"""The longest sleep of a waiting thread. A signal just before a sleep does not end it, so Ctrl-C is
+noticed after this time at the latest."""
 AWAY_S = 0.05
-"""The background thread leads when no other does, and none has sent anything for this long."""
+"""How long no thread must have sent anything before the background thread serves the sockets."""
 
 
 class Waiter:
-    """One thread that waits for its calls. A message in its inbox wakes it."""
+    """The mailbox in which a thread waits for its calls to end."""
 
     __slots__ = ("inbox",)
 
@@ -84,7 +84,7 @@ class SharedConnection:
         self._sleeps_until: float | None = None
         """The time until which the leader sleeps; None while it is awake."""
         self._must_close = False
-        """A signal handler called ``close()`` when the connection could not be closed."""
+        """True if ``close()`` was called by a signal handler while its thread had the lock."""
         self._advanced_at = self._used_at = -math.inf
         """When the sockets were last served, and when a request was last submitted."""
         self._has_background = False
@@ -206,7 +206,7 @@ class SharedConnection:
             ended.popleft()  # after the put: see Connection.ended
 
     def _must_wake_leader(self, sleeps_until: float) -> bool:
-        """Return True if another thread has changed what the sleeping leader waits for."""
+        """Return True if the thread that polls must wake, because what it waits for has changed."""
         return (
             (self._leader is not None and not self._leader.inbox.empty())
             or self._polled_generation != self._connection.generation
@@ -278,7 +278,7 @@ class SharedConnection:
                 self._wake_leader()
 
     def _sleep_and_advance(self, until: float) -> None:
-        """As the leader, sleep until something happens on the connection, then handle it."""
+        """Poll the sockets for all threads until something happens, then handle it."""
         interrupted = self._sleeps_until
         try:
             poll, pause_s = self._state_lock.run(self._prepare_sleep, until)
@@ -315,7 +315,7 @@ class SharedConnection:
         self._advance(monotonic())
 
     def _wake_follower(self) -> None:
-        """Wake one waiting thread, so that it becomes the leader if there is none."""
+        """Wake one waiting thread, so that it takes over the polling if no other does."""
         for follower in list(self._followers)[:1]:
             follower.inbox.put(None)
 

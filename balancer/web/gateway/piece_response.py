@@ -1,4 +1,4 @@
-"""Send a result in pieces, each as soon as the cluster has it and the HTTP client can take it."""
+"""Stream a result to an HTTP client, as server-sent events or as lines of JSON."""
 
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing, suppress
@@ -20,11 +20,13 @@ from balancer.wire.reply import Reply
 
 
 class PieceFormat(NamedTuple):
+    """A format for streamed responses."""
+
     media_type: str
     piece: bytes
-    """Becomes a piece of the response, with one line of JSON in place of ``%b``."""
+    """The template of a chunk; one line of JSON replaces ``%b``."""
     error: bytes
-    """As ``piece``, for the error that ends a stream."""
+    """The template of the error that ends a stream."""
 
 
 EVENTS = PieceFormat("text/event-stream", b"data: %b\n\n", b"event: error\ndata: %b\n\n")
@@ -33,17 +35,17 @@ PIECE_FORMATS = (EVENTS, LINES)
 
 
 def accepted_format(accept_headers: Iterable[str]) -> PieceFormat | None:
-    """Return the format that the client asks for by its name, or None if it names none."""
+    """Return the streaming format that the Accept headers name, or None."""
     accepted = ",".join(accept_headers).lower()
     return next((one for one in PIECE_FORMATS if one.media_type in accepted), None)
 
 
 class PieceResponse:
     """The response for one stream. It has the status 200, because the status is sent before it is
-    known how the stream ends. An error after that is the last piece."""
+    known how the stream ends. An error after that is the last chunk."""
 
     def __init__(self, replies: AsyncGenerator[Reply, None], format: PieceFormat) -> None:
-        """``replies`` are those of ``ConnectionPool.stream``. They are closed in the end."""
+        """Take over the ``replies`` of ``ConnectionPool.stream``, and close them in the end."""
         self._replies = replies
         self._format = format
         self._headers: dict[str, str] = {}
@@ -51,7 +53,7 @@ class PieceResponse:
         self._unsent = b""
 
     async def begin(self) -> Reply | None:
-        """Wait for the first piece. Return None if the response can be sent, else the error."""
+        """Wait for the first chunk. Return None if the response can be sent, else the error."""
         first = await anext(self._replies)
         self._headers = reply_headers(first)
         error = self._encode(first)
@@ -60,7 +62,7 @@ class PieceResponse:
         return error
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send the pieces. If the client hangs up, end the stream."""
+        """Send the chunks. If the client hangs up, end the stream."""
         with suppress(ClientDisconnect):
             await while_connected(receive, self._send_all(send))
 
@@ -91,12 +93,12 @@ class PieceResponse:
         return {"type": "http.response.start", "status": 200, "headers": encoded}
 
     async def _send_unsent(self, send: Send) -> None:
-        """Send what was encoded. This waits while the client has not read enough of the rest."""
+        """Send the encoded chunk. Wait while the HTTP client has too much unread."""
         chunk, self._unsent = self._unsent, b""
         await send({"type": "http.response.body", "body": chunk, "more_body": True})
 
     def _encode(self, reply: Reply) -> Reply | None:
-        """Encode the piece that the reply has, if any. Return the error that it has instead."""
+        """Encode the reply's chunk for sending. Return an error reply if the stream has failed."""
         if reply.status == END:
             return None
         if reply.status not in (ONE, PIECE):
