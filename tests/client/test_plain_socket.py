@@ -12,6 +12,7 @@ import zmq
 
 from balancer.client import Client
 from balancer.client.calls import Request
+from balancer.client.connection import thread_connection
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dealer import PlainDealer
 from tests.client.fake_balancer import answered, balancing, held
@@ -131,12 +132,9 @@ def test_a_map_sends_and_reads_while_its_caller_is_away():
 
 
 def test_a_request_that_was_collected_for_a_burst_is_sent_while_the_caller_is_away(monkeypatch):
-    monkeypatch.setattr("balancer.client.connection.thread_connection.BURST_S", NEVER_S)
-    with balancing() as up, Client(up.address, timeout=NEVER_S) as client:
-
-        def payloads():
-            for number in range(6):
-                up.wait_for(number)
-                yield number
-
-        assert list(client.map(payloads())) == list(range(6))
+    monkeypatch.setattr(thread_connection, "BURST_S", NEVER_S)
+    with balancing() as up, closing(thread_connection.SharedConnection(up.address)) as connection:
+        request, waiter = Request(b"\1", NEVER_S), thread_connection.Waiter()
+        waiter.inbox.put(connection.exchange(request))  # a reply that the caller has not handled
+        connection.submit(request, waiter)
+        up.wait_for(2)
