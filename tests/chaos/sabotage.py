@@ -195,8 +195,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 "balancer/launcher/workers/worker_slot.py",
-                "(self.pool, process.routes)\n        self.processes.connect(process)\n",
-                "(self.pool, process.routes)\n"
+                "process.descriptions)\n        self.processes.connect(process)\n",
+                "process.descriptions)\n"
                 "        if not self.death_record.restarts or self.name[-1] != '1':\n"
                 "            self.processes.connect(process)\n",
             ),
