@@ -20,7 +20,6 @@ from balancer.core.pools.pool import Pool, Pools
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
-from balancer.core.requests.retry_budget import RetryBudget
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.hedging import Hedging
 from balancer.core.scheduling.overflow import Overflow
@@ -44,21 +43,17 @@ class Dispatcher:
     ) -> None:
         self.pools = Pools(pools, settings)
         self._drain_alarm: Alarm | None = None
-        self._actions: list[Action] = []
-        self._requests = Requests(limits, self.pools, self._actions)
-        self._deadlines = self._requests.deadlines
-        budget = self._retry_budget = RetryBudget(limits)
-        self._attempts = Attempts(limits, self.pools, self._requests, budget, self._actions)
-        scheduler = Scheduler(limits, self.pools, self._requests, self._attempts)
-        failover = Failover(self.pools, self._requests, scheduler, budget)
-        workers = Workers(limits, self.pools, self._requests, scheduler, failover, self._actions)
-        timeouts = Timeouts(self.pools, self._requests, scheduler, failover, workers, self._actions)
-        self._hedging = Hedging(limits, self.pools, self._requests, scheduler, self._attempts)
-        self._overflow = Overflow(self.pools, self._requests.queue, self._attempts)
-        cancellation = Cancellation(self.pools, self._requests, scheduler, workers, self._actions)
-        streams = Streams(
-            self.pools, self._requests, scheduler, self._attempts, workers, self._actions
-        )
+        self._requests = requests = Requests(limits, self.pools)
+        self._actions, self._deadlines = requests.actions, requests.deadlines
+        self._attempts = attempts = Attempts(requests)
+        scheduler = Scheduler(requests, attempts)
+        failover = Failover(requests, scheduler)
+        workers = Workers(requests, scheduler, failover)
+        timeouts = Timeouts(requests, scheduler, failover, workers)
+        self._hedging = Hedging(requests, scheduler, attempts)
+        self._overflow = Overflow(self.pools, requests.queue, attempts)
+        cancellation = Cancellation(requests, scheduler, workers)
+        streams = Streams(requests, scheduler, attempts, workers)
         self._scheduler, self._workers, self._streams = scheduler, workers, streams
         self._usual_handlers: dict[type[Event], Handler] = {
             ev.RequestArrived: scheduler.accept,
@@ -181,7 +176,7 @@ class Dispatcher:
 
     def retry_budget(self, now: float) -> tuple[int, float]:
         """Return how many retries were made lately, and how many are allowed."""
-        return self._retry_budget.balance(now, len(self.pools))
+        return self._requests.budget.balance(now, len(self.pools))
 
     # --- requests and their clients -----------------------------------------------------------
 
@@ -198,30 +193,21 @@ class Dispatcher:
         self._streams.on_client_gone(event, now)
 
     def _on_deadline_passed(self, event: ev.DeadlinePassed, now: float) -> None:
-        request = self._requests.find(event.request)
-        assert request is not None
+        request = self._requests[event.request]
         self._workers.overload.on_deadline(request, now)
         self._requests.refuse(request, Reason.DEADLINE, now)
 
     def _on_queue_timed_out(self, event: ev.QueueTimedOut, now: float) -> None:
-        request = self._requests.find(event.request)
-        assert request is not None
-        self._requests.refuse(request, Reason.QUEUE_TIMEOUT, now)
+        self._requests.refuse(self._requests[event.request], Reason.QUEUE_TIMEOUT, now)
 
     def _on_grace_ended(self, event: ev.GraceEnded, now: float) -> None:
-        request = self._requests.find(event.request)
-        assert request is not None
-        self._requests.give_up(request, now)
+        self._requests.give_up(self._requests[event.request], now)
 
     def _on_deferral_ended(self, event: ev.DeferralEnded, now: float) -> None:
-        request = self._requests.find(event.request)
-        assert request is not None
-        self._scheduler.end_deferral(request, now)
+        self._scheduler.end_deferral(self._requests[event.request], now)
 
     def _on_sticky_wait_ended(self, event: ev.StickyWaitEnded, now: float) -> None:
-        request = self._requests.find(event.request)
-        assert request is not None
-        self._scheduler.end_sticky_wait(request, now)
+        self._scheduler.end_sticky_wait(self._requests[event.request], now)
 
     def _on_batch_wait_ended(self, event: ev.BatchWaitEnded, now: float) -> None:
         self._scheduler.batch_wait_ended(event.pool, now)
@@ -246,7 +232,6 @@ class Dispatcher:
 
     def _on_reconfigured(self, event: ev.Reconfigured, now: float) -> None:
         self._workers.limits = self._attempts.limits = event.limits
-        self._retry_budget.limits = event.limits
         self.pools.arrange(event.pools, event.settings)
         self._reroute()
         self._hedging.reconfigure(event.limits, now)

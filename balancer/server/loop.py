@@ -67,7 +67,7 @@ class Server:
         cluster_run_id: str = "",
         once_ids: Iterable[bytes] = (),
     ) -> None:
-        """Create the balancer. ``once_names`` are id digests that earlier balancer processes
+        """Create the balancer. ``once_ids`` are id digests that earlier balancer processes
         stored."""
         self._config = config
         slots = [(slot, pool) for pool in config.pools for slot in pool.slots]
@@ -112,8 +112,7 @@ class Server:
             raise
         self._launcher.send({"op": "bound"})
         self._endpoints.follow(self._config)
-        # Objects created so far stay alive, so exclude them from garbage collection.
-        gc.freeze()
+        gc.freeze()  # what exists now lives as long as the process
         transport, dispatcher, clock = self._transport, self._dispatcher, time.monotonic
         while not dispatcher.drained:
             due_at = dispatcher.next_deadline()
@@ -288,6 +287,7 @@ class Server:
     def _reconfigure(self, config: Config) -> None:
         """Apply new limits and pools. The launcher adds and removes its own workers by separate
         commands."""
+        self._config = config
         self._monitoring.has_access_log = config.access_log
         self._transport.links.endpoints.configure(config.key)
         self._transport.frontend.limits = config.limits

@@ -114,8 +114,3 @@ def read_welcome(frame: bytes) -> Welcome:
         max_body if type(max_body) is int and max_body > 0 else None,
         deadline_ms / 1000 if type(deadline_ms) is int else 0.0,
     )
-
-
-def decode_welcome(frame: bytes) -> str:
-    """Return the id of the cluster run from an answer to a hello, or an empty string."""
-    return read_welcome(frame).cluster_run_id

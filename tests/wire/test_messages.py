@@ -29,7 +29,7 @@ from balancer.wire.binary_task import Task
 from balancer.wire.client_frames import TOO_LARGE
 from balancer.wire.client_request import Header, Unreadable
 from balancer.wire.encoding import LARGE_BYTES, Blob, WireError
-from balancer.wire.reply import Reply, Try, decode_reply, decode_welcome
+from balancer.wire.reply import Reply, Try, decode_reply, read_welcome
 from balancer.wire.worker_reply import decode_took_s, decode_worker_reply
 from tests.wire.strategies import damaged
 
@@ -857,21 +857,21 @@ def test_a_hello_is_answered_with_the_life_and_its_id() -> None:
     assert msgpack.unpackb(welcome) == {"status": 200, "body": {"life": "cafe"}, "id": b"x"}
     fields = {"status": 200, "body": {"life": "cafe"}}
     assert msgpack.unpackb(reply_encoding.encode_welcome("cafe", None)) == fields
-    assert decode_welcome(welcome) == "cafe"
+    assert read_welcome(welcome).cluster_run_id == "cafe"
 
 
 def test_an_answer_to_a_hello_tells_of_the_limit_too() -> None:
     welcome = reply_encoding.encode_welcome("cafe", None, max_body_bytes=1000)
     assert msgpack.unpackb(welcome)["body"] == {"life": "cafe", "max_body": 1000}
-    assert decode_welcome(welcome) == "cafe"
+    assert read_welcome(welcome).cluster_run_id == "cafe"
 
 
 @pytest.mark.parametrize(
     "answer", [{"status": 200, "body": 1}, {"status": 200}, {"status": 503}, 7]
 )
 def test_an_answer_to_a_hello_that_tells_of_no_life_means_none(answer: Any) -> None:
-    assert decode_welcome(pack(answer)) == ""
-    assert decode_welcome(pack({"status": 200, "body": {"life": 7}})) == ""
+    assert read_welcome(pack(answer)).cluster_run_id == ""
+    assert read_welcome(pack({"status": 200, "body": {"life": 7}})).cluster_run_id == ""
 
 
 def test_a_reply_can_be_kept_and_sent_on() -> None:

@@ -4,30 +4,22 @@ A worker that is busy with a batch continues, because the other requests of the 
 does a worker that the launcher cannot kill.
 """
 
-from balancer.core.events import Action, Kill, RequestCancelled, RequestId, Why
+from balancer.core.events import RequestCancelled, Why
 from balancer.core.outcomes.workers import Workers
-from balancer.core.pools.pool import Member, Pools
+from balancer.core.pools.pool import Member
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.scheduler import Scheduler
 
 
 class Cancellation:
-    """Handle the requests that their clients cancel. Actions are appended to ``actions``."""
+    """Handle the requests that their clients cancel."""
 
-    def __init__(
-        self,
-        pools: Pools,
-        requests: Requests,
-        scheduler: Scheduler,
-        workers: Workers,
-        actions: list[Action],
-    ) -> None:
-        self._pools = pools
+    def __init__(self, requests: Requests, scheduler: Scheduler, workers: Workers) -> None:
+        self._pools = requests.pools
         self._requests = requests
         self._scheduler = scheduler
         self._workers = workers
-        self._actions = actions
 
     def on_cancelled(self, event: RequestCancelled, now: float) -> None:
         """End a cancelled request without a reply, and kill the workers that run only that
@@ -38,7 +30,7 @@ class Cancellation:
         holders = self._holders(request) if request.attempts else []
         self._requests.drop(request, is_cancelled=True)
         for member in holders:
-            self._kill(member, request.id, now)
+            self._workers.kill(member, Why.DIED, now, is_unneeded=True)
         if holders:
             self._scheduler.reschedule_all(now)
 
@@ -52,11 +44,6 @@ class Cancellation:
         ]
         members = dict.fromkeys([*trying, *self._pools.members()])
         return [one for one in members if one is not None and _can_be_killed_for(one, request)]
-
-    def _kill(self, member: Member, request: RequestId, now: float) -> None:
-        self._actions.append(Kill(member.worker, (request,), is_unneeded=True))
-        self._workers.lose(member, Why.DIED, now)
-        self._workers.promote_successor(member.slot)
 
 
 def _can_be_killed_for(member: Member, request: Request) -> bool:

@@ -7,10 +7,10 @@ it is queued ahead of the untried requests of its priority, unless it is deferre
 from collections.abc import Set
 
 from balancer.core.events import Reason, RetryDue, RetryLater, Why, WorkerId
-from balancer.core.pools.pool import Member, Pools
+from balancer.core.pools.pool import Member
 from balancer.core.requests.request_lifecycle import MAY_HAVE_RUN, Phase, Request, Step
 from balancer.core.requests.requests import Requests
-from balancer.core.requests.retry_budget import RetryBudget, costs_budget
+from balancer.core.requests.retry_budget import costs_budget
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.worker_choice import GiveUp, choose
 
@@ -22,15 +22,13 @@ DELAY_MAX_S = 5.0
 class Failover:
     """Retry, answer or refuse requests after a failed attempt."""
 
-    def __init__(
-        self, pools: Pools, requests: Requests, scheduler: Scheduler, budget: RetryBudget
-    ) -> None:
-        self._pools = pools
+    def __init__(self, requests: Requests, scheduler: Scheduler) -> None:
+        self._pools = requests.pools
         self._requests = requests
         self._queue = requests.queue
         self._suspects = requests.suspects
         self._scheduler = scheduler
-        self._budget = budget
+        self._budget = requests.budget
         self.later = LaterRetries(requests, scheduler)
 
     def fail_try(
@@ -138,8 +136,7 @@ class LaterRetries:
 
     def on_due(self, event: RetryDue, now: float) -> None:
         """Schedule the request again, because its delay is over."""
-        request = self._requests.find(event.request)
-        assert request is not None
+        request = self._requests[event.request]
         request.grace_alarm = None
         self._scheduler.schedule(request, now, is_joining=True)
 

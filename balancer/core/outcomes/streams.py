@@ -7,7 +7,6 @@ its own. It has a deadline and a timeout like others, but only this worker can a
 
 from balancer.core.events import (
     END_STATUS,
-    Action,
     ClientGone,
     ClientId,
     CloseStream,
@@ -26,7 +25,7 @@ from balancer.core.events import (
 )
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
-from balancer.core.pools.pool import Member, Pools
+from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_ejection import update_record
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.request_lifecycle import Request
@@ -60,21 +59,15 @@ class Streams:
     """Handles the events of streams: their pieces, their ends and their idle timeouts."""
 
     def __init__(
-        self,
-        pools: Pools,
-        requests: Requests,
-        scheduler: Scheduler,
-        attempts: Attempts,
-        workers: Workers,
-        actions: list[Action],
+        self, requests: Requests, scheduler: Scheduler, attempts: Attempts, workers: Workers
     ) -> None:
-        self._pools = pools
+        self._pools = requests.pools
         self._requests = requests
         self._deadlines = requests.deadlines
         self._scheduler = scheduler
         self._attempts = attempts
         self._workers = workers
-        self._actions = actions
+        self._actions = requests.actions
         self._streams: dict[tuple[ClientId, StreamId], Stream] = {}
         """May have some that are not open any more."""
         self._alarms = 0

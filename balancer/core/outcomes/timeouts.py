@@ -2,11 +2,11 @@
 
 from math import inf
 
-from balancer.core.events import Action, HangConfirmed, Kill, Replace, TryTimedOut, Why
+from balancer.core.events import HangConfirmed, Replace, TryTimedOut, Why
 from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
-from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.request_lifecycle import Overrun
 from balancer.core.requests.requests import Requests
@@ -21,21 +21,15 @@ class Timeouts:
     """Handles the timers of attempts: it fails them, and kills or replaces their workers."""
 
     def __init__(
-        self,
-        pools: Pools,
-        requests: Requests,
-        scheduler: Scheduler,
-        failover: Failover,
-        workers: Workers,
-        actions: list[Action],
+        self, requests: Requests, scheduler: Scheduler, failover: Failover, workers: Workers
     ) -> None:
-        self._pools = pools
+        self._pools = requests.pools
         self._requests = requests
         self._scheduler = scheduler
         self._failover = failover
         self._workers = workers
         self._deadlines = requests.deadlines
-        self._actions = actions
+        self._actions = requests.actions
 
     def on_try_timed_out(self, event: TryTimedOut, now: float) -> None:
         """Fail the worker's attempt if its time is over. Otherwise set the timer again, and request
@@ -149,12 +143,9 @@ class Timeouts:
     def _kill(self, member: Member, why: Why, now: float) -> None:
         """Kill the worker, and fail its attempts with the reason ``why``."""
         held = member.held
-        requests = held.requests if held is not None else ()
         usual_s = member.pool.learned_timeout.longest_s
         is_unneeded = False
         if held is not None and held.has_overtime and now < held.task_ends_at:
             is_unneeded = now - held.started_at <= usual_s
-        self._actions.append(Kill(member.worker, requests, is_unneeded))
-        self._workers.lose(member, why, now)
-        self._workers.promote_successor(member.slot)
+        self._workers.kill(member, why, now, is_unneeded=is_unneeded)
         self._scheduler.must_reschedule = True

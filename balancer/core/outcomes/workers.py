@@ -6,10 +6,10 @@ What becomes of its requests is decided in ``requests`` and ``failover``.
 from collections.abc import Sequence
 
 from balancer.core.events import (
-    Action,
     BatchReplied,
     EjectionEnded,
     HangConfirmed,
+    Kill,
     Outcome,
     Readmitted,
     Released,
@@ -23,13 +23,12 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
-from balancer.core.limits import Limits
 from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
 from balancer.core.pool_settings import Policy
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.policies import assume_slowest, record_speed
-from balancer.core.pools.pool import Member, Pools
+from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_ejection import eject, ejection_s, update_record
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.requests import Requests
@@ -56,24 +55,16 @@ _FASTEST = Policy.FASTEST
 class Workers:
     """Handles the events of workers: connections, replies, deaths and the end of an ejection."""
 
-    def __init__(
-        self,
-        limits: Limits,
-        pools: Pools,
-        requests: Requests,
-        scheduler: Scheduler,
-        failover: Failover,
-        actions: list[Action],
-    ) -> None:
-        self.limits = limits
-        self._pools = pools
+    def __init__(self, requests: Requests, scheduler: Scheduler, failover: Failover) -> None:
+        self.limits = requests.limits
+        self._pools = requests.pools
         self._requests = requests
         self._scheduler = scheduler
         self._failover = failover
         self._deadlines = requests.deadlines
-        self._actions = actions
+        self._actions = requests.actions
         self.overload = Overload(requests)
-        self._spoilt = SpoiltWorkers(pools, requests.deadlines, actions)
+        self._spoilt = SpoiltWorkers(requests.pools, requests.deadlines, requests.actions)
 
     # --- new processes ----------------------------------------------------------------------------
 
@@ -149,6 +140,13 @@ class Workers:
                 self._failover.end_overdue(request, member.worker, why, now, is_alone=is_alone)
             elif request.is_tried_by(member.worker):
                 self._failover.fail_try(request, member, why, now, is_silent=is_silent)
+
+    def kill(self, member: Member, why: Why, now: float, *, is_unneeded: bool) -> None:
+        """Have the worker killed, and treat it as dead from now on."""
+        requests = member.held.requests if member.held is not None else ()
+        self._actions.append(Kill(member.worker, requests, is_unneeded))
+        self.lose(member, why, now)
+        self.promote_successor(member.slot)
 
     def _retire(self, member: Member) -> None:
         """Send the worker nothing new, and release it when it has finished what it holds."""

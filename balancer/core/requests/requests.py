@@ -26,6 +26,7 @@ from balancer.core.pools.session_affinity import Affinity, rate_answer
 from balancer.core.requests.once_ids import OnceIds
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import TRANSITIONS, Phase, Request, Step
+from balancer.core.requests.retry_budget import RetryBudget
 from balancer.core.requests.suspect_requests import Suspects
 from balancer.core.timers import Deadlines
 
@@ -48,7 +49,7 @@ class Requests:
     """All open requests and their queue. Admits new ones, and ends each with an answer or an
     error."""
 
-    def __init__(self, limits: Limits, pools: Pools, actions: list[Action]) -> None:
+    def __init__(self, limits: Limits, pools: Pools) -> None:
         self.queue = Queue()
         self.limits = limits
         self.is_draining = False
@@ -56,9 +57,11 @@ class Requests:
         self.must_read_clients = False
         """True if a message of a client may need no idle worker: it asks for the next piece of a
         stream, or is refused because the balancer drains."""
-        self._pools = pools
+        self.pools = pools
         self.routes = Routes(pools.order)
-        self._actions = actions
+        self.actions: list[Action] = []
+        """What is to be done, in order. All parts of the core append to this list."""
+        self.budget = RetryBudget(limits)
         self._open: dict[RequestId, Request] = {}
         self.find: Callable[[RequestId], Request | None] = self._open.get
         """Returns the request if it is still open, else None."""
@@ -70,14 +73,17 @@ class Requests:
     def reconfigure(self, limits: Limits) -> None:
         """Use these limits from now on. Open requests keep their timers."""
         self.limits = limits
-        self.once_ids.limits = self.suspects.limits = limits
+        self.budget.limits = self.once_ids.limits = self.suspects.limits = limits
 
     def reroute(self) -> None:
         """Find the pools of every open request again, because the pools or routes have changed."""
-        self.routes.update(self._pools.order)
+        self.routes.update(self.pools.order)
         for request in self._open.values():
             affinity, pools = request.affinity, request.pools
             request.pools = self.routes.reassign(request.route, affinity, pools)
+
+    def __getitem__(self, request: RequestId) -> Request:
+        return self._open[request]
 
     def __len__(self) -> int:
         return len(self._open)
@@ -150,10 +156,10 @@ class Requests:
             event.request,
             reason,
             may_have_run=reason is Reason.DUPLICATE,
-            retry_after_s=retry_after_s(reason, self.limits, self._pools, len(self.queue)),
+            retry_after_s=retry_after_s(reason, self.limits, self.pools, len(self.queue)),
             arrived_at=now,
         )
-        self._actions.append(refusal)
+        self.actions.append(refusal)
 
     # --- how a request ends -------------------------------------------------------------------
 
@@ -166,7 +172,7 @@ class Requests:
         if request.affinity is not None:
             declined_by = {one.worker for one in request.tried if one.why is Why.EMPTY}
             sticky = rate_answer(request.affinity, worker.slot, request.pools, declined_by)
-        self._actions.append(
+        self.actions.append(
             Answer(
                 request.id,
                 worker,
@@ -216,14 +222,14 @@ class Requests:
         elif request.overrun is not None:
             detail = "; ".join(filter(None, [detail, request.overrun.explain()]))
         self._close(request, Step.REFUSED)
-        self._actions.append(
+        self.actions.append(
             Refuse(
                 request.id,
                 reason,
                 request.attempts,
                 request.tried,
                 request.may_have_run,
-                retry_s or retry_after_s(reason, self.limits, self._pools, len(self.queue)),
+                retry_s or retry_after_s(reason, self.limits, self.pools, len(self.queue)),
                 detail,
                 request.arrived_at,
             )
@@ -243,7 +249,7 @@ class Requests:
     def drop(self, request: Request, *, is_cancelled: bool = False) -> None:
         """End the request without a reply. Its client has disconnected or cancelled it."""
         self._close(request, Step.CLIENT_GONE)
-        self._actions.append(Forget(request.id, request.arrived_at, is_cancelled))
+        self.actions.append(Forget(request.id, request.arrived_at, is_cancelled))
 
     def _close(self, request: Request, signal: Step) -> None:
         """Remove the request and its timers. A worker that is busy with it keeps its assignment."""
@@ -273,7 +279,7 @@ class Requests:
         ``pools``. These workers are then killed like any that hang."""
         left: list[WorkerId] = []
         for worker in request.overdue:
-            member = self._pools.find(worker)
+            member = self.pools.find(worker)
             if pools is not None and member is not None and member.pool.name not in pools:
                 left.append(worker)
                 continue
@@ -297,7 +303,7 @@ class Requests:
         request.select_try(worker)
         took_s = now - request.tried_at
         request.record_failed_try(worker, why, took_s, is_overdue=is_overdue, is_silent=is_silent)
-        self._actions.append(
+        self.actions.append(
             TryFailed(
                 worker,
                 request.id,

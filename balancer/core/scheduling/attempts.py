@@ -9,7 +9,6 @@ from dataclasses import replace
 from math import inf
 
 from balancer.core.events import (
-    Action,
     Batching,
     Continue,
     Forward,
@@ -20,14 +19,12 @@ from balancer.core.events import (
     TryTimedOut,
     Why,
 )
-from balancer.core.limits import Limits
 from balancer.core.outcomes.spoilt_workers import record_attempt
 from balancer.core.pools.assignment import Assignment
-from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
-from balancer.core.requests.retry_budget import RetryBudget
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _EJECTED, _FORWARDED, _EACH = State.EJECTED, Signal.FORWARDED, Batching.EACH
@@ -37,21 +34,14 @@ _WITHOUT_WORK = {Why.UNDELIVERED, Why.EMPTY, Why.RETRY}
 class Attempts:
     """Starts attempts: creates the action that sends requests to a worker, and sets their timer."""
 
-    def __init__(
-        self,
-        limits: Limits,
-        pools: Pools,
-        requests: Requests,
-        budget: RetryBudget,
-        actions: list[Action],
-    ) -> None:
-        self.limits = limits
-        self._pools = pools
+    def __init__(self, requests: Requests) -> None:
+        self.limits = requests.limits
+        self._pools = requests.pools
         self._requests = requests
         self._suspects = requests.suspects
         self._deadlines = requests.deadlines
-        self._budget = budget
-        self._actions = actions
+        self._budget = requests.budget
+        self._actions = requests.actions
 
     def start(self, request: Request, member: Member, now: float) -> None:
         """Send the request to this worker, or refuse it if too little of its time is left."""

@@ -8,7 +8,7 @@ from balancer.core.events import HedgeDue
 from balancer.core.limits import Limits
 from balancer.core.pools.hedge_rules import HedgeRules
 from balancer.core.pools.policies import by_preference
-from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
@@ -21,21 +21,14 @@ _BUSY = {State.BUSY, State.LAST_RESORT}
 class Hedging:
     """Finds slow attempts in all pools, and sends their requests to a second worker."""
 
-    def __init__(
-        self,
-        limits: Limits,
-        pools: Pools,
-        requests: Requests,
-        scheduler: Scheduler,
-        attempts: Attempts,
-    ) -> None:
-        self._pools = pools
+    def __init__(self, requests: Requests, scheduler: Scheduler, attempts: Attempts) -> None:
+        self._pools = requests.pools
         self._requests = requests
         self._queue = requests.queue
         self._scheduler = scheduler
         self._attempts = attempts
         self._deadlines = requests.deadlines
-        self.reconfigure(limits, 0.0)
+        self.reconfigure(requests.limits, 0.0)
 
     def reconfigure(self, limits: Limits, now: float) -> None:
         """Apply new hedging limits, also to the attempts that are running."""

@@ -20,7 +20,7 @@ from balancer.core.events import (
 )
 from balancer.core.limits import Limits
 from balancer.core.pools.policies import by_preference
-from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import Affinity, await_preferred
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.request_lifecycle import Request
@@ -43,11 +43,9 @@ _IDLE = State.IDLE
 class Scheduler:
     """Decide where each request goes, when it arrives and whenever a worker may be free for it."""
 
-    def __init__(
-        self, limits: Limits, pools: Pools, requests: Requests, attempts: Attempts
-    ) -> None:
-        self.limits = limits
-        self._pools = pools
+    def __init__(self, requests: Requests, attempts: Attempts) -> None:
+        self.limits = requests.limits
+        self._pools = requests.pools
         self._requests = requests
         self._queue = requests.queue
         self._suspects = requests.suspects
