@@ -161,20 +161,15 @@ def decode_map_except(name: str, frame: bytes) -> dict[Any, Any]:
     return fields
 
 
-def decode_header(frame: Blob, bytes_max: int = HEADER_BYTES_MAX) -> Any:
-    """Return the value of a header frame, or raise WireError."""
+def decode_map(frame: Blob, bytes_max: int = HEADER_BYTES_MAX) -> dict[str, Any]:
+    """Return the map in a header frame, or raise WireError."""
     if len(frame) > bytes_max:
         raise WireError(f"{len(frame)} bytes, the limit is {bytes_max}")
     try:
-        return msgpack.unpackb(frame, max_ext_len=0)
+        fields = msgpack.unpackb(frame, max_ext_len=0)
     # Invalid input raises ValueError, StackError, UnicodeDecodeError, TypeError, OverflowError …
     except Exception as error:
         raise WireError("not msgpack") from error
-
-
-def decode_map(frame: Blob, bytes_max: int = HEADER_BYTES_MAX) -> dict[str, Any]:
-    """Return the map in a header frame, or raise WireError."""
-    fields = decode_header(frame, bytes_max)
     if type(fields) is not dict:
         raise WireError("not a map")
     return fields

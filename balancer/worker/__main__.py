@@ -19,8 +19,8 @@ import re
 import signal
 import sys
 import time
-from contextlib import closing
-from typing import NoReturn
+from contextlib import ExitStack, closing
+from typing import Any, NoReturn
 
 import zmq
 
@@ -115,7 +115,7 @@ def main() -> int:
     if options.balancer_can_kill and pong_with_task_timeouts(handler):
         current_request.has_task_timer = False
     _freeze_what_is_loaded()
-    return (_run if options.key is None else _run_with_key)(handler, options, launcher)
+    return _run(handler, options, launcher)
 
 
 def _become_supervisor(options: argparse.Namespace) -> None:
@@ -148,50 +148,42 @@ def _run(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> i
         zmq.Context() as context,
         closing(handler),
         closing(StopSignal(*stop_signals)) as stop,
-    ):
-        try:
-            rep = RepSocket(context, options.bind, options.max_body)
-        except zmq.ZMQError as error:
-            return _report_boot_error(launcher, error)
         # Closed first: the balancer sees us gone before the handler's close() takes its time.
         # The context then waits until the last reply has left.
-        with closing(rep):
-            try:
-                poll = _prepare_for(handler)
-                inbox = Inbox(rep, options.stream, options.max_body, stop, poll)
-            except OSError as error:
-                return _report_boot_error(launcher, error)
-            with closing(inbox):
-                _report_ready(handler, options, launcher, rep.endpoint)
-                serve(inbox, handler, options.max_body, _recycle_limits(options, launcher))
-                return _report_end(launcher)
-
-
-def _run_with_key(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> int:
-    from balancer.net.keys.curve import Unprotected
-    from balancer.net.keys.key_file import KeyFileError  # Most workers have no key.
-    from balancer.worker.sockets.keyed_server import KeyedServer
-
-    with (
-        zmq.Context() as context,
-        closing(handler),
-        closing(StopSignal(options.stop_signal)) as stop,
+        ExitStack() as sockets,
     ):
-        poll = _prepare_for(handler)
-        server = KeyedServer(context, handler, options.private_dir, options.max_body, poll)
-        with closing(server):
+        poll, max_body = _prepare_for(handler), options.max_body
+        if options.key is None:
             try:
-                server.listen(options.key)
-            except (KeyFileError, Unprotected, zmq.ZMQError) as error:
-                launcher.report("boot_error", str(error), error=str(error), traceback=str(error))
-                return EXIT_BOOT_ERROR
-            _report_ready(handler, options, launcher, options.bind)
-            server.serve(stop, _recycle_limits(options, launcher))
-            return _report_end(launcher)
+                rep = sockets.enter_context(closing(RepSocket(context, options.bind, max_body)))
+                inbox = Inbox(rep, options.stream, max_body, stop, poll)
+            except (zmq.ZMQError, OSError) as error:
+                return _report_boot_error(launcher, error)
+            sockets.callback(inbox.close)
+            return _serve(inbox, rep.endpoint, handler, options, launcher)
+        from balancer.net.keys.curve import Unprotected  # most workers have no key
+        from balancer.net.keys.key_file import KeyFileError
+        from balancer.worker.sockets.keyed_inbox import KeyedInbox
+
+        keyed = KeyedInbox(context, handler, options.private_dir, max_body, stop, poll)
+        sockets.callback(keyed.close)
+        try:
+            keyed.listen(options.key)
+        except (KeyFileError, Unprotected, zmq.ZMQError) as error:
+            launcher.report("boot_error", str(error), error=str(error), traceback=str(error))
+            return EXIT_BOOT_ERROR
+        return _serve(keyed, options.bind, handler, options, launcher)
 
 
-def _report_end(launcher: Launcher) -> int:
-    """Report it if the handler has asked to be replaced. Return the exit code."""
+def _serve(
+    inbox: Any, address: str, handler: Handler, options: argparse.Namespace, launcher: Launcher
+) -> int:
+    """Report that the worker is ready, and answer requests until it ends. Return the exit code."""
+    _report_ready(handler, options, launcher, address)
+    limits = None
+    if options.max_requests is not None or options.max_rss is not None:
+        limits = RecycleLimits(options.max_requests, options.max_rss, launcher.request_recycling)
+    serve(inbox, handler, options.max_body, limits)
     reason = current_request.spoilt_because
     if reason is None:
         return 0
@@ -217,26 +209,17 @@ def _prepare_for(handler: Handler) -> Poll | None:
     """Make the signals that end the worker print its stack. Return the poll object for an async
     handler."""
     has_timer = handler.has_try_timeout and current_request.has_task_timer
-    poll = _prepare_for_async(has_timer) if handler.uses_event_loop else None
+    poll = None
+    if handler.uses_event_loop:
+        from balancer.worker import async_handlers  # slow to import
+
+        for number in (signal.SIGABRT, signal.SIGALRM) if has_timer else (signal.SIGABRT,):
+            async_handlers.print_tasks_on(number)
+        poll = async_handlers.LoopPoll()
     if has_timer:
         # Print the stacks, then do what the signal did before: end the process.
         faulthandler.register(signal.SIGALRM, all_threads=True, chain=True)
     return poll
-
-
-def _prepare_for_async(has_timer: bool) -> Poll:
-    from balancer.worker import async_handlers  # Slow to import, and most handlers are not async.
-
-    async_handlers.print_tasks_on(signal.SIGABRT)
-    if has_timer:
-        async_handlers.print_tasks_on(signal.SIGALRM)
-    return async_handlers.LoopPoll()
-
-
-def _recycle_limits(options: argparse.Namespace, launcher: Launcher) -> RecycleLimits | None:
-    if options.max_requests is None and options.max_rss is None:
-        return None
-    return RecycleLimits(options.max_requests, options.max_rss, launcher.request_recycling)
 
 
 def _look_first_in(folders: list[str]) -> None:

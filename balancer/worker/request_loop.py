@@ -9,6 +9,7 @@ the 130 that a worker took beside its handler.
 import os
 import time
 from functools import partial
+from typing import TYPE_CHECKING, cast
 
 from balancer.values.registry import NOT_PLAIN, new_packer
 from balancer.wire.binary_task import (
@@ -36,9 +37,12 @@ from balancer.worker.replies import (
 )
 from balancer.worker.sockets.inbox import Inbox
 
+if TYPE_CHECKING:  # most workers have no key
+    from balancer.worker.sockets.keyed_inbox import KeyedInbox
+
 
 def serve(
-    inbox: Inbox, handler: Handler, max_body_bytes: int, limits: RecycleLimits | None
+    inbox: "Inbox | KeyedInbox", handler: Handler, max_body_bytes: int, limits: RecycleLimits | None
 ) -> None:
     """Answer messages until the stop signal, or until the handler has called ``replace_worker``.
     A request that has begun is still answered."""
@@ -49,7 +53,7 @@ def serve(
         if isinstance(message, bytes):
             reply = answer_single(message, handler, max_body_bytes)
         if reply is None:
-            frames = inbox.assemble(message) if isinstance(message, bytes) else message
+            frames = cast(Inbox, inbox).assemble(message) if isinstance(message, bytes) else message
             if frames is None:
                 continue
             requests = requests_in(frames, has_stream=handler.stream is not None)

@@ -135,6 +135,10 @@ BATCHES: dict[str, Slips] = {
         ),
     },
     "outcomes/workers.py": {
+        "a worker killed with a batch is said to have one request": (
+            "        requests = member.held.requests if member.held is not None else ()\n",
+            "        requests = member.held.requests[:1] if member.held is not None else ()\n",
+        ),
         "a wrong number of replies is accepted": (
             "        if len(replies) != len(held.requests):\n",
             "        if len(replies) < len(held.requests):\n",
@@ -162,12 +166,6 @@ BATCHES: dict[str, Slips] = {
             "            return\n"
             "        self._deadlines.cancel(member.alarm)\n"
             "        member.alarm = None\n",
-        ),
-    },
-    "outcomes/timeouts.py": {
-        "a worker killed with a batch is said to have one request": (
-            "        requests = held.requests if held is not None else ()\n",
-            "        requests = held.requests[:1] if held is not None else ()\n",
         ),
     },
     "pools/batch_budget.py": {

@@ -4,6 +4,10 @@ from tests.mutants.table_of_requests import Slips
 
 WORKERS: dict[str, Slips] = {
     "outcomes/workers.py": {
+        "a killed worker is not said to be": (
+            "        self._actions.append(Kill(member.worker, requests, is_unneeded))\n",
+            "",
+        ),
         "an ejection ends without anybody hearing of it": (
             "        self._pools.move(member, Signal.READMITTED)\n"
             "        self._scheduler.reschedule_all(now)",
@@ -141,10 +145,6 @@ WORKERS: dict[str, Slips] = {
         "a pause of ours costs the worker its last chance": (
             "held.timer_late_s = now - held.expires_at\n",
             "held.timer_late_s = 0.0\n",
-        ),
-        "a killed worker is not said to be": (
-            "        self._actions.append(Kill(member.worker, requests, is_unneeded))\n",
-            "",
         ),
     },
     "pools/assignment.py": {

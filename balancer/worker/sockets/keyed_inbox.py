@@ -1,13 +1,12 @@
-"""The main loop of a worker with a key: one socket with CURVE for each secret of the file.
+"""Receive messages in a worker with a key: on one socket with CURVE for each secret of the file.
 
 Handshakes are completed only between requests. So a balancer that reconnects sends no request to a
 worker that is still busy with an earlier one.
 """
 
 import math
-import os
 import select
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from time import monotonic
 
@@ -19,14 +18,10 @@ from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import (
     CLEANUP_TIMEOUT_S,
     KEY_REMOVED_REPLY,
-    PING,
     continues_stream,
     time_limit_s,
 )
-from balancer.worker import fork_guard
 from balancer.worker.handler import Handler, current_request
-from balancer.worker.handler_calls import answer, last_reply
-from balancer.worker.recycling import RecycleLimits, requests_in
 from balancer.worker.sockets.inbox import Poll
 from balancer.worker.sockets.rep_socket import RouterSocket
 from balancer.worker.stop_signal import StopSignal
@@ -39,8 +34,9 @@ could not know that its task has not begun."""
 REMOVED_KEY_STREAM_GRACE_S = 30.0
 
 
-class KeyedServer:
-    """Answers one message at a time, and tells the supervisor how long each may take."""
+class KeyedInbox:
+    """Receives one message at a time like ``Inbox``, and tells the supervisor how long each may
+    take."""
 
     def __init__(
         self,
@@ -48,8 +44,11 @@ class KeyedServer:
         handler: Handler,
         directory: str,
         max_body_bytes: int,
+        stop: StopSignal,
         poll: Poll | None,
     ) -> None:
+        self.receive = partial(next, self._messages(stop), None)
+        """Waits for a message and returns it. Returns None after the stop signal."""
         self._context = context
         self._handler = handler
         self._directory = directory
@@ -71,9 +70,7 @@ class KeyedServer:
         prove_protection(self._context, self._authenticator, self._secrets[0])
         self._follow_key_file()
 
-    def serve(self, stop: StopSignal, limits: RecycleLimits | None) -> None:
-        """Answer messages until the stop signal, or until the handler has called
-        ``replace_worker``. A request that has begun is still answered."""
+    def _messages(self, stop: StopSignal) -> Iterator[Sequence[Blob]]:
         stop_fd, authenticator_fd = stop.fileno(), self._authenticator.fileno()
         callbacks = {stop_fd: stop.clear, authenticator_fd: self._authenticator.answer}
         for descriptor in callbacks:
@@ -83,33 +80,24 @@ class KeyedServer:
                 self._follow_key_file()
             has_more = False
             for secret, rep in self._sockets.items():
-                if (frames := rep.receive()) is not None:
-                    requests = requests_in(frames, has_stream=self._handler.stream is not None)
-                    reply = self._answer(frames, secret)
-                    if current_request.spoilt_because is not None and (
-                        last := last_reply(reply, is_for_balancer=len(frames) > 1)
-                    ):
-                        rep.send(last)
-                        # The supervisor ends this process if it does not end by itself.
-                        self._deadline.set(monotonic() + CLEANUP_TIMEOUT_S)
-                        return
-                    rep.send(reply)
-                    has_more |= rep.has_message()
-                    if limits is not None and frames != PING:
-                        limits.record_requests(requests)
+                if (frames := rep.receive()) is None:
+                    continue
+                if secret in self._removed_at and not continues_stream(frames):
+                    rep.send(KEY_REMOVED_REPLY)
+                else:
+                    self._deadline.set(monotonic() + time_limit_s(frames))
+                    self._sender = rep
+                    yield frames
+                has_more |= rep.has_message()
             for descriptor, _ in self._poll.poll(0 if has_more else KEY_CHECK_MS):
                 if descriptor in callbacks:
                     callbacks[descriptor]()
 
-    def _answer(self, frames: Sequence[Blob], secret: bytes) -> list[bytes]:
-        if secret in self._removed_at and not continues_stream(frames):
-            return KEY_REMOVED_REPLY
-        self._deadline.set(monotonic() + time_limit_s(frames))
-        reply = answer(frames, self._handler, self._max_body_bytes)
-        if not fork_guard.is_original[0]:
-            os._exit(0)  # the handler returned in a child that it forked
+    def send(self, reply: bytes | list[bytes]) -> None:
+        """Send the reply to the sender of the last message."""
+        assert isinstance(reply, list)
         self._deadline.set(math.inf)
-        return reply
+        self._sender.send(reply)
 
     def _follow_key_file(self) -> None:
         """Bind a socket for each new secret, and close those of removed ones."""
@@ -131,6 +119,9 @@ class KeyedServer:
                 self._sockets.pop(secret).close()
 
     def close(self) -> None:
+        if current_request.spoilt_because is not None:
+            # The supervisor ends this process if it does not end by itself.
+            self._deadline.set(monotonic() + CLEANUP_TIMEOUT_S)
         for rep in self._sockets.values():
             rep.close()
         self._authenticator.close()
