@@ -31,7 +31,7 @@ _ENDED_ALREADY = {
 
 
 class CannotBind(Exception):
-    """The address cannot be bound. The text gives the reason and a remedy."""
+    """An address is invalid or cannot be bound. The text gives the reason and the fix."""
 
 
 class NoDescriptors(Exception):
@@ -176,11 +176,15 @@ def _set_options(connection: socket.socket) -> None:
 
 def _bind_tcp(place: str) -> socket.socket:
     host, _, port = place.rpartition(":")
-    is_ipv6 = host.startswith("[")
-    listener = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET)
+    return listen_tcp(host.strip("[]*"), 0 if port == "*" else int(port))
+
+
+def listen_tcp(host: str, port: int) -> socket.socket:
+    """Return a TCP socket that listens at this address. Raise OSError if that fails."""
+    listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind((host.strip("[]*"), 0 if port == "*" else int(port)))
+        listener.bind((host, port))
         listener.listen(_BACKLOG)
     except BaseException:
         listener.close()

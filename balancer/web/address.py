@@ -8,11 +8,8 @@ import socket
 from collections.abc import Sequence
 from typing import NamedTuple
 
-BACKLOG = 1024
-
-
-class CannotBind(Exception):
-    """The address is invalid or cannot be bound. The text says how to fix it."""
+from balancer.net.listener import CannotBind as CannotBind
+from balancer.net.listener import listen_tcp
 
 
 class Address(NamedTuple):
@@ -53,17 +50,11 @@ def listen(address: Address, flag: str) -> socket.socket:
 
     Raises CannotBind, whose text names the ``flag`` that sets the address.
     """
-    family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
-    listener = socket.socket(family, socket.SOCK_STREAM)
     try:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind(address)
-        listener.listen(BACKLOG)
+        return listen_tcp(*address)
     except OSError as error:
-        listener.close()
         advice = _advice(error, flag)
         raise CannotBind(f"cannot listen on {address.origin}: {advice}") from None
-    return listener
 
 
 def send_listener(launcher: socket.socket, listener: socket.socket) -> None:

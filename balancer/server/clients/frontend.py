@@ -8,9 +8,11 @@ The payload of a request, and how to answer it, are kept here until the request 
 
 import math
 import selectors
+import socket
 import sys
 from collections import deque
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import count
 from time import monotonic
 from typing import cast
@@ -18,6 +20,7 @@ from typing import cast
 from balancer.core.events import (
     Answer,
     ClientGone,
+    ClientId,
     Event,
     Forget,
     Refuse,
@@ -26,14 +29,21 @@ from balancer.core.events import (
     RequestsArrived,
 )
 from balancer.core.limits import Limits
+from balancer.net.listener import Acceptor, Listener
+from balancer.server.clients import connections
 from balancer.server.clients.client_connection import ClientConnection
-from balancer.server.clients.connections import Connections, RefusalLog, drain_connections
+from balancer.server.clients.connections import (
+    ClientHeartbeats,
+    RefusalLog,
+    drain_connections,
+)
 from balancer.server.clients.control_messages import ControlMessages
 from balancer.server.clients.open_requests import ClientRequest, UnreadableMessages, once_id_digest
 from balancer.server.clients.returning_clients import ReturningClients, kept_until
 from balancer.server.selector import PrioritySelector
-from balancer.wire import client_request, reply_encoding
+from balancer.wire import client_request, reply_encoding, size_limits
 from balancer.wire.zmtp.zmtp_frames import Message
+from balancer.wire.zmtp.zmtp_handshake import Peer
 
 MESSAGES_PER_TURN = 64
 BYTES_PER_MESSAGE = 2048
@@ -41,6 +51,8 @@ BYTES_PER_MESSAGE = 2048
 LEAST_SHARE = 0.25
 """What reading a connection costs at least, in messages, even if no complete one arrives."""
 LINGER_S = 0.5
+_FRAMES_MAX = client_request.FRAMES_MAX + 1
+"""One frame more than allowed is kept, to detect a message with too many."""
 
 
 class Frontend:
@@ -59,7 +71,7 @@ class Frontend:
         cluster_run_id: str = "",
         *,
         connections_max: int = sys.maxsize,
-        on_full: Callable[[int], None] = lambda connections: None,
+        on_full: Callable[[int], None] = lambda _: None,
     ) -> None:
         """Create a frontend that is not bound yet. Clients get ``cluster_run_id`` in the answer to
         a hello. Above ``connections_max``, new clients wait until another disconnects; ``on_full``
@@ -67,7 +79,16 @@ class Frontend:
         self.limits = limits
         """The limits in effect. A reload replaces them."""
         self._selector = selector
+        self._after = after
+        self._connections_max = connections_max
+        self._on_full = on_full
+        # A reload cannot raise the limits that these two follow.
+        self._frame_bytes_max = size_limits.frame_bytes_max(limits.max_body_bytes)
+        self._unread_max = max(connections.UNREAD_ANSWERS_MAX, 2 * limits.client_limit)
+        self._acceptor: Acceptor | None = None
+        self._heartbeats = ClientHeartbeats(after)
         self._refusal_log = RefusalLog()
+        self._accepted_count = 0
         self._request_ids = cast("Iterator[RequestId]", count(1))
         self.open_requests: dict[RequestId, ClientRequest] = {}
         """Requests that are not answered yet. Only this class changes it."""
@@ -80,17 +101,8 @@ class Frontend:
             have_open=lambda: {request.connection.id for request in self.open_requests.values()},
             on_reply_queued=lambda connection: self._to_flush.setdefault(connection),
         )
-        self._connections = Connections(
-            limits,
-            selector,
-            after,
-            connections_max=connections_max,
-            on_full=on_full,
-            on_ready=self._on_ready,
-            on_identity=self._returning.add_connection,
-            end=self._close,
-        )
-        self.incomplete = self._connections.incomplete
+        self._connections: set[ClientConnection] = set()
+        self.incomplete: set[ClientConnection] = set()
         """Connections during the handshake or in the middle of a large request."""
         self.readable: dict[ClientConnection, None] = {}
         """Connections to ``read``, in the order of their turns. Used as an ordered set."""
@@ -105,16 +117,41 @@ class Frontend:
         """Number of replies that could not be delivered to any client."""
         return self._returning.lost
 
-    # --- the address ------------------------------------------------------------------------------
+    # --- accepting --------------------------------------------------------------------------------
 
     def bind(self, address: str, ipc_mode: int = 0o600) -> None:
         """Listen for clients. Raise CannotBind if the address is taken or invalid."""
-        self._connections.bind(address, ipc_mode)
+        self._acceptor = Acceptor(
+            Listener(address, ipc_mode),
+            self._selector,
+            self._after,
+            room=lambda: self._connections_max - len(self._connections),
+            on_full=lambda: self._on_full(len(self._connections)),
+            on_accepted=self._on_accepted,
+        )
 
     @property
     def address(self) -> str:
         """The bound address, with the actual port if the port was a wildcard."""
-        return self._connections.address
+        assert self._acceptor is not None
+        return self._acceptor.address
+
+    def _on_accepted(self, accepted: socket.socket) -> None:
+        self._accepted_count += 1
+        id = ClientId(self._accepted_count.to_bytes(8, "big"))
+        peer = Peer(self._frame_bytes_max, _FRAMES_MAX)
+        connection = ClientConnection(accepted, id, peer, self._unread_max)
+        peer.on_identity = partial(self._returning.add_connection, connection)
+        peer.on_time_to_live = partial(self._heartbeats.expect, accepted)
+        self._connections.add(connection)
+        self.incomplete.add(connection)
+        callback = partial(self._on_ready, connection)
+        self._selector.register_low_priority(connection, selectors.EVENT_READ, callback)
+        self._after(connections.GREETING_TIMEOUT_S, partial(self._close_if_silent, connection))
+
+    def _close_if_silent(self, connection: ClientConnection) -> None:
+        if not connection.is_greeted and connection in self._connections:
+            self._close(connection)
 
     def _on_ready(self, connection: ClientConnection) -> None:
         """Queue a ready connection for reading, and send its unsent replies."""
@@ -274,7 +311,7 @@ class Frontend:
     # --- closing ----------------------------------------------------------------------------------
 
     def _close(self, connection: ClientConnection) -> None:
-        self._connections.open.discard(connection)
+        self._connections.discard(connection)
         self.incomplete.discard(connection)
         self._to_flush.pop(connection, None)
         self.readable.pop(connection, None)
@@ -286,9 +323,10 @@ class Frontend:
 
     def close(self) -> None:
         """Stop listening and close all connections. Replies in transit get half a second."""
-        self._connections.close()
+        if self._acceptor is not None:
+            self._acceptor.close()
         self.flush()
-        told = [c for c in self._connections.open if c.is_known_to_core and not c.has_ended]
+        told = [c for c in self._connections if c.is_known_to_core and not c.has_ended]
         drain_connections(told, LINGER_S)
-        for connection in list(self._connections.open):
+        for connection in list(self._connections):
             self._close(connection)

@@ -18,7 +18,7 @@ from balancer.web.access import Access
 from balancer.web.connection_limits import LimitedProtocol, Server
 from balancer.web.dashboard.event_stream import LiveState, TooManyViewers
 from balancer.web.dashboard.metrics import StatusCollector
-from balancer.web.dashboard.worker_actions import Admin
+from balancer.web.dashboard.worker_actions import admin_routes
 from balancer.web.guards import guarded
 from balancer.web.server_process import Commands
 
@@ -49,7 +49,7 @@ class Application:
                 Route("/status.json", self._status),
                 Route("/stream", self._stream),
                 Route("/worker/{name}.json", self._worker),
-                *(Admin(token, state.watcher.ask).routes if token else ()),
+                *(admin_routes(token, state.watcher.ask) if token else ()),
             ],
             redirect_slashes=False,
             default=PlainTextResponse(_NOT_FOUND, 404),

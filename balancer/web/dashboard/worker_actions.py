@@ -3,7 +3,7 @@
 import hmac
 import json
 from collections.abc import Awaitable, Callable
-from typing import Any
+from functools import partial
 
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
@@ -29,21 +29,15 @@ class Refused(Exception):
         self.status = status
 
 
-class AdminToken:
-    """The token that permits actions on workers."""
-
-    def __init__(self, token: str) -> None:
-        self._token = token
-
-    def check(self, request: Request) -> None:
-        """Raise Refused unless the dashboard's own page sent the request with this token."""
-        if not is_sent_by_our_page(request.headers):
-            raise Refused(403, "only the dashboard's own page may send this request")
-        if not hmac.compare_digest(_token_of(request).encode(), self._token.encode()):
-            raise Refused(401, "wrong token")
-        content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
-        if content_type != "application/json":
-            raise Refused(415, "the body must be application/json")
+def _check_permission(request: Request, token: str) -> None:
+    """Raise Refused unless the dashboard's own page sent the request with this token."""
+    if not is_sent_by_our_page(request.headers):
+        raise Refused(403, "only the dashboard's own page may send this request")
+    if not hmac.compare_digest(_token_of(request).encode(), token.encode()):
+        raise Refused(401, "wrong token")
+    content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
+    if content_type != "application/json":
+        raise Refused(415, "the body must be application/json")
 
 
 def _token_of(request: Request) -> str:
@@ -53,39 +47,29 @@ def _token_of(request: Request) -> str:
     return request.headers.get("x-admin-token", token if scheme.lower() == "bearer" else "")
 
 
-class Admin:
-    """The routes /admin/ACTION, which pass an action on a worker to the launcher."""
+def admin_routes(token: str, ask: Ask) -> list[Route]:
+    """Return the routes /admin/ACTION, which pass an action on a worker to the launcher. ``ask``
+    sends a request to the cluster and raises NotRunning if there is no reply."""
+    return [
+        Route(f"/admin/{action}", partial(_act, action, token, ask), methods=["POST"])
+        for action in ACTIONS
+    ]
 
-    def __init__(self, token: str, ask: Ask) -> None:
-        """Create the routes. ``ask`` sends a request to the cluster and raises NotRunning if there
-        is no reply."""
-        self._admin_token = AdminToken(token)
-        self._ask = ask
-        self.routes = [
-            Route(f"/admin/{action}", self._route_to(action), methods=["POST"])
-            for action in ACTIONS
-        ]
 
-    def _route_to(self, action: str) -> Callable[[Request], Awaitable[Response]]:
-        async def act(request: Request) -> Response:
-            try:
-                self._admin_token.check(request)
-                worker = _worker_in(await _body_of(request))
-                return JSONResponse(await self._pass_on(action, worker))
-            except Refused as refused:
-                challenge = {"www-authenticate": "Bearer"} if refused.status == 401 else None
-                return JSONResponse({"error": str(refused)}, refused.status, challenge)
-
-        return act
-
-    async def _pass_on(self, action: str, worker: str) -> dict[str, Any]:
-        try:
-            reply = await self._ask({"op": action, "worker": worker, "by": "dashboard"})
-        except NotRunning:
-            raise Refused(503, "the cluster does not answer") from None
-        if "error" in reply:
-            raise Refused(409, escaped_text(str(reply["error"])))
-        return {"did": escaped_text(str(reply.get("did"))), "changed": bool(reply.get("changed"))}
+async def _act(action: str, token: str, ask: Ask, request: Request) -> Response:
+    try:
+        _check_permission(request, token)
+        worker = _worker_in(await _body_of(request))
+        reply = await ask({"op": action, "worker": worker, "by": "dashboard"})
+    except Refused as refused:
+        challenge = {"www-authenticate": "Bearer"} if refused.status == 401 else None
+        return JSONResponse({"error": str(refused)}, refused.status, challenge)
+    except NotRunning:
+        return JSONResponse({"error": "the cluster does not answer"}, 503)
+    if "error" in reply:
+        return JSONResponse({"error": escaped_text(str(reply["error"]))}, 409)
+    did = escaped_text(str(reply.get("did")))
+    return JSONResponse({"did": did, "changed": bool(reply.get("changed"))})
 
 
 async def _body_of(request: Request) -> bytes:

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterable
+from dataclasses import dataclass
 from html import escape
 from pathlib import Path
 from urllib.parse import quote
@@ -27,13 +28,13 @@ _EXAMPLES = {
 """A value for each type of a JSON schema."""
 
 
+@dataclass(frozen=True)
 class Documentation:
     """The pages that describe a cluster's handlers: the overview and the OpenAPI document."""
 
-    def __init__(self, name: str, paths: ClusterPaths, *, needs_token: bool) -> None:
-        self._name = name
-        self._paths = paths
-        self._needs_token = needs_token
+    name: str
+    paths: ClusterPaths
+    needs_token: bool
 
     def respond(self, request: Request) -> Response:
         """Return the page at the path of a GET request. Raise Refusal if there is none."""
@@ -41,20 +42,18 @@ class Documentation:
         if path in ("/", "/docs"):
             return self._overview(request)
         if path == "/openapi.json":
-            return json_response(openapi(self._name, operations(self._paths), self._needs_token))
+            return json_response(openapi(self.name, operations(self.paths), self.needs_token))
         if path == "/docs.css":
             return Response(STYLE, media_type="text/css")
-        if self._paths.has(path):
+        if self.paths.has(path):
             raise Refusal(405, "send a POST with a JSON value", headers={"Allow": "POST"})
-        raise self._paths.refusal(path)
+        raise self.paths.refusal(path)
 
     def _overview(self, request: Request) -> Response:
         url = f"{request.scope['scheme']}://{request.headers.get('host', 'localhost')}"
         if "text/html" in request.headers.get("accept", ""):
-            return HTMLResponse(
-                as_html(self._name, url, operations(self._paths), self._needs_token)
-            )
-        return PlainTextResponse(as_text(url, operations(self._paths), self._needs_token))
+            return HTMLResponse(as_html(self.name, url, operations(self.paths), self.needs_token))
+        return PlainTextResponse(as_text(url, operations(self.paths), self.needs_token))
 
 
 def as_text(url: str, operations: Iterable[Operation], needs_token: bool) -> str:

@@ -56,8 +56,7 @@ async def serve(
     """Serve until the launcher says stop or is gone."""
     paths = ClusterPaths(configuration["cluster"])
     clients = ConnectionPool(configuration["bind"])
-    needs_token = access.tokens is not None
-    documentation = Documentation(configuration["name"], paths, needs_token=needs_token)
+    documentation = Documentation(configuration["name"], paths, needs_token=bool(access.tokens))
     application = Application(clients, paths, documentation)
     paths.is_draining = configuration["is_draining"]
     server = Server(
