@@ -13,8 +13,6 @@ from balancer.process.event_loop import Loop
 
 POOL_FAILED, BAD_CONFIGURATION, CANNOT_BIND = 1, 2, 3
 """Exit codes of a cluster that has failed."""
-Fail = Callable[[str, int], None]
-"""A function that ends the cluster with an error text and an exit code."""
 
 
 @dataclass(slots=True)
@@ -27,6 +25,8 @@ class LauncherContext:
     """The latest configuration, which applies to processes started from now on."""
     directory: RuntimeDirectory
     send_to_balancer: Callable[[Message], None]
+    fail: Callable[[str, int], None]
+    """Ends the cluster with an error text and an exit code."""
     import_path: Sequence[str] = ()
     """Where workers look for modules first. Empty: in the current directory."""
     deploy_symlink: DeploySymlink = field(default_factory=DeploySymlink)

@@ -97,18 +97,23 @@ class Launcher:
         # nohup(1) starts a program with SIGHUP ignored.
         self._must_outlive_terminal = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
         self._context = LauncherContext(
-            self._loop, self._console, config, directory, self._send_to_balancer, import_path
+            self._loop,
+            self._console,
+            config,
+            directory,
+            self._send_to_balancer,
+            self._fail,
+            import_path,
         )
+        self._supervisor = WorkerSupervisor(self._context)
         self._balancer = BalancerProcess(
             self._context,
             self._config_for_balancer,
             self._on_balancer_message,
-            self._on_balancer_started,
-            self._fail,
+            self._supervisor.on_balancer_started,
         )
-        self._supervisor = WorkerSupervisor(self._context, self._fail)
         self._announcements = Announcements(self._context)
-        self._dask = DaskProcess(self._context, self._supervisor, self._fail)
+        self._dask = DaskProcess(self._context, self._supervisor)
         self._dns = DnsProcess(self._context, self._supervisor.reconfigure_balancer)
         self._reload = Reload(self._context, self._supervisor, self._dask, read_again)
         self.shutdown = Shutdown(self._context, self._balancer, self._supervisor, self._reload)
@@ -121,18 +126,15 @@ class Launcher:
             self.shutdown,
             self._announcements,
         )
-        self._http = HttpProcess(self._context, self._supervisor, self._fail)
+        self._http = HttpProcess(self._context, self._supervisor)
         self._auxiliary = (
-            CurveProcess(
-                self._context, lambda: self._announcements.on_ready("gateway"), self._fail
-            ),
-            DashboardProcess(self._context, self._fail),
+            CurveProcess(self._context, lambda: self._announcements.on_ready("gateway")),
+            DashboardProcess(self._context),
             self._http,
             self._dns,
             self._dask,
             self._reload.watcher,
         )
-        self._console.feed.on_watched = self._send_watch_state
 
     def run(self) -> int:
         """Start the cluster, run the event loop until all processes have ended, and return the exit
@@ -203,13 +205,6 @@ class Launcher:
             self._dns.update()
             self._http.update()
 
-    def _on_balancer_started(self) -> None:
-        self._send_watch_state()
-        self._supervisor.on_balancer_started()
-
-    def _send_watch_state(self) -> None:
-        self._balancer.send({"op": "watch", "is_watched": self._console.feed.is_watched})
-
     # --- signals ----------------------------------------------------------------------------------
 
     def _scale_by(self, step: int) -> None:
@@ -228,7 +223,7 @@ class Launcher:
             self._context.log("reload requested: reading the configuration, importing its handlers")
             self._reload.request()
 
-    # --- failure, state and log -------------------------------------------------------------------
+    # --- failure and state ------------------------------------------------------------------------
 
     def _fail(self, failure: str, exit_code: int) -> None:
         self._announcements.on_failure()

@@ -149,6 +149,11 @@ class SupervisedProcess:
         """Handle a process that has failed to start too often. Clear ``is_wanted`` to give it
         up."""
 
+    def _fail_cluster(self, error: str, exit_code: int) -> None:
+        """Start no further process, and end the cluster with this error."""
+        self.is_wanted = False
+        self._context.fail(error, exit_code)
+
     def _on_output(self, line: str) -> None:
         self._context.console.write(self.name, f"| {line}", "error", output=True)
 

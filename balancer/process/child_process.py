@@ -55,8 +55,6 @@ class Process:
         Without ``on_output``, ``environment`` and ``directory`` it has our standard streams, our
         environment and our working directory.
         """
-        self.exit_cause: str | None = None
-        """Exit code or signal by which the process ended, as text; None while it runs."""
         self._output: LineReader | None = None
         try:
             with contextlib.ExitStack() as on_failure, contextlib.ExitStack() as their_ends:
@@ -96,6 +94,11 @@ class Process:
         return self._popen.returncode
 
     @property
+    def exit_cause(self) -> str | None:
+        """The exit code or signal by which the process ended, as text; None while it runs."""
+        return None if self.exit_code is None else exit_cause(self.exit_code)
+
+    @property
     def is_frozen(self) -> bool:
         """True if the process is stopped by a signal or a debugger. Without /proc it is never
         True."""
@@ -128,25 +131,18 @@ class Process:
     def reap(self) -> bool:
         """Reap the process and kill what is left of its group, if the process has ended. Return
         True if it has."""
-        if not hasattr(os, "waitid"):  # macOS before Python 3.13
-            pid, status = os.waitpid(self.pid, os.WNOHANG)
-            if pid:
-                self.kill_group()
-                self._settle(status)
-            return bool(pid)
-        # Look first, reap later: while the zombie exists, no other group can get its number.
-        if os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
+        if hasattr(os, "waitid"):
+            # Look first, reap later: while the zombie exists, no other group can get its number.
+            if os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
+                return False
+        elif self._popen.poll() is None:  # macOS before Python 3.13
             return False
-        self.kill_group()
-        _, status = os.waitpid(self.pid, 0)
-        self._settle(status)
-        return True
-
-    def _settle(self, status: int) -> None:
-        self._popen.returncode = os.waitstatus_to_exitcode(status)
-        self.exit_cause = exit_cause(self._popen.returncode)
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self.pid, signal.SIGKILL)
+        self._popen.wait()
         if self._output is not None:
             self._output.finish()
+        return True
 
 
 class LineReader:

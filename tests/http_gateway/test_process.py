@@ -99,7 +99,7 @@ def test_a_body_that_ends_after_the_cluster_is_refused() -> None:
         wait_until(lambda: refuses_connections(running), what="the end of the listener")
         with contextlib.suppress(ConnectionError):
             connection.sendall(b"1")
-            answer = connection.recv(1000)
+            answer = b"".join(iter(lambda: connection.recv(1000), b""))
             assert not answer or b"the cluster is about to stop" in answer
 
 

@@ -40,13 +40,14 @@ def config(worker: Peer) -> Config:
 
 @pytest.fixture
 def balancer(loop: Loop, config: Config) -> Iterator[BalancerProcess]:
-    context, fail = Mock(loop=loop, config=config), Mock()
-    balancer = BalancerProcess(context, lambda: config, lambda message: None, lambda: None, fail)
+    context = Mock(loop=loop, config=config)
+    context.console.feed.is_watched = False
+    balancer = BalancerProcess(context, lambda: config, lambda message: None, lambda: None)
     balancer.start()
     yield balancer
     balancer.kill()
     wait_until(lambda: loop.reap() or balancer.process is None)
-    fail.assert_not_called()
+    context.fail.assert_not_called()
 
 
 def test_the_next_balancer_has_the_same_life_and_knows_a_name_that_nobody_had_read(

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from balancer.config.cluster import Config
+from balancer.config.pools import Pool
 from balancer.launcher.reload import handler_check
 from balancer.launcher.reload.handler_check import CheckResult, HandlersCheck
 from balancer.process.event_loop import Loop
@@ -238,6 +240,11 @@ def loop() -> Iterator[Loop]:
     loop.close()
 
 
+def config_of(*handlers: str, timeout_s: float = NEVER_S) -> Config:
+    pools = (Pool(name=f"pool{n}", handler=handler) for n, handler in enumerate(handlers))
+    return Config(pools=tuple(pools), startup_timeout_s=timeout_s)
+
+
 def turn_until_over(loop: Loop) -> None:
     loop.after(PATIENCE_S, lambda: None)
     wait_until(lambda: not loop.children, step=loop.turn)
@@ -246,7 +253,7 @@ def turn_until_over(loop: Loop) -> None:
 def test_the_findings_come_once_in_the_order_of_the_handlers(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
     watched_before = set(loop.selector.get_map())
-    HandlersCheck(loop, ["nowhere:x", "workers.demo:echo"], NEVER_S, told.append)
+    HandlersCheck(loop, config_of("nowhere:x", "workers.demo:echo"), told.append)
     assert len(loop.children) == 2
     turn_until_over(loop)
     loop.reap()
@@ -262,7 +269,7 @@ def test_the_findings_come_once_in_the_order_of_the_handlers(loop: Loop) -> None
 
 def test_the_last_words_of_a_process_are_heard_with_its_death(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
-    HandlersCheck(loop, ["nowhere:x"], NEVER_S, told.append)
+    HandlersCheck(loop, config_of("nowhere:x"), told.append)
     for child in loop.children:
         os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
     loop.reap()
@@ -274,7 +281,8 @@ def test_an_import_is_killed_with_what_it_started_and_a_cancelled_one_says_nothi
     loop: Loop, here: Path, is_cancelled: bool
 ) -> None:
     told: list[list[CheckResult]] = []
-    check = HandlersCheck(loop, ["hanging:x"], NEVER_S if is_cancelled else 0.0, told.append)
+    config = config_of("hanging:x", timeout_s=NEVER_S if is_cancelled else 0.0)
+    check = HandlersCheck(loop, config, told.append)
     pids = pids_in(here)  # no timer fires before the loop turns
     if is_cancelled:
         check.kill()
@@ -286,7 +294,7 @@ def test_an_import_is_killed_with_what_it_started_and_a_cancelled_one_says_nothi
 
 def test_one_with_nothing_to_check_is_over_at_once(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
-    HandlersCheck(loop, [], NEVER_S, told.append)
+    HandlersCheck(loop, config_of(), told.append)
     loop.turn()
     assert told == [[]]
 

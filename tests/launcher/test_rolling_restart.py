@@ -3,6 +3,11 @@
 from balancer.launcher.workers.rolling_restart import ReplacementQueue
 
 
+def shown(queue: ReplacementQueue) -> str:
+    """Pool a: the slot that is being replaced, and those that wait."""
+    return f"a: {queue._in_progress.get('a', '-')} < {', '.join(queue._waiting['a'])}"
+
+
 def asked(*slots: str) -> ReplacementQueue:
     queue = ReplacementQueue()
     for slot in slots:
@@ -32,14 +37,14 @@ def test_a_reload_may_begin_with_all_slots_at_once() -> None:
 
 def test_asking_again_does_not_lengthen_the_wait_nor_the_queue() -> None:
     queue = asked("a-1", "a-2", "a-3", "a-2")
-    assert repr(queue) == "a: - < a-1, a-2, a-3"
+    assert shown(queue) == "a: - < a-1, a-2, a-3"
 
 
 def test_whoever_has_a_turn_may_ask_for_another() -> None:
     queue = asked("a-1", "a-2")
     assert list(queue.begin()) == ["a-1"]
     queue.add("a", "a-1")
-    assert repr(queue) == "a: a-1 < a-2, a-1"
+    assert shown(queue) == "a: a-1 < a-2, a-1"
     queue.end("a-1")
     assert list(queue.begin()) == ["a-2"]
 
@@ -58,4 +63,4 @@ def test_the_end_of_a_turn_that_nobody_had_is_nothing() -> None:
     queue = asked("a-1")
     list(queue.begin())
     queue.end("a-2")
-    assert repr(queue) == "a: a-1 < "
+    assert shown(queue) == "a: a-1 < "

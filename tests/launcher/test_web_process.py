@@ -13,9 +13,9 @@ from balancer.process.restart_policy import DELAY_MAX_S, FAILED_STARTS_MAX
 def test_a_web_server_is_never_given_up(monkeypatch):
     monkeypatch.setattr(supervised_process, "Process", Mock(side_effect=NoProcess("no memory")))
     monkeypatch.setattr(supervised_process, "time", Mock(monotonic=lambda: 0.0))
-    context, fail = Mock(config=Config()), Mock()
+    context = Mock(config=Config())
     context.loop.after.side_effect = lambda delay_s, callback: Timer(0.0, None)  # over at once
-    server = WebProcess(context, "127.0.0.1:0", fail)
+    server = WebProcess(context, "127.0.0.1:0")
     for _ in range(FAILED_STARTS_MAX):
         server.start()
     server.stop()
@@ -25,4 +25,4 @@ def test_a_web_server_is_never_given_up(monkeypatch):
     first, *_, last = (call.args[1] for call in context.console.write.call_args_list)
     assert first == "no memory; restarting in 0.1 s, the cluster goes on"
     assert last == "no memory; restarting in 30.0 s, the cluster goes on"
-    fail.assert_not_called()
+    context.fail.assert_not_called()

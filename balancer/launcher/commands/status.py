@@ -13,6 +13,8 @@ from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 
 _COUNTED = ("served", "empty", "timeout", "died", "garbled", "undelivered")
+_UP = ("idle", "busy", "overdue", "ejected")
+"""The states of a worker that runs."""
 _MEASURED = ("request", "request_age_ms", "p50_ms", "p99_ms")
 
 
@@ -132,7 +134,7 @@ def why_not(slot: WorkerSlot, state: str, figures: Mapping[str, Any], now: float
     ``state`` is the state that is shown, ``figures`` is what the balancer reports of the slot.
     """
     if state in _UP:
-        return _UP[state](figures)
+        return _why_not_up(state, figures)
     if state == "failed":
         return f"{slot.why}: 'ready {slot.name}' tries once more"
     if slot.is_retired:
@@ -147,7 +149,7 @@ def why_not_endpoint(figures: Mapping[str, Any]) -> str:
     """Return why a worker that was not started by the launcher is not in rotation."""
     state = figures.get("state", "down")
     if state in _UP:
-        return _UP[state](figures)
+        return _why_not_up(state, figures)
     if state == "down":
         return str(figures.get("problem", "not reached; still trying to connect"))
     if state == "connecting":
@@ -155,22 +157,13 @@ def why_not_endpoint(figures: Mapping[str, Any]) -> str:
     return str(state)
 
 
-def _overdue(figures: Mapping[str, Any]) -> str:
-    return f"overdue {figures['overdue_s']:.1f} s on request {figures['request']}"
-
-
-def _ejected(figures: Mapping[str, Any]) -> str:
-    left_s = figures.get("back_in_s") or 0.0
-    return f"failed one request after another: ejected for another {left_s:.1f} s"
-
-
-_UP = {
-    "idle": lambda figures: "",
-    "busy": lambda figures: "",
-    "overdue": _overdue,
-    "ejected": _ejected,
-}
-"""What is shown for a worker that runs, by its state."""
+def _why_not_up(state: str, figures: Mapping[str, Any]) -> str:
+    if state == "overdue":
+        return f"overdue {figures['overdue_s']:.1f} s on request {figures['request']}"
+    if state == "ejected":
+        left_s = figures.get("back_in_s") or 0.0
+        return f"failed one request after another: ejected for another {left_s:.1f} s"
+    return ""
 
 
 def _next_step(slot: WorkerSlot, now: float) -> str:

@@ -8,10 +8,9 @@ from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config
 from balancer.control.channel import Message
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.reload.handler_check import CheckResult, HandlersCheck, ImportSettings
+from balancer.launcher.reload.handler_check import CheckResult, HandlersCheck
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.supervised_process import SupervisedProcess
-from balancer.launcher.workers.arguments_and_environment import environments_by_handler
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.text.command_name import how_to_install
 
@@ -119,15 +118,12 @@ class Reload:
         if config.on is not None:
             self._dask.reload(config)  # this machine may lack what the handlers import
             return
-        handlers = [pool.handler for pool in config.pools if pool.handler is not None]
         self._check = HandlersCheck(
             self._context.loop,
-            handlers,
-            config.startup_timeout_s,
+            config,
             lambda results: self._conclude(new_config, results),
-            settings=ImportSettings(
-                environments_by_handler(config), self._context.import_path, self._context.release()
-            ),
+            import_path=self._context.import_path,
+            release=self._context.release(),
         )
 
     def stop(self) -> None:

@@ -1,11 +1,11 @@
 """Check handlers by importing each one in its own process, which handles no requests."""
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from balancer.config.cluster import Config
-from balancer.launcher.workers.arguments_and_environment import environments_by_handler
+from balancer.launcher.workers.arguments_and_environment import worker_environment
 from balancer.process.child_process import NoProcess, Process, python
 from balancer.process.deploy_symlink import Release
 from balancer.process.event_loop import Loop, ResettableTimer
@@ -37,16 +37,6 @@ class CheckResult:
         return not self.error
 
 
-@dataclass(frozen=True, slots=True)
-class ImportSettings:
-    """What a check needs to import the handlers as their workers will."""
-
-    environments: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """By handler."""
-    import_path: Sequence[str] = ()
-    release: Release | None = None
-
-
 class HandlersCheck:
     """Import all handlers in parallel and report the results in the handlers' order.
 
@@ -58,19 +48,32 @@ class HandlersCheck:
     def __init__(
         self,
         loop: Loop,
-        handlers: Iterable[str],
-        timeout_s: float,
+        config: Config,
         on_done: Callable[[list[CheckResult]], None],
         on_output: Callable[[str, str], None] = lambda handler, line: None,
-        settings: ImportSettings | None = None,
+        import_path: Sequence[str] = (),
+        release: Release | None = None,
     ) -> None:
-        """Start one process for each handler, which has ``timeout_s`` to import it. ``on_output``
+        """Start one process for each handler, as its first worker would be started. ``on_output``
         receives the handler and each line that its import printed."""
         self._on_done = on_done
         self._is_killed = False
+        directory, executable = release or (None, None)
+        options = ["--check", *(f"--import-path={folder}" for folder in import_path)]
+
+        def spawn(handler: str) -> Process:
+            pool = next(pool for pool in config.pools if pool.handler == handler)
+            return Process(
+                [*python("balancer.worker", executable), handler, *options],
+                loop.selector,
+                lambda line: on_output(handler, line),
+                environment=worker_environment(config, pool, 1),
+                directory=directory,
+            )
+
         self._imports = [
-            _Import(loop, one, timeout_s, on_output, self._on_ended, settings or ImportSettings())
-            for one in dict.fromkeys(handlers)
+            _Import(loop, handler, config.startup_timeout_s, spawn, self._on_ended)
+            for handler in dict.fromkeys(pool.handler for pool in config.pools if pool.handler)
         ]
         self._pending = len(self._imports)
         if not self._imports:
@@ -94,22 +97,18 @@ class HandlersCheck:
 
 def check(config: Config, on_output: Callable[[str, str], None]) -> list[CheckResult]:
     """Check the handlers on a separate event loop and return the results. Main thread only."""
-    results: list[CheckResult] = []
+    done: list[list[CheckResult]] = []
     loop = Loop()
-    handlers = [pool.handler for pool in config.pools if pool.handler]
-    settings = ImportSettings(environments_by_handler(config))
-    work = HandlersCheck(
-        loop, handlers, config.startup_timeout_s, results.extend, on_output, settings
-    )
+    work = HandlersCheck(loop, config, done.append, on_output)
     try:
-        while handlers and not results:
+        while not done:
             loop.turn()
     finally:  # leave no process behind, even after a KeyboardInterrupt
         work.kill()
         while loop.children:
             loop.turn()
         loop.close()
-    return results
+    return done[0]
 
 
 class _Import:
@@ -120,24 +119,15 @@ class _Import:
         loop: Loop,
         handler: str,
         timeout_s: float,
-        on_output: Callable[[str, str], None],
+        spawn: Callable[[str], Process],
         on_ended: Callable[[], None],
-        settings: ImportSettings,
     ) -> None:
         self.result: CheckResult | None = None
         self._process: Process | None = None
         self._handler = handler
         self._timer = ResettableTimer(loop)
-        directory, executable = settings.release or (None, None)
-        command = [*python("balancer.worker", executable), handler, "--check"]
         try:
-            process = self._process = Process(
-                [*command, *(f"--import-path={folder}" for folder in settings.import_path)],
-                loop.selector,
-                lambda line: on_output(handler, line),
-                environment=settings.environments.get(handler),
-                directory=directory,
-            )
+            process = self._process = spawn(handler)
         except NoProcess as error:
             self._conclude(str(error))
             loop.after(0, on_ended)

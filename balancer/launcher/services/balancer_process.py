@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from balancer.config.cluster import Config, to_json
 from balancer.control.channel import Message
-from balancer.launcher.context import POOL_FAILED, Fail, LauncherContext
+from balancer.launcher.context import POOL_FAILED, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.process.child_process import Process
 
@@ -34,17 +34,16 @@ class BalancerProcess(SupervisedProcess):
         config: Callable[[], Config],
         on_message: Callable[[Message], None],
         on_start: Callable[[], None],
-        fail: Fail,
     ) -> None:
         super().__init__(context)
         self._config = config
         self._pass_on = on_message
         self._on_start = on_start
-        self._fail = fail
         self._cluster_run_id = os.urandom(8).hex()
         self._once_ids: dict[str, None] = {}
         """Ids of the latest ``once`` requests, oldest first."""
         self._was_killed = False
+        context.console.feed.on_watched = self._send_watch_state
 
     def kill(self) -> None:
         self._was_killed = True
@@ -59,16 +58,19 @@ class BalancerProcess(SupervisedProcess):
                 "once_names": list(self._once_ids),
             }
         )
+        self._send_watch_state()
         self._on_start()
+
+    def _send_watch_state(self) -> None:
+        self.send({"op": "watch", "is_watched": self._context.console.feed.is_watched})
 
     def _on_ended(self, process: Process) -> None:
         if not self.is_wanted and process.exit_code != 0 and not self._was_killed:
             loss = "the requests that it held are lost"
-            self._fail(f"the balancer {process.exit_cause}: {loss}", POOL_FAILED)
+            self._fail_cluster(f"the balancer {process.exit_cause}: {loss}", POOL_FAILED)
 
     def _on_failing(self, cause: str) -> None:
-        self.is_wanted = False
-        self._fail(f"the balancer {cause} again and again", POOL_FAILED)
+        self._fail_cluster(f"the balancer {cause} again and again", POOL_FAILED)
 
     def _on_message(self, message: Message) -> None:
         console = self._context.console

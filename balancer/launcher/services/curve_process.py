@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from balancer.control.channel import Message
-from balancer.launcher.context import CANNOT_BIND, Fail, LauncherContext
+from balancer.launcher.context import CANNOT_BIND, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 
 STOP_GRACE_S = 3.0
@@ -19,12 +19,9 @@ class CurveProcess(SupervisedProcess):
     effect_of_restart = "and its clients connect again"
     missed_pings_max = 5  # it only copies bytes, so no turn of its loop is long
 
-    def __init__(
-        self, context: LauncherContext, on_listening: Callable[[], None], fail: Fail
-    ) -> None:
+    def __init__(self, context: LauncherContext, on_listening: Callable[[], None]) -> None:
         super().__init__(context, is_wanted=context.config.clients_need_key)
         self._on_listening = on_listening
-        self._fail = fail
 
     def stop(self) -> None:
         self.ask_to_stop({"op": "stop"}, STOP_GRACE_S)
@@ -47,7 +44,6 @@ class CurveProcess(SupervisedProcess):
     def _on_message(self, message: Message) -> None:
         match message:
             case {"op": "cannot_serve", "error": error} if not self.was_ever_ready:
-                self.is_wanted = False
-                self._fail(error, CANNOT_BIND)
+                self._fail_cluster(error, CANNOT_BIND)
             case {"error": text} | {"text": text}:
                 self._log(text, "warning")

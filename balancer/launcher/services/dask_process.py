@@ -4,7 +4,7 @@ import os
 
 from balancer.config.cluster import Config, to_json
 from balancer.control.channel import Message
-from balancer.launcher.context import POOL_FAILED, Fail, LauncherContext
+from balancer.launcher.context import POOL_FAILED, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.net.keys.key_file import create_key_file
@@ -19,10 +19,9 @@ class DaskProcess(SupervisedProcess):
     module = "balancer.dask_engine.engine"
     effect_of_restart = "with new workers"
 
-    def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor, fail: Fail) -> None:
+    def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor) -> None:
         super().__init__(context, is_wanted=context.config.on is not None)
         self._supervisor = supervisor
-        self._fail = fail
         self._had_workers = False
         self._restart_errors: dict[float, str | None] = {}
         """The result for each command that waits for a restart; None while it is under way."""
@@ -91,12 +90,10 @@ class DaskProcess(SupervisedProcess):
             case {"op": "log", "source": source, "text": text, "level": level}:
                 self._context.console.write(source, text, level, **message["fields"])
             case {"op": "failed", "error": error, "exit_code": exit_code}:
-                self.is_wanted = False
                 if exit_code == POOL_FAILED:
                     self._context.console.release()
-                self._fail(error, exit_code)
+                self._fail_cluster(error, exit_code)
 
     def _on_failing(self, cause: str) -> None:
         if not self._had_workers:
-            self.is_wanted = False
-            self._fail(f"the process for Dask {cause} again and again", POOL_FAILED)
+            self._fail_cluster(f"the process for Dask {cause} again and again", POOL_FAILED)

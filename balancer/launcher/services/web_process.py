@@ -5,7 +5,7 @@ import socket
 from typing import Any
 
 from balancer.control.channel import Message
-from balancer.launcher.context import CANNOT_BIND, Fail, LauncherContext
+from balancer.launcher.context import CANNOT_BIND, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.web.address import Address, CannotBind, listen, parse_address, send_listener
@@ -18,7 +18,7 @@ class WebProcess(SupervisedProcess):
 
     The launcher binds the address, so that connections wait while the process is replaced. Failures
     of the server do not affect the cluster. Only if it cannot listen or serve when the cluster
-    starts, ``fail`` is called.
+    starts, the cluster ends.
     """
 
     flag = ""
@@ -26,11 +26,10 @@ class WebProcess(SupervisedProcess):
     stop_grace_s = 0.0
     """Time that the server gets to send its last responses."""
 
-    def __init__(self, context: LauncherContext, address: str | None, fail: Fail) -> None:
+    def __init__(self, context: LauncherContext, address: str | None) -> None:
         """Prepare a server at ``address``. With None, no process is ever started."""
         super().__init__(context, is_wanted=address is not None)
         self._address = address or ""
-        self._fail = fail
         self._listener: socket.socket | None = None
 
     def configuration(self) -> Message:
@@ -50,7 +49,7 @@ class WebProcess(SupervisedProcess):
                 address = parse_address(self._address, is_protected=is_protected)
                 self._listener = listen(address, self.flag)
             except CannotBind as error:
-                self._give_up(str(error))
+                self._fail_cluster(str(error), CANNOT_BIND)
         super().start()
 
     def stop(self) -> None:
@@ -82,13 +81,9 @@ class WebProcess(SupervisedProcess):
             case {"op": "cannot_serve"} if not self.is_wanted:
                 pass  # the cluster has ended while this process was starting
             case {"op": "cannot_serve", "error": error} if not self.was_ever_ready:
-                self._give_up(str(error))
+                self._fail_cluster(str(error), CANNOT_BIND)
             case {"error": text} | {"text": text}:
                 self._log(text, "warning")
-
-    def _give_up(self, error: str) -> None:
-        self.is_wanted = False
-        self._fail(error, CANNOT_BIND)
 
 
 class HttpProcess(WebProcess):
@@ -99,8 +94,8 @@ class HttpProcess(WebProcess):
     flag = "--http"
     stop_grace_s = 2.0
 
-    def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor, fail: Fail) -> None:
-        super().__init__(context, context.config.http, fail)
+    def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor) -> None:
+        super().__init__(context, context.config.http)
         self._supervisor = supervisor
         self._is_draining = False
         self._told: Message = {}
@@ -157,9 +152,9 @@ class DashboardProcess(WebProcess):
     module = "balancer.web.dashboard"
     flag = "--dashboard"
 
-    def __init__(self, context: LauncherContext, fail: Fail) -> None:
+    def __init__(self, context: LauncherContext) -> None:
         config = context.config
-        super().__init__(context, config.dashboard, fail)
+        super().__init__(context, config.dashboard)
         self._token: str | None = None
         """Token that authorizes changes to the cluster; None if the page is read-only."""
         if config.dashboard is not None and config.dashboard_admin:

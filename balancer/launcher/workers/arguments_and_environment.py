@@ -45,9 +45,3 @@ def worker_environment(config: Config, pool: Pool, number: int) -> dict[str, str
     inherited = {name: value for name, value in os.environ.items() if name not in _REMOVED}
     chosen = inherited | pool.variables_of(number) | {"WORKER_NUMBER": str(number)}
     return chosen | thread_limits(chosen, sum(one.workers for one in config.pools))
-
-
-def environments_by_handler(config: Config) -> dict[str, dict[str, str]]:
-    """Return the environment of the first worker of each handler."""
-    pools = reversed(config.pools)
-    return {pool.handler: worker_environment(config, pool, 1) for pool in pools if pool.handler}

@@ -248,13 +248,6 @@ class ReplacementQueue:
         self._in_progress: dict[str, str] = {}
         """The slot of each pool that is being replaced."""
 
-    def __repr__(self) -> str:
-        pools = sorted(self._waiting.keys() | self._in_progress.keys())
-        return "; ".join(
-            f"{pool}: {self._in_progress.get(pool, '-')} < {', '.join(self._waiting.get(pool, ()))}"
-            for pool in pools
-        )
-
     def add(self, pool: str, slot: str) -> None:
         """Queue the slot unless it is waiting already. A slot that is being replaced may queue
         again."""

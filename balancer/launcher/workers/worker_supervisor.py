@@ -14,7 +14,7 @@ from balancer.config.pools import (
     with_reported_routes,
 )
 from balancer.control.channel import Message
-from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, Fail, LauncherContext
+from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
 from balancer.launcher.workers.rolling_restart import RollingRestart
 from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.launcher.workers.worker_slot import WorkerSlot
@@ -25,9 +25,8 @@ from balancer.process.worker_reports import Report
 class WorkerSupervisor:
     """The owner of all worker slots. It also builds the configuration that the balancer gets."""
 
-    def __init__(self, context: LauncherContext, fail: Fail) -> None:
+    def __init__(self, context: LauncherContext) -> None:
         self._context = context
-        self._fail = fail
         self._slots: dict[str, WorkerSlot] = {}
         self._slot_numbers = count()
         self.rolling_restart = RollingRestart(context, self._slots, self._add)
@@ -211,7 +210,7 @@ class WorkerSupervisor:
             slot.processes.current is None and self._is_starting(slot.pool)
         )
         if report["event"] == "unknown_handler" and not slot.was_ever_ready and is_first:
-            self._fail(report["error"], BAD_CONFIGURATION)
+            self._context.fail(report["error"], BAD_CONFIGURATION)
             return
         trace = report.get("traceback", report["error"])
         if self.is_new_error(trace):
@@ -242,14 +241,16 @@ class WorkerSupervisor:
         names = {slot.name for slot in self if slot.pool == pool}
         if self._is_starting(pool) and self._boot_failed >= names:
             self._context.console.release()
-            self._fail(f"no worker of pool '{pool}' could start: {error}", POOL_FAILED)
+            self._context.fail(f"no worker of pool '{pool}' could start: {error}", POOL_FAILED)
 
     def on_failed(self, failed: WorkerSlot) -> None:
         """Handle a slot that was given up: end the cluster if all slots of its pool are. With the
         option ``reload`` the cluster waits for the next save instead."""
         of_pool = [slot for slot in self if slot.pool == failed.pool]
         if all(slot.has_failed for slot in of_pool) and not self._context.config.reload:
-            self._fail(f"every worker of pool '{failed.pool}' failed: {failed.why}", POOL_FAILED)
+            self._context.fail(
+                f"every worker of pool '{failed.pool}' failed: {failed.why}", POOL_FAILED
+            )
 
     def on_restart(self, restart_cause: RestartCause) -> None:
         self.restarts[restart_cause] += 1

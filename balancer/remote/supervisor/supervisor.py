@@ -5,11 +5,13 @@ import math
 import os
 import shutil
 import signal
+import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from time import monotonic
+from types import SimpleNamespace
 
 from balancer.process import parent_death
 from balancer.process.child_process import NoProcess, Process
@@ -41,10 +43,11 @@ class KeyedWorker:
         self.directory = tempfile.mkdtemp(prefix="worker-", dir=None if is_short else "/tmp")
         self.deadline = SharedDeadline(self.directory)
         self.ready_at: float | None = None
-        self.aborted_at: float | None = None
+        self.is_aborted = False
         self.frozen_checks = 0
         self.held_request = False
         """True if the process has ended in the middle of a request."""
+        self._loop = loop
         self._pass_on = on_report
         try:
             self.process = Process(
@@ -56,9 +59,10 @@ class KeyedWorker:
         self._reports = read_reports(self.process.connection, loop.selector, self._on_report)
 
     def abort(self) -> None:
-        """Have the worker print its stack and end."""
-        self.aborted_at = monotonic()
+        """Have the worker print its stack and end. Kill it if it does not."""
+        self.is_aborted = True
         self.process.abort()
+        self._loop.after(STACK_TIMEOUT_S, self.process.kill_group)
 
     def close(self) -> None:
         """Read the last reports of a process that has ended, and remove its directory."""
@@ -81,40 +85,36 @@ class Supervisor:
     """Keep one worker process running, with backoff. ``exit_code`` is set after a stop, or if the
     first process never became ready."""
 
-    def __init__(
-        self,
-        loop: Loop,
-        command: Sequence[str],
-        name: str,
-        address: str,
-        log: Callable[[str], None],
-    ) -> None:
+    def __init__(self, options: SimpleNamespace, command: Sequence[str], address: str) -> None:
+        """Prepare to run ``command`` for the worker with these options, at the tcp ``address``."""
         self.exit_code: int | None = None
-        self._loop = loop
+        self.loop = Loop()
+        self._options = options
         self._command = command
-        self._name = name
+        self._name = options.name or options.handler
         self._address = address
-        self._log = log
         self._worker: KeyedWorker | None = None
         self._was_ready = self._is_stopping = False
         self._policy = RestartPolicy(REMOTE_DELAY_MAX_S)
 
-    def handle_signals(self) -> None:
-        self._loop.on_signal(signal.SIGTERM, self._stop)
-        self._loop.on_signal(signal.SIGINT, self._interrupt)
-        self._loop.on_signal(signal.SIGABRT, self._abort)
+    def attach(self) -> None:
+        """Handle signals from now on, and announce the address. Call this before ``start``."""
+        self.loop.on_signal(signal.SIGTERM, self._stop)
+        self.loop.on_signal(signal.SIGINT, self._interrupt)
+        self.loop.on_signal(signal.SIGABRT, self._abort)
         if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores it
-            self._loop.on_signal(signal.SIGHUP, self._stop)
+            self.loop.on_signal(signal.SIGHUP, self._stop)
+        log(f"worker {self._name} listens on {self._address}")
 
     def start(self) -> None:
         if self._is_stopping:
             return
         try:
-            self._worker = KeyedWorker(self._loop, self._command, self._on_report)
+            self._worker = KeyedWorker(self.loop, self._command, self._on_report)
         except (NoProcess, OSError) as error:
             self._restart_or_end(EXIT_BOOT_ERROR, f"cannot start: {error}", None)
         else:
-            self._loop.on_exit(self._worker.process, partial(self._on_exit, self._worker))
+            self.loop.on_exit(self._worker.process, partial(self._on_exit, self._worker))
             self._watch(self._worker)
 
     def paths(self, secrets: Sequence[bytes]) -> list[str]:
@@ -130,7 +130,7 @@ class Supervisor:
             self.exit_code = 0
         else:
             self._worker.process.signal(signal.SIGTERM)
-            self._log(f"worker {self._name} stops")
+            log(f"worker {self._name} stops")
 
     def _interrupt(self) -> None:
         """Handle Ctrl-C: stop the worker, or kill it at the second one."""
@@ -146,25 +146,23 @@ class Supervisor:
         match report:
             case {"event": "ready"}:
                 self._was_ready = True
-                self._log(f"worker {self._name} is ready on {self._address}")
+                log(f"worker {self._name} is ready on {self._address}")
             case {"traceback": text}:
-                self._log(text)
+                log(text)
             case {"error": text}:
-                self._log(f"error: {text}")
+                log(f"error: {text}")
 
     def _watch(self, worker: KeyedWorker) -> None:
         if worker is not self._worker:
             return
         worker.frozen_checks = worker.frozen_checks + 1 if worker.process.is_frozen else 0
         if worker.frozen_checks == FROZEN_CHECKS_MAX:
-            self._log(f"worker {self._name} is frozen: killing it")
+            log(f"worker {self._name} is frozen: killing it")
             worker.process.kill_group()
-        if worker.aborted_at is None and self._hangs(worker):
-            self._log(f"worker {self._name} hangs: the time of its request is over; its stack:")
+        if not worker.is_aborted and self._hangs(worker):
+            log(f"worker {self._name} hangs: the time of its request is over; its stack:")
             worker.abort()
-        elif worker.aborted_at is not None and monotonic() > worker.aborted_at + STACK_TIMEOUT_S:
-            worker.process.kill_group()
-        self._loop.after(CHECK_INTERVAL_S, lambda: self._watch(worker))
+        self.loop.after(CHECK_INTERVAL_S, lambda: self._watch(worker))
 
     def _hangs(self, worker: KeyedWorker) -> bool:
         return monotonic() > worker.deadline.get() + HANG_GRACE_S
@@ -178,7 +176,7 @@ class Supervisor:
         if self._is_stopping:
             self.exit_code = 0
         elif not self._was_ready:
-            self._log(f"worker {self._name} {what}")
+            log(f"worker {self._name} {what}")
             self.exit_code = code if code > 0 else EXIT_BOOT_ERROR
         else:
             # A failed start counts as a quick death, so the policy never gives up: no launcher
@@ -189,8 +187,8 @@ class Supervisor:
                 now - worker.ready_at if worker and worker.ready_at else 0.0,
                 held_request=worker is not None and worker.held_request,
             )
-            self._log(f"worker {self._name} {what}; restarting {describe_delay(delay_s)}")
-            self._loop.after(delay_s or 0.0, self.start)
+            log(f"worker {self._name} {what}; restarting {describe_delay(delay_s)}")
+            self.loop.after(delay_s or 0.0, self.start)
 
 
 class LaunchedSupervisor(Supervisor):
@@ -200,16 +198,14 @@ class LaunchedSupervisor(Supervisor):
     negative ``exit_code`` is the number of a signal.
     """
 
-    def attach(self, launcher_fd: int, launcher_pid: int | None, stop_signal: int) -> None:
-        """Connect to the agent that started us: report on ``launcher_fd``, pass signals on, and die
-        with it. Call this before ``start``."""
-        self._launcher_fd = launcher_fd
-        if launcher_pid is not None:
-            parent_death.die_with_parent(launcher_pid)
-        parent_death.watch(launcher_fd)
-        for number in (signal.SIGINT, signal.SIGTERM, stop_signal):
-            self._loop.on_signal(number, partial(self._pass_on, number))
-        self._loop.on_signal(signal.SIGABRT, self._abort)
+    def attach(self) -> None:
+        """Pass signals on from now on, and die with the agent that has started this process."""
+        if self._options.launcher_pid is not None:
+            parent_death.die_with_parent(self._options.launcher_pid)
+        parent_death.watch(self._options.launcher_fd)
+        for number in (signal.SIGINT, signal.SIGTERM, self._options.stop_signal):
+            self.loop.on_signal(number, partial(self._pass_on, number))
+        self.loop.on_signal(signal.SIGABRT, self._abort)
 
     def _pass_on(self, number: int) -> None:
         if self._worker is not None:
@@ -218,7 +214,7 @@ class LaunchedSupervisor(Supervisor):
     def _on_report(self, report: Report) -> None:
         if report["event"] == "ready":
             report["endpoint"] = self._address
-        send_report(self._launcher_fd, report)
+        send_report(self._options.launcher_fd, report)
 
     def _hangs(self, worker: KeyedWorker) -> bool:
         return False
@@ -227,6 +223,12 @@ class LaunchedSupervisor(Supervisor):
         if worker is not None and worker.held_request:
             self._on_report({"event": "interrupted", "error": f"{what} while it held a request"})
         self.exit_code = code
+
+
+def log(text: str) -> None:
+    with suppress(OSError):  # the terminal or the pipe may be closed
+        sys.stderr.write(f"{text}\n")
+        sys.stderr.flush()
 
 
 def send_report(launcher_fd: int, report: Report) -> None:
