@@ -123,9 +123,10 @@ def _cluster_parser(command: str) -> argparse.ArgumentParser:
     else:
         parser = _Parser(USAGE, DESCRIPTION, EPILOG)
     parser.add_argument("handlers", metavar="HANDLER", nargs="*", help=argparse.SUPPRESS)
-    groups = {title: parser.add_argument_group(title) for title in GROUPS}
-    for option in OPTIONS:
-        _add_option(groups[option.group], option)
+    for title, options in GROUPS.items():
+        group = parser.add_argument_group(title)
+        for option in options:
+            _add_option(group, option)
     other = parser.add_argument_group("other")
     if not command:
         other.add_argument(

@@ -3,13 +3,13 @@ result."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, fields
 from typing import Any
 
 from balancer.config.addresses import check_is_local, is_loopback
 from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
-from balancer.config.options import OPTIONS
+from balancer.config.options import OPTIONS, Settings
 from balancer.config.pools import POOL_KEYS, Pool, Variables, build_pools, check_weights, read_pool
 from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX
 from balancer.core.limits import Limits
@@ -20,42 +20,10 @@ from balancer.text.units import format_duration_s
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
-    """All settings of the launcher and the balancer. ``load`` checks them, this class does not."""
+class Config(Settings):
+    """The settings and the pools of a cluster. ``load`` checks them, this class does not."""
 
-    name: str = "default"
-    bind: str = "tcp://127.0.0.1:5555"
-    key: str | None = None
-    """The absolute path of the key file."""
-    ipc_mode: int = 0o600
-    """The permissions of the socket if ``bind`` is an ipc address."""
-    runtime_dir: str | None = None
     pools: tuple[Pool, ...] = ()
-    on: str | None = None
-    """The address of the Dask scheduler that runs the workers; None if they run on this machine."""
-    limits: Limits = field(default_factory=Limits)
-    on_empty: str = "next_worker"
-    startup_timeout_s: float = 120.0
-    drain_timeout_s: float = 25.0
-    stop_grace_s: float = 3.0
-    restart: bool = True
-    max_requests: int | None = None
-    max_rss_bytes: int | None = None
-    log_format: str = "text"
-    access_log: bool = False
-    dashboard: str | None = None
-    """HOST:PORT of the dashboard; None without one."""
-    dashboard_admin: bool = False
-    http: str | None = None
-    """HOST:PORT of the HTTP gateway; None without one."""
-    tls_cert: str | None = None
-    tls_key: str | None = None
-    token: str | None = None
-    """The absolute path of the token file for the dashboard and the HTTP gateway."""
-    allowed_hosts: str | None = None
-    """Additional host names that the dashboard and the HTTP gateway accept, separated by commas."""
-    reload: bool = False
-    req_rep_only: bool = False
 
     @property
     def web_scheme(self) -> str:
@@ -129,8 +97,7 @@ def to_toml(config: Config) -> str:
     lines = []
     for option in OPTIONS:
         if option.field:
-            owner = config if hasattr(config, option.field) else config.limits
-            text = option.kind.write(getattr(owner, option.field))
+            text = option.kind.write(option.value_in(config))
             lines.append(f"{option.name} = {text if option.kind.is_bare else quote(text)}")
     for pool in config.pools:
         lines += ["", "[[pool]]", f"name = {quote(pool.name)}"]

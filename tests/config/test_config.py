@@ -79,9 +79,7 @@ def test_the_table_shows_the_defaults_that_apply() -> None:
     config = Config()
     for option in OPTIONS:
         if option.field and not option.default_text:
-            owner = config if hasattr(config, option.field) else config.limits
-            assert getattr(owner, option.field) == option.default, option.name
-            assert option.kind.read(option.shown_default) == option.default, option.name
+            assert option.kind.read(option.shown_default) == option.value_in(config), option.name
 
 
 def test_every_limit_that_a_person_may_set_has_an_option() -> None:
@@ -461,7 +459,7 @@ def test_a_name_outside_the_pattern_is_refused(name: str) -> None:
             "try_timout = 3",
             "cluster.toml: unknown option 'try_timout'; the nearest is 'try_timeout'",
         ),
-        ("config = 'x'", "cluster.toml: unknown option 'config'; write one of name, bind,"),
+        ("config = 'x'", "cluster.toml: unknown option 'config'; write one of name, runtime_dir,"),
         (
             "[[pool]]\nhandlr = 'a:b'",
             "[[pool]] 1: unknown option 'handlr'; the nearest is 'handler'",
