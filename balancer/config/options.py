@@ -278,8 +278,8 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option(
             "revive_grace",
             or_off(DURATION_OR_ZERO),
-            "how long a request with no worker left to ask waits for one to come back; off leaves it "
-            "to the deadline while one is starting",
+            "how long a request with no worker left to ask waits for one to come back; off "
+            "leaves it to the deadline while one is starting",
         ),
         Option("strikes", COUNT, "workers that one request may kill or hang before it is stopped"),
         Option(
@@ -301,7 +301,8 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option(
             "batch_budget",
             DURATION,
-            "longest batch, estimated from recent requests; does not apply to handlers with batch()",
+            "longest batch, estimated from recent requests; does not apply to handlers with "
+            "batch()",
         ),
         Option(
             "batch_wait",
