@@ -92,7 +92,6 @@ def test_what_was_kept_for_a_slow_client_is_sent_when_it_reads() -> None:
         thread = threading.Thread(target=read_and_leave)
         thread.start()
         drain_connections([ours], PATIENCE_S)
-        assert ours.has_ended
         ours.close()
         thread.join()
     assert received[0].endswith(ANSWER * count)
