@@ -32,6 +32,10 @@ def test_the_table_of_options_is_the_programs_own() -> None:
     assert CONFIGURATION.text == generate.configuration(), REGENERATE
 
 
+def test_the_api_reference_is_current() -> None:
+    assert generate.API.text == generate.api_reference(), REGENERATE
+
+
 def test_the_api_reference_has_every_public_name() -> None:
     listed = re.findall(r"^- \*\*`(\w+)", generate.API.text, re.M)
     assert [name for name in balancer.__all__ if name not in listed] == []
