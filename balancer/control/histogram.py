@@ -1,9 +1,8 @@
 """A histogram of durations with fixed buckets, whose limits follow the series R10 of ISO 3."""
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from functools import partial
 
 _R10 = (1.0, 1.25, 1.6, 2.0, 2.5, 3.15, 4.0, 5.0, 6.3, 8.0)
 LIMITS_S = (
@@ -30,16 +29,19 @@ class Histogram:
         self.record = self._durations_s.append
         """Add a duration in seconds. This only appends to a list; ``settle`` counts the durations.
 
-        Counting many durations together costs a third of counting each one immediately, because it
-        runs no Python line for each.
+        Counting many durations together runs Python lines for each bucket, not for each duration.
         """
 
     def settle(self) -> None:
         """Count the durations added since the last call. Call this regularly to bound the list."""
-        if self._durations_s:
-            self._counts.update(map(_class_of, self._durations_s))
-            self._sum_s += sum(self._durations_s)
-            self._durations_s.clear()
+        durations_s = self._durations_s
+        durations_s.sort()
+        self._sum_s += sum(durations_s)
+        while durations_s:
+            bucket = bisect_left(LIMITS_S, durations_s[-1])
+            first = bisect_right(durations_s, LIMITS_S[bucket - 1]) if bucket else 0
+            self._counts[bucket] += len(durations_s) - first
+            del durations_s[first:]
 
     @property
     def counts(self) -> Counter[int]:
@@ -50,9 +52,6 @@ class Histogram:
     def sum_s(self) -> float:
         self.settle()
         return self._sum_s
-
-
-_class_of = partial(bisect_left, LIMITS_S)
 
 
 def quantile_s(counts: Counts, share: float) -> float | None:
