@@ -181,6 +181,7 @@ class PlainDealer(Dealer):
 
     def flush(self) -> None:
         if not self._output:
+            self.is_blocked = False  # an interrupt may have left it set
             return
         try:
             [sent_bytes] = map(self._socket.send, (self._output,), _SEND_FLAGS)
