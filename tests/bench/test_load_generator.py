@@ -8,8 +8,7 @@ from time import monotonic
 import pytest
 
 from balancer.cli.bench import load_generator
-from balancer.cli.bench.results import RunStats
-from balancer.cli.bench.schedule import Plan, schedule_of
+from balancer.cli.bench.schedule import Plan
 from balancer.wire.client_request import encode_payload
 from tests.client.fake_balancer import Later, answered, balancing, silence
 from tests.support.ports import free_address, free_port
@@ -21,12 +20,10 @@ class Bench:
 
     def __init__(self, address, timeout_s=NEVER_S, concurrency=8, rate_per_s=None, late_s=0.0):
         plan = Plan(encode_payload("hello"), NEVER_S, timeout_s, concurrency, rate_per_s)
-        self.stats = RunStats(NEVER_S)
         self.ticks = []
         self.started_at = monotonic() - late_s
-        self.load = load_generator.LoadGenerator(
-            address, plan, schedule_of(plan), self.stats, self.started_at
-        )
+        self.load = load_generator.LoadGenerator(address, plan, self.started_at)
+        self.stats = self.load.stats
         self.thread = threading.Thread(target=self.load.run, args=(self.ticks.append,), daemon=True)
 
     def wait_for_end(self):
@@ -41,7 +38,7 @@ def running_bench(address, **options):
     try:
         yield bench
     finally:
-        bench.load.stop()
+        bench.load.interrupt()
         bench.wait_for_end()
 
 

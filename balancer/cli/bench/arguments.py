@@ -52,12 +52,9 @@ def parse_bench(argv: Sequence[str]) -> BenchArguments:
         rate_per_s=_value(flags, "rate", _read_rate, None),
         kill_every_s=_value(flags, "kill_every", duration(KILL_EVERY_MIN_S).read, None),
     )
-    cluster: dict[str, str] = {
-        name: flags[name] for name in ("name", "config", "key") if name in flags
-    }
-    return BenchArguments(
-        cluster, _value(flags, "connect", ADDRESS.read, None), plan, "json" in flags
-    )
+    cluster = {name: text for name, text in flags.items() if name in ("name", "config", "key")}
+    address = _value(flags, "connect", ADDRESS.read, None)
+    return BenchArguments(cluster, address, plan, "json" in flags)
 
 
 def _add_options(parser: argparse.ArgumentParser) -> None:

@@ -1,23 +1,22 @@
 """The command ``bench``: find the cluster, run the load and print the result."""
 
 import contextlib
-import json
 import os
 import signal
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from time import monotonic
-from typing import TextIO
 
 from balancer.cli.arguments import FAILED, INTERRUPTED, OK, fail, select_cluster
 from balancer.cli.bench.arguments import BenchArguments, parse_bench
 from balancer.cli.bench.load_generator import LoadGenerator
 from balancer.cli.bench.report import bar, render
 from balancer.cli.bench.results import Result, Run, RunStats, result
-from balancer.cli.bench.schedule import Plan, schedule_of
+from balancer.cli.bench.schedule import Plan
 from balancer.cli.bench.worker_killer import WorkerKiller
 from balancer.cli.cluster_commands import fail_without_cluster
+from balancer.cli.events_and_trace import print_json
 from balancer.config.checked_values import ConfigError
 from balancer.config.file_and_environment import read_settings
 from balancer.control.queries import NotRunning, ask
@@ -44,11 +43,10 @@ def bench(argv: Sequence[str], environ: Mapping[str, str]) -> int:
         return INTERRUPTED
     if isinstance(found, str):
         return fail(found, FAILED)
-    print(
-        json.dumps(found, indent=2) + "\n" if arguments.as_json else render(found),
-        end="",
-        flush=True,
-    )
+    if arguments.as_json:
+        print_json(found)
+    else:
+        print(render(found), end="", flush=True)
     if found["interrupted"]:
         return INTERRUPTED
     return OK if found["sent"] == found["ok"] > 0 else FAILED
@@ -81,66 +79,39 @@ def _key_file(arguments: BenchArguments, environ: Mapping[str, str]) -> str | No
 def _measure(plan: Plan, address: str, cluster: str | None, key: str | None) -> Result | str:
     """Run the load and return its result, or an error text if no connection was established."""
     started_at, wall_time = monotonic(), datetime.now(UTC).isoformat(timespec="milliseconds")
-    stats, schedule = RunStats(plan.duration_s), schedule_of(plan)
-    load = LoadGenerator(address, plan, schedule, stats, started_at, key)
-    progress = Progress(sys.stderr, plan.duration_s)
-    with _interrupting(load) as interrupts, _killing(plan, cluster, started_at) as killer:
+    load = LoadGenerator(address, plan, started_at, key)
+    progress, killer = Progress(plan.duration_s), None
 
-        def on_tick(now_s: float) -> None:
-            if killer is not None:
-                killer.record_kills(stats)
-            progress.draw(now_s, stats)
+    def on_tick(now_s: float) -> None:
+        if killer is not None:
+            killer.record_kills(load.stats)
+        progress.draw(now_s, load.stats)
 
+    with contextlib.ExitStack() as at_end:
+        # Ctrl-C only stops the load, so that the results so far are printed.
+        at_end.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, load.interrupt))
+        if plan.kill_every_s is not None and cluster is not None:
+            killer = WorkerKiller(cluster, plan.kill_every_s, plan.duration_s, started_at)
+            killer.start()
+            at_end.callback(killer.record_kills, load.stats)
+            at_end.callback(killer.stop)
         took_s = load.run(on_tick)
         progress.clear()
-    if killer is not None:
-        killer.record_kills(stats)
-    if load.is_unreachable and not interrupts:
+    if load.is_unreachable and not load.is_interrupted:
         start = f"{TO_TYPE} --bind {address}"
         return f"nothing answers at {address}; start a cluster there with: {start}"
     if load.refusal:
         return load.refusal
-    run = Run(cluster, address, wall_time, took_s, bool(interrupts))
-    return result(run, plan, schedule, stats)
-
-
-@contextlib.contextmanager
-def _interrupting(load: LoadGenerator) -> Iterator[list[int]]:
-    """Make Ctrl-C stop the load, so that the results so far are printed. Yield a list of the
-    signals received."""
-    interrupts: list[int] = []
-
-    def stop(number: int, _: object) -> None:
-        interrupts.append(number)
-        load.stop()
-
-    before = signal.signal(signal.SIGINT, stop)
-    try:
-        yield interrupts
-    finally:
-        signal.signal(signal.SIGINT, before)
-
-
-@contextlib.contextmanager
-def _killing(plan: Plan, cluster: str | None, started_at: float) -> Iterator[WorkerKiller | None]:
-    if plan.kill_every_s is None or cluster is None:
-        yield None
-        return
-    killer = WorkerKiller(cluster, plan.kill_every_s, plan.duration_s, started_at)
-    killer.start()
-    try:
-        yield killer
-    finally:
-        killer.stop()
+    run = Run(cluster, address, wall_time, took_s, load.is_interrupted)
+    return result(run, plan, load.schedule, load.stats)
 
 
 class Progress:
-    """A progress line that is redrawn in place. Writes nothing unless ``stream`` is a terminal."""
+    """A progress line that is redrawn in place. Writes nothing unless stderr is a terminal."""
 
-    def __init__(self, stream: TextIO, duration_s: float) -> None:
-        self._stream = stream
+    def __init__(self, duration_s: float) -> None:
         self._duration_s = duration_s
-        self._is_shown = stream.isatty()
+        self._is_shown = sys.stderr.isatty()
         self._drawn_at_s = 0.0
         self._answered_then = 0
 
@@ -150,21 +121,17 @@ class Progress:
             rate_per_s = (stats.answered - self._answered_then) / since_s
             self._drawn_at_s, self._answered_then = now_s, stats.answered
             line = progress_line(now_s, self._duration_s, stats, rate_per_s)
-            self._write(_CLEAR + line[: self._columns() - 1])
+            print(_CLEAR + line[: self._columns() - 1], end="", file=sys.stderr, flush=True)
 
     def clear(self) -> None:
         if self._is_shown:
-            self._write(_CLEAR)
+            print(_CLEAR, end="", file=sys.stderr, flush=True)
 
     def _columns(self) -> int:
         try:
-            return os.get_terminal_size(self._stream.fileno()).columns or 80
+            return os.get_terminal_size(sys.stderr.fileno()).columns or 80
         except OSError:
             return 80
-
-    def _write(self, text: str) -> None:
-        self._stream.write(text)
-        self._stream.flush()
 
 
 def progress_line(now_s: float, duration_s: float, stats: RunStats, rate_per_s: float) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from time import monotonic
 
 from balancer.cli.bench.results import RunStats
-from balancer.cli.bench.schedule import Plan, Schedule
+from balancer.cli.bench.schedule import Plan, schedule_of
 from balancer.client.calls import Call, Request
 from balancer.client.connection.connection import Connection
 
@@ -17,41 +17,34 @@ TICK_S = 0.1
 
 
 class LoadGenerator:
-    """Sends requests to one cluster as ``schedule`` says, and records the results in ``stats``."""
+    """Sends requests to one cluster as the plan says, and records the results in ``stats``."""
 
-    def __init__(
-        self,
-        address: str,
-        plan: Plan,
-        schedule: Schedule,
-        stats: RunStats,
-        started_at: float,
-        key: str | None = None,
-    ) -> None:
+    def __init__(self, address: str, plan: Plan, started_at: float, key: str | None = None) -> None:
+        self.schedule = schedule_of(plan)
+        self.stats = RunStats(plan.duration_s)
         self._request = Request(plan.payload, plan.timeout_s)
-        self._schedule = schedule
-        self._stats = stats
         self._started_at = started_at
         # The owner of each call is the time at which it was due.
         self._connection: Connection[float] = Connection([address], started_at, key)
         self._next_tick_s = 0.0
-        self._is_stopped = False
+        self.is_interrupted = False
+        """True once ``interrupt`` was called."""
         self.is_unreachable = False
         """True if no connection was established before the first request timed out."""
         self.refusal: str | None = None
         """The error text if the cluster has refused the key from the start."""
 
-    def stop(self) -> None:
-        """End the run soon, without waiting for open requests. Signal handlers may call this."""
-        self._is_stopped = True
+    def interrupt(self, *_signal: object) -> None:
+        """End the run soon, without waiting for open requests. This may be a signal handler."""
+        self.is_interrupted = True
 
     def run(self, on_tick: Callable[[float], None]) -> float:
-        """Run until all requests have ended or ``stop`` is called. Return the duration in seconds.
+        """Run until all requests have ended or the run is cut short. Return its seconds.
 
         ``on_tick`` is called about ten times a second.
         """
-        connection, stats, schedule = self._connection, self._stats, self._schedule
-        while not self._is_stopped:
+        connection, stats, schedule = self._connection, self.stats, self.schedule
+        while not (self.is_interrupted or self.is_unreachable or self.refusal is not None):
             now = monotonic()
             now_s = now - self._started_at
             for due_s in schedule.due(now_s, stats.open_now):
@@ -62,7 +55,9 @@ class LoadGenerator:
                 self._next_tick_s = now_s + TICK_S
                 on_tick(now_s)
             if connection.ended:
-                self._handle_ended_calls()
+                at_s = monotonic() - self._started_at
+                while connection.ended:
+                    self._record(connection.ended.popleft(), at_s)
             elif not stats.open_now and schedule.is_over(now_s):
                 break
             elif not connection.has_news():
@@ -71,26 +66,18 @@ class LoadGenerator:
         connection.close()
         return monotonic() - self._started_at
 
-    def _handle_ended_calls(self) -> None:
-        ended = self._connection.ended
-        at_s = monotonic() - self._started_at
-        while ended:
-            self._record(ended.popleft(), at_s)
-
     def _record(self, call: Call[float], at_s: float) -> None:
         reply = call.reply()
         is_answer = isinstance(call.answer, bytes)
-        self._stats.record_end(at_s, at_s - call.owner, reply, is_answer=is_answer)
-        if reply.reason == "unreachable" and not self._stats.answered:
+        self.stats.record_end(at_s, at_s - call.owner, reply, is_answer=is_answer)
+        if reply.reason == "unreachable" and not self.stats.answered:
             self.is_unreachable = True
-            self.stop()
-        elif reply.status == 401 and not self._stats.answered:
+        elif reply.status == 401 and not self.stats.answered:
             self.refusal = reply.error
-            self.stop()
 
     def _sleep(self) -> None:
         now_s = monotonic() - self._started_at
         deadline_s = self._connection.next_deadline() - self._started_at
-        until_s = min(self._schedule.next_due_s(), deadline_s, self._next_tick_s)
+        until_s = min(self.schedule.next_due_s(), deadline_s, self._next_tick_s)
         # Not poll or epoll: their timeouts are whole milliseconds.
         select.select(self._connection.filenos(), (), (), max(0.0, until_s - now_s))

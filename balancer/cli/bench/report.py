@@ -249,6 +249,4 @@ def _titled(title: str, text: str) -> str:
 
 
 def _wrapped(text: str, indent: int) -> str:
-    return textwrap.fill(
-        text, COLUMNS, subsequent_indent=" " * indent, break_on_hyphens=False, drop_whitespace=True
-    )
+    return textwrap.fill(text, COLUMNS, subsequent_indent=" " * indent, break_on_hyphens=False)

@@ -86,10 +86,10 @@ class Timeline:
     def __init__(self, duration_s: float) -> None:
         fitting = (slot_s for slot_s in SLOTS_S if duration_s <= slot_s * SLOTS_MAX)
         self.slot_s = next(fitting, duration_s / SLOTS_MAX)
-        self._answered: list[int] = []
-        self._failed: list[int] = []
-        self._longest_s: list[float] = []
-        self._kills: list[int] = []
+        self._answered: defaultdict[int, int] = defaultdict(int)
+        self._failed: defaultdict[int, int] = defaultdict(int)
+        self._longest_s: defaultdict[int, float] = defaultdict(float)
+        self._kills: defaultdict[int, int] = defaultdict(int)
 
     def record_end(self, at_s: float, latency_s: float, is_ok: bool) -> None:
         """Record the end of a request. ``is_ok`` means an answer with status 200."""
@@ -103,21 +103,16 @@ class Timeline:
 
     def _slot(self, at_s: float) -> int:
         # The small addition compensates floating-point errors: 0.3 / 0.1 is 2.999…
-        slot = int(at_s / self.slot_s + 1e-9)
-        while len(self._kills) <= slot:
-            self._answered.append(0)
-            self._failed.append(0)
-            self._longest_s.append(0.0)
-            self._kills.append(0)
-        return slot
+        return int(at_s / self.slot_s + 1e-9)
 
     def to_json(self) -> dict[str, Any]:
+        slots = range(max([*self._longest_s, *self._kills], default=-1) + 1)
         return {
             "slot_s": self.slot_s,
-            "ok": self._answered,
-            "failed": self._failed,
-            "longest_ms": [round(longest_s * 1000, 3) for longest_s in self._longest_s],
-            "kills": self._kills,
+            "ok": [self._answered[slot] for slot in slots],
+            "failed": [self._failed[slot] for slot in slots],
+            "longest_ms": [round(self._longest_s[slot] * 1000, 3) for slot in slots],
+            "kills": [self._kills[slot] for slot in slots],
         }
 
 
@@ -161,12 +156,8 @@ class RunStats:
         return self.answers.total()
 
     @property
-    def ended(self) -> int:
-        return self.ok.count + self.failed.count
-
-    @property
     def open_now(self) -> int:
-        return self.sent - self.ended
+        return self.sent - self.ok.count - self.failed.count
 
     def record_end(self, at_s: float, latency_s: float, reply: Reply, *, is_answer: bool) -> None:
         """Record the end of a request. ``is_answer`` means that the reply came from a balancer."""
@@ -190,9 +181,6 @@ class RunStats:
     def record_kill(self, at_s: float) -> None:
         self.kills += 1
         self.timeline.record_kill(at_s)
-
-    def record_missed_kill(self, why: str) -> None:
-        self.missed_kills[why] += 1
 
     def record_interrupted(self) -> None:
         """Count the open requests as interrupted. Their latency is unknown and not recorded."""
@@ -228,6 +216,8 @@ def result(run: Run, plan: Plan, schedule: Schedule, stats: RunStats) -> Result:
         by_status[str(status)] += count
         by_reason[reason] += count
     del by_reason[""]  # successful answers have no reason
+    missed = dict(stats.missed_kills)
+    kills = {"workers": stats.kills, "missed": missed, "caught_requests": stats.caught}
     return {
         "cluster": run.cluster,
         "address": run.address,
@@ -250,7 +240,7 @@ def result(run: Run, plan: Plan, schedule: Schedule, stats: RunStats) -> Result:
         "latency_ms": {"ok": _latency_ms(stats.ok), "failed": _latency_ms(stats.failed)},
         "histogram": _histogram(stats.ok if stats.ok.count else stats.failed),
         "schedule": _schedule(schedule, run.took_s),
-        "kills": None if plan.kill_every_s is None else _kills(stats),
+        "kills": None if plan.kill_every_s is None else kills,
         "timeline": stats.timeline.to_json(),
     }
 
@@ -298,12 +288,4 @@ def _schedule(schedule: Schedule, until_s: float) -> dict[str, Any] | None:
         "late": schedule.late,
         "behind_max_ms": round(schedule.behind_max_s * 1000, 3),
         "kept": not unsent and schedule.late <= late_max,
-    }
-
-
-def _kills(stats: RunStats) -> dict[str, Any]:
-    return {
-        "workers": stats.kills,
-        "missed": dict(stats.missed_kills),
-        "caught_requests": stats.caught,
     }

@@ -21,42 +21,39 @@ ANSWER_TIMEOUT_S = 2.0
 Worker = Mapping[str, Any]
 
 
-class WorkerKiller:
+class WorkerKiller(threading.Thread):
     """A thread that kills the workers of a cluster one after another, at fixed intervals."""
 
-    def __init__(self, name: str, every_s: float, duration_s: float, started_at: float) -> None:
-        self._name = name
+    def __init__(self, cluster: str, every_s: float, duration_s: float, started_at: float) -> None:
+        super().__init__(daemon=True)
+        self._cluster = cluster
         self._every_s = every_s
         self._duration_s = duration_s
         self._started_at = started_at
         self._last = ""
-        self._is_stopped = threading.Event()
+        self._must_stop = threading.Event()
         self._done: deque[tuple[float, str]] = deque()
         """The time and the error, if any, of each kill that is not yet recorded."""
-        self._thread = threading.Thread(target=self._run, daemon=True)
-
-    def start(self) -> None:
-        self._thread.start()
 
     def stop(self) -> None:
         """Stop the thread. After this returns, no worker is killed."""
-        self._is_stopped.set()
-        self._thread.join()
+        self._must_stop.set()
+        self.join()
 
     def record_kills(self, stats: RunStats) -> None:
         while self._done:
             at_s, error = self._done.popleft()
             if error:
-                stats.record_missed_kill(error)
+                stats.missed_kills[error] += 1
             else:
                 stats.record_kill(at_s)
 
-    def _run(self) -> None:
+    def run(self) -> None:
         for number in count(1):
             due_s = number * self._every_s
             pause_s = self._started_at + due_s - monotonic()
             # No kill at the end of the run: no requests would follow that could show its effect.
-            if due_s >= self._duration_s or self._is_stopped.wait(max(0.0, pause_s)):
+            if due_s >= self._duration_s or self._must_stop.wait(max(0.0, pause_s)):
                 return
             error = self._kill_next()
             self._done.append((monotonic() - self._started_at, error))
@@ -64,11 +61,11 @@ class WorkerKiller:
     def _kill_next(self) -> str:
         """Kill the next worker. Return "" on success, or the reason why it was not killed."""
         try:
-            victim = next_victim(ask(self._name, "status", ANSWER_TIMEOUT_S)["workers"], self._last)
-            if victim is None:
+            workers = ask(self._cluster, "status", ANSWER_TIMEOUT_S)["workers"]
+            if (victim := next_victim(workers, self._last)) is None:
                 return NO_WORKER
             self._last = victim["name"]
-            return kill(self._name, victim["name"])
+            return kill(self._cluster, victim["name"])
         except NotRunning:
             return NO_CLUSTER
 
