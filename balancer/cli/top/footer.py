@@ -15,7 +15,6 @@ from balancer.cli.top.styled_text import (
     TROUBLE,
     WARNING,
     escaped,
-    indented,
     time_of_day,
     wrapped,
 )
@@ -61,8 +60,8 @@ def _lines_of_event(event: Message, source_width: int, width: int, lines_max: in
     head.append("  ").append_text(source)
     text = Text(escaped(event.get("text", "")), style)
     used = head.cell_len
-    lines = wrapped(text, width - used, lines_max)
-    return [head.append_text(lines[0]), *(indented(line, used) for line in lines[1:])]
+    first, *rest = wrapped(text, width - used, lines_max)
+    return [head + first, *(Text(" " * used) + line for line in rest)]
 
 
 def footer(model: Model, width: int, now: float) -> list[Text]:
@@ -82,16 +81,10 @@ def footer(model: Model, width: int, now: float) -> list[Text]:
 def _keys(width: int, known: Sequence[tuple[str, str]]) -> Text:
     """Return the line that lists the keys. A narrow terminal shows only the most important ones."""
     for gap, names in ((GAP, known), (2, known), (2, known[1:]), (2, known[-2:])):
-        line = _named(names, gap)
+        named = (Text.assemble((key, STRONG), (f" {name}", QUIET)) for key, name in names)
+        line = Text(" " * MARGIN) + Text(" " * gap).join(named)
         if line.cell_len <= width - RIGHT_MARGIN:
             return line
-    return line
-
-
-def _named(names: Sequence[tuple[str, str]], gap: int) -> Text:
-    line = Text(" " * MARGIN)
-    for place, (key, name) in enumerate(names):
-        line.append(" " * gap * (place > 0)).append(key, STRONG).append(f" {name}", QUIET)
     return line
 
 

@@ -77,21 +77,17 @@ def figures(model: Model, width: int) -> list[Text]:
     if not totals:
         return [Text(" " * MARGIN + "no figures: the balancer does not answer", TROUBLE)]
     is_full = queue["length"] >= queue["limit"]
+    point = model.history.points[-1] if model.history.points else None
     parts = [
         pair("queue", f"{count(queue['length'])} of {count(queue['limit'])}", TROUBLE * is_full),
         pair("open", count(totals["open"])),
-        *_of_last_second(model),
+        pair("rate", rate(point.answers_per_s) if point else "·", STRONG),
+        pair("p50", latency(point.p50_ms if point else None)),
+        pair("p99", latency(point.p99_ms if point else None)),
         pair("failovers", count(totals["failovers"])),
         _answers(totals["by_status"]),
     ]
     return flow(parts, width)
-
-
-def _of_last_second(model: Model) -> Iterator[Text]:
-    point = model.history.points[-1] if model.history.points else None
-    yield pair("rate", rate(point.answers_per_s) if point else "·", STRONG)
-    yield pair("p50", latency(point.p50_ms if point else None))
-    yield pair("p99", latency(point.p99_ms if point else None))
 
 
 def _answers(by_status: Mapping[str, int]) -> Text:

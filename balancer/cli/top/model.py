@@ -21,6 +21,7 @@ COMMANDS_TO_CONFIRM = {"d": "drain", "r": "restart", "x": "kill", "K": "kill"}
 """Commands for the selected worker that the user must confirm."""
 PAGE = 10
 STEPS = {"up": -1, "k": -1, "down": 1, "j": 1, "page up": -PAGE, "page down": PAGE}
+STEPS |= {"home": -_FAR, "end": _FAR}
 """How far each key moves the selection."""
 
 
@@ -58,13 +59,14 @@ class Model:
         self.events: deque[Message] = deque(maxlen=EVENTS_MAX)
         self.selected = ""
         """The name of the selected worker."""
+        self.selected_place = 0
+        """The index of the selected worker."""
         self.unconfirmed: Command | None = None
         """The command that is sent if the user confirms it."""
         self.is_help_shown = False
         self.has_quit = False
         self.ended_at: float | None = None
         """When the last cluster ended. None while one runs, and before the first one."""
-        self._place = 0
         self._requested_at: float | None = None
         self._running: Command | None = None
         self._notice: Notice | None = None
@@ -74,11 +76,6 @@ class Model:
     @property
     def workers(self) -> Sequence[Mapping[str, Any]]:
         return self.status["workers"] if self.status else ()
-
-    @property
-    def selected_place(self) -> int:
-        """The index of the selected worker."""
-        return self._place
 
     @property
     def is_waiting(self) -> bool:
@@ -139,9 +136,9 @@ class Model:
         self.history.add_status(now, status)
         names = [worker["name"] for worker in status["workers"]]
         if self.selected in names:
-            self._place = names.index(self.selected)
+            self.selected_place = names.index(self.selected)
         else:
-            self._select(self._place)
+            self._select(self.selected_place)
 
     # --- keys -------------------------------------------------------------------------------------
 
@@ -157,9 +154,7 @@ class Model:
         elif key in COMMANDS:
             return self._send(now, self._command(now, COMMANDS[key]))
         elif key in STEPS:
-            self._select(self._place + STEPS[key])
-        elif key in ("home", "end"):
-            self._select(0 if key == "home" else _FAR)
+            self._select(self.selected_place + STEPS[key])
         else:
             self.is_help_shown = key == "?"
             self.has_quit = key == "q"
@@ -185,8 +180,8 @@ class Model:
         return command
 
     def _select(self, place: int) -> None:
-        self._place = max(0, min(place, len(self.workers) - 1))
-        self.selected = self.workers[self._place]["name"] if self.workers else ""
+        self.selected_place = max(0, min(place, len(self.workers) - 1))
+        self.selected = self.workers[self.selected_place]["name"] if self.workers else ""
 
     def _show_notice(self, now: float, text: str, kind: str = "plain") -> None:
         self._notice = Notice(text, now, kind)

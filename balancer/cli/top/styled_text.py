@@ -56,10 +56,6 @@ def wrapped(text: Text, width: int, lines_max: int) -> list[Text]:
     return [Text(" " * MARGIN + line, style=text.style) for line in lines]
 
 
-def indented(line: Text, columns: int) -> Text:
-    return Text(" " * columns).append_text(line)
-
-
 def fitted(lines: Sequence[Text], width: int, number: int) -> list[Text]:
     """Return exactly ``number`` lines of exactly ``width`` columns."""
     result = [line.copy() for line in lines[:number]]

@@ -54,18 +54,12 @@ def reason(worker: Worker) -> str:
 
     The death is left out if the first part mentions it already.
     """
-    why, death = worker["why"], last_death(worker)
-    if not death or worker["last_death"] in why:
+    why, death, ago_s = worker["why"], worker["last_death"], worker["last_death_age_s"]
+    if not death or death in why:
         return escaped(why)
+    if ago_s is not None:
+        death += f", {age(ago_s).split()[0]} ago"
     return escaped(f"{why}; {death}" if why else death)
-
-
-def last_death(worker: Worker) -> str:
-    if not worker["last_death"]:
-        return ""
-    ago_s = worker["last_death_age_s"]
-    ago = "" if ago_s is None else f", {age(ago_s).split()[0]} ago"
-    return f"{worker['last_death']}{ago}"
 
 
 def _state(worker: Worker) -> Text:
@@ -126,17 +120,17 @@ _LAYOUTS: tuple[Sequence[Column], ...] = (
 
 
 def columns(workers: Sequence[Worker], width: int) -> list[Column]:
-    """Return the columns that fit into ``width``, starting with the name.
+    """Return the columns that fit on a screen of this ``width``, starting with the name.
 
     The reason, if shown, is the last column and gets the remaining width.
     """
     longest = max((Text(escaped(worker["name"])).cell_len for worker in workers), default=0)
     name = Column("WORKER", max(6, longest), lambda one: Text(escaped(one["name"])))
-    fitting = [name]
+    fitting, room = [name], width - MARGIN - RIGHT_MARGIN
     for layout in _LAYOUTS:
-        if _width_of([name, *layout]) <= width:
+        if _width_of([name, *layout]) <= room:
             fitting = [name, *layout]
-    left_over = width - _width_of(fitting)
+    left_over = room - _width_of(fitting)
     if fitting[-1] is _WHY:
         fitting[-1] = _WHY._replace(width=_WHY.width + left_over)
     return fitting
@@ -151,7 +145,7 @@ _MARK = "▸".ljust(MARGIN)
 
 def heading(model: Model, width: int, rows: int) -> Text:
     """Return the column titles, and the range of visible workers if not all fit."""
-    line = _row(columns(model.workers, _room(width)), None)
+    line = _row(columns(model.workers, width), None)
     if rows >= len(model.workers):
         return line
     first = first_row(model, rows)
@@ -168,14 +162,10 @@ def first_row(model: Model, rows: int) -> int:
 
 def table(model: Model, width: int, rows: int) -> list[Text]:
     """Return at most ``rows`` lines with workers. The selected worker is always among them."""
-    fitting = columns(model.workers, _room(width))
+    fitting = columns(model.workers, width)
     first = first_row(model, rows)
     seen = enumerate(model.workers[first : first + rows], first)
     return [_row(fitting, worker, place == model.selected_place) for place, worker in seen]
-
-
-def _room(width: int) -> int:
-    return width - MARGIN - RIGHT_MARGIN
 
 
 def _row(fitting: Sequence[Column], worker: Worker | None, is_selected: bool = False) -> Text:
@@ -183,13 +173,8 @@ def _row(fitting: Sequence[Column], worker: Worker | None, is_selected: bool = F
     for place, column in enumerate(fitting):
         cell = Text(column.title, QUIET) if worker is None else column.cell(worker)
         cell.truncate(column.width, overflow="ellipsis")
-        free = " " * (column.width - cell.cell_len)
-        line.append(" " * BETWEEN * (place > 0))
-        line = (
-            line.append(free).append_text(cell)
-            if column.is_number
-            else line.append_text(cell).append(free)
-        )
+        cell.align("right" if column.is_number else "left", column.width)
+        line.append(" " * BETWEEN * (place > 0)).append_text(cell)
     return line
 
 
@@ -210,11 +195,9 @@ def _process(worker: Worker) -> Iterator[Text]:
     name = Text(escaped(worker["name"]), STRONG)
     yield name.append(f"  {escaped(worker['state'])}", STYLES.get(worker["state"], ""))
     if worker["request"] is not None:
-        since = worker["request_age_ms"]
-        yield pair(
-            "request",
-            escaped(worker["request"]) + ("" if since is None else f" for {age(since / 1000)}"),
-        )
+        age_ms = worker["request_age_ms"]
+        since = "" if age_ms is None else f" for {age(age_ms / 1000)}"
+        yield pair("request", escaped(worker["request"]) + since)
     yield pair("pid", "none" if worker["pid"] is None else str(worker["pid"]))
     yield pair("restarts", count(worker["restarts"]))
     yield pair("pool", escaped(worker["pool"]))
