@@ -4,6 +4,7 @@ import argparse
 import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple, NoReturn
 
 from balancer.cli import compiled_check
@@ -19,6 +20,8 @@ from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, s
 
 VERSION = "0.1.0"
 OK, FAILED, BAD_CONFIGURATION, INTERRUPTED = 0, 1, 2, 130
+CLUSTER_FLAGS = ("name", "config", "runtime_dir")
+"""The options with which a command selects a running cluster."""
 
 
 class ClusterArguments(NamedTuple):
@@ -62,7 +65,7 @@ def parse_command(
     if add_options is not None:
         add_options(parser)
     for option in OPTIONS:
-        if option.name in ("name", "config", "runtime_dir"):
+        if option.name in CLUSTER_FLAGS:
             parser.add_argument(option.flag, metavar=option.kind.metavar, help=option.help)
     if command == "status":
         parser.add_argument("--json", action="store_true", help="print JSON, a stable format")
@@ -95,22 +98,6 @@ def select_cluster(flags: Mapping[str, str], environ: Mapping[str, str]) -> str:
     settings = read_settings(flags, environ)
     look_first_in(settings.get("runtime_dir"))
     return str(settings.get("name", "default"))
-
-
-def add_last(parser: argparse.ArgumentParser, default: int, maximum: int) -> None:
-    parser.add_argument(
-        "--last", metavar="N", type=count, help=f"the last N, at most {maximum} ({default})"
-    )
-
-
-def add_json(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--json", action="store_true", help="print JSON")
-
-
-def count(text: str) -> int:
-    if not text.isdecimal() or int(text) > 1_000_000:
-        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number of them: write it like 4")
-    return int(text)
 
 
 # --- the parsers -------------------------------------------------------------------------------
@@ -161,7 +148,7 @@ class _Parser(argparse.ArgumentParser):
             usage=usage,
             description=description,
             epilog=epilog,
-            formatter_class=_HelpFormatter,
+            formatter_class=partial(argparse.RawDescriptionHelpFormatter, max_help_position=30),
             argument_default=argparse.SUPPRESS,
             allow_abbrev=False,
             add_help=False,
@@ -175,11 +162,6 @@ class _Parser(argparse.ArgumentParser):
         stray = re.fullmatch("unrecognized arguments: ([^-]\\S*)", message)
         hint = f"; did you mean --name {stray[1]}?" if stray else ""
         raise ConfigError(f"{excerpt(message, PATH_CHARACTERS_MAX)}{hint} (see {TO_TYPE} --help)")
-
-
-class _HelpFormatter(argparse.RawDescriptionHelpFormatter):
-    def __init__(self, prog: str) -> None:
-        super().__init__(prog, max_help_position=30)
 
 
 # --- refusals -----------------------------------------------------------------------------------

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, OK, parse_command
 from balancer.config.cluster import Config
-from balancer.config.pools import Pool
 from balancer.net.keys.key_file import KEY_COMMAND, format_line
 from balancer.text.number_format import plural
 from balancer.text.printable_text import printable_block, printable_line, short_message
@@ -24,7 +23,9 @@ def check_handlers(config: Config) -> int:
 
     results = check(config, _show_output)
     lines = {result.handler: _line(result) for result in results}
-    lines |= {pool.name: _static_line(pool) for pool in config.pools if not pool.handler}
+    for pool in config.pools:
+        if not pool.handler:
+            lines[pool.name] = f"ok, {plural(len(pool.endpoints), 'endpoint')}, not contacted"
     width = max(map(len, lines))
     for name, line in lines.items():
         print(short_message(f"{name:<{width}}  {line}"), flush=True)
@@ -44,10 +45,6 @@ def _line(result: "CheckResult") -> str:
     if result.is_ok:
         return f"ok, imported in {result.import_s * 1000:.0f} ms"
     return f"failed: {result.error}"
-
-
-def _static_line(pool: Pool) -> str:
-    return f"ok, {plural(len(pool.endpoints), 'endpoint')}, not contacted"
 
 
 def print_key(argv: list[str]) -> int:

@@ -4,26 +4,20 @@ import argparse
 import json
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from balancer.cli.arguments import (
+    CLUSTER_FLAGS,
     FAILED,
     INTERRUPTED,
     OK,
-    add_json,
-    count,
     fail,
     parse_command,
     select_cluster,
 )
-from balancer.cli.events_and_trace import (
-    add_events_options,
-    add_trace_options,
-    print_json,
-    show_events,
-    show_traces,
-)
+from balancer.cli.events_and_trace import print_json, show_events, show_traces
 from balancer.config.cluster import Config
 from balancer.control.discovery import hidden_directory_of, other_user_of
 from balancer.control.queries import (
@@ -35,44 +29,45 @@ from balancer.control.queries import (
 )
 from balancer.control.status_text import render
 from balancer.text.command_name import TO_TYPE
-from balancer.text.printable_text import printable_line
+from balancer.text.printable_text import printable_line, quoted
 
 STOP_MARGIN_S = 15.0
 """Extra time after ``drain_timeout`` that the launcher gets to end all processes."""
 ENDPOINTS_BYTES_MAX = 65_000
 """Largest list of endpoints in one command. The launcher refuses much longer commands."""
 POLL_INTERVAL_S = 0.1
-
-Ask = Callable[[str, str], dict[str, Any]]
-WaitUntilGone = Callable[[str, float], bool]
+LAST_EVENTS = 10
+EVENTS_MAX = 2000
+LAST_TRACES = 20
+TRACES_MAX = 100
 
 
 def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> int:
     """Run the command with its arguments. Raise ConfigError if those are wrong."""
-    asked = parse_command(argv, word, _OPTIONS.get(word))
-    as_json, must_check = asked.pop("json", False), asked.pop("check", False)
-    must_wait = asked.pop("wait", False)
-    words = {key: asked.pop(key) for key in _WORDS if key in asked}
-    name = select_cluster(asked, environ)
+    words = parse_command(argv, word, partial(_add_options, word))
+    name = select_cluster({key: words.pop(key) for key in CLUSTER_FLAGS if key in words}, environ)
+    as_json = words.pop("json", False)
     try:
         if word == "status":
-            return show_status(name, as_json, ask, must_check=must_check)
+            return show_status(name, as_json, must_check="check" in words)
         if word == "stop":
-            return stop(name, ask, wait_until_gone)
+            return stop(name)
         if word == "events":
             return show_events(name, words, as_json)
         if word == "trace":
             return show_traces(name, words, as_json)
-        if must_wait:
+        if "wait" in words:
             return _print_reply(_restart_and_wait(name, words.get("worker")), as_json)
-        return _change_workers(word, name, words, as_json)
+        if len(json.dumps(words.get("endpoints"))) > ENDPOINTS_BYTES_MAX:
+            return fail(f"the list has more than {ENDPOINTS_BYTES_MAX} bytes: use dns://", FAILED)
+        return _print_reply(ask(name, word, **words), as_json)
     except NotRunning as error:
         return fail_without_cluster(name, error)
     except KeyboardInterrupt:
         return OK if word == "events" else INTERRUPTED
 
 
-def show_status(name: str, as_json: bool, ask: Ask, *, must_check: bool = False) -> int:
+def show_status(name: str, as_json: bool, *, must_check: bool = False) -> int:
     """Print the cluster's status. With ``must_check``, return FAILED if the cluster is not ready
     for requests. Raise NotRunning if there is no cluster."""
     status = ask(name, "status")
@@ -84,7 +79,7 @@ def show_status(name: str, as_json: bool, ask: Ask, *, must_check: bool = False)
     return FAILED if must_check and why_not_ready(status) else OK
 
 
-def stop(name: str, ask: Ask, wait_until_gone: WaitUntilGone) -> int:
+def stop(name: str) -> int:
     """Tell the cluster to finish its requests and stop, and wait until it has ended."""
     reply = ask(name, "stop")
     timeout_s = reply.get("drain_timeout_s", Config().drain_timeout_s) + STOP_MARGIN_S
@@ -134,12 +129,6 @@ def _restart_and_wait(name: str, worker: str | None) -> dict[str, Any]:
     return reply if "error" in reply else {"did": "the restart is complete", "changed": True}
 
 
-def _change_workers(word: str, name: str, words: Mapping[str, Any], as_json: bool) -> int:
-    if len(json.dumps(words.get("endpoints"))) > ENDPOINTS_BYTES_MAX:
-        return fail(f"the list has more than {ENDPOINTS_BYTES_MAX} bytes: use dns://", FAILED)
-    return _print_reply(ask(name, word, **words), as_json)
-
-
 def _print_reply(reply: Mapping[str, Any], as_json: bool) -> int:
     if as_json:
         print_json({key: value for key, value in reply.items() if key != "op"})
@@ -150,46 +139,44 @@ def _print_reply(reply: Mapping[str, Any], as_json: bool) -> int:
     return OK
 
 
-# --- arguments ----------------------------------------------------------------------------------
+def _add_options(word: str, parser: argparse.ArgumentParser) -> None:
+    """Add the operands and options of one command, under the names that the cluster takes."""
+    add = parser.add_argument
+    if word in ("scale", "endpoints"):
+        add("pool", metavar="POOL", help="its name, as in status --json")
+    match word:
+        case "status" | "stop":
+            return
+        case "drain" | "ready" | "kill":
+            add("worker", metavar="WORKER", help="its name, as status shows it")
+        case "restart":
+            add("worker", metavar="WORKER", nargs="?", help="its name; without it, all workers")
+            help = "return when the restart is complete; exit with 1 if a new worker cannot start"
+            add("--wait", action="store_true", help=help)
+        case "scale":
+            add("workers", metavar="N", type=_count, help="new number of workers")
+        case "endpoints":
+            kinds = "tcp://HOST:PORT, ipc://PATH or dns://NAME:PORT"
+            help = f"{kinds}; without any, the pool is emptied"
+            add("endpoints", metavar="ADDRESS", nargs="*", default=[], help=help)
+        case "events":
+            _add_last(parser, LAST_EVENTS, EVENTS_MAX)
+            help = "exit after the latest events"
+            add("--no-follow", dest="follow", action="store_false", default=True, help=help)
+        case "trace":
+            add("request", metavar="REQUEST", nargs="?", help="its id, as in the log")
+            _add_last(parser, LAST_TRACES, TRACES_MAX)
+            help = "only requests with a failed attempt, an error or a refusal"
+            add("--failed", dest="troubled", action="store_true", help=help)
+    add("--json", action="store_true", help="print JSON")
 
-_WORDS = ("worker", "pool", "workers", "endpoints", "request", "last", "follow", "troubled")
-"""Arguments that are sent to the cluster unchanged."""
+
+def _add_last(parser: argparse.ArgumentParser, default: int, maximum: int) -> None:
+    help = f"the last N, at most {maximum} ({default})"
+    parser.add_argument("--last", metavar="N", type=_count, default=default, help=help)
 
 
-def _add_worker(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("worker", metavar="WORKER", help="its name, as status shows it")
-    add_json(parser)
-
-
-def _add_restart(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "worker", metavar="WORKER", nargs="?", help="its name; without it, all workers"
-    )
-    help = "return when the restart is complete; exit with 1 if a new worker cannot start"
-    parser.add_argument("--wait", action="store_true", help=help)
-    add_json(parser)
-
-
-def _add_scale(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("pool", metavar="POOL", help="its name, as in status --json")
-    parser.add_argument("workers", metavar="N", type=count, help="new number of workers")
-    add_json(parser)
-
-
-def _add_endpoints(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("pool", metavar="POOL", help="its name, as in status --json")
-    help = "tcp://HOST:PORT, ipc://PATH or dns://NAME:PORT; without any, the pool is emptied"
-    parser.add_argument("endpoints", metavar="ADDRESS", nargs="*", default=[], help=help)
-    add_json(parser)
-
-
-_OPTIONS = {
-    "endpoints": _add_endpoints,
-    "drain": _add_worker,
-    "ready": _add_worker,
-    "kill": _add_worker,
-    "restart": _add_restart,
-    "scale": _add_scale,
-    "events": add_events_options,
-    "trace": add_trace_options,
-}
+def _count(text: str) -> int:
+    if not text.isdecimal() or int(text) > 1_000_000:
+        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number of them: write it like 4")
+    return int(text)

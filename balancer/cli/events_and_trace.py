@@ -1,41 +1,19 @@
 """The commands ``events`` and ``trace``: print what happens in a cluster, and to its requests."""
 
-import argparse
 import json
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any
 
-from balancer.cli.arguments import FAILED, OK, add_json, add_last, fail
+from balancer.cli.arguments import FAILED, OK, fail
 from balancer.control.queries import ask, follow
 from balancer.text.printable_text import printable_line, quoted
-
-LAST_EVENTS = 10
-EVENTS_MAX = 2000
-
-LAST_TRACES = 20
-TRACES_MAX = 100
-
-
-def add_events_options(parser: argparse.ArgumentParser) -> None:
-    add_last(parser, LAST_EVENTS, EVENTS_MAX)
-    parser.add_argument(
-        "--no-follow",
-        dest="follow",
-        action="store_false",
-        default=True,
-        help="exit after the latest events",
-    )
-    add_json(parser)
 
 
 def show_events(name: str, words: Mapping[str, Any], as_json: bool) -> int:
     """Print the latest events, then new ones until the cluster ends or output is closed."""
-    for record in follow(name, {"last": LAST_EVENTS, **words}):
-        if as_json:
-            print(json.dumps(record), flush=True)
-        else:
-            print(format_event(record), flush=True)
+    for record in follow(name, dict(words)):
+        print(json.dumps(record) if as_json else format_event(record), flush=True)
     return OK
 
 
@@ -57,20 +35,8 @@ def print_json(value: Any) -> None:
     print(json.dumps(value, indent=2), flush=True)
 
 
-def add_trace_options(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("request", metavar="REQUEST", nargs="?", help="its id, as in the log")
-    add_last(parser, LAST_TRACES, TRACES_MAX)
-    parser.add_argument(
-        "--failed",
-        dest="troubled",
-        action="store_true",
-        help="only requests with a failed attempt, an error or a refusal",
-    )
-    add_json(parser)
-
-
 def show_traces(name: str, words: Mapping[str, Any], as_json: bool) -> int:
-    reply = ask(name, "trace", **{"last": LAST_TRACES, **words})
+    reply = ask(name, "trace", **words)
     if "error" in reply:
         return fail(reply["error"], FAILED)
     traces = reply["requests"]

@@ -3,7 +3,7 @@
 import io
 import os
 import sys
-from collections.abc import Callable
+from functools import partial
 
 from balancer.cli import compiled_check
 from balancer.cli.arguments import (
@@ -45,21 +45,12 @@ def main(argv: list[str]) -> int:
 
 def _run(argv: list[str]) -> int:
     arguments = parse_cluster(argv)
-    config = load(arguments.flags, arguments.handlers, os.environ)
+    read_config = partial(load, arguments.flags, arguments.handlers, os.environ)
+    config = read_config()
     if arguments.print_config:
         _print_as_utf8()
         print(to_toml(config), end="", flush=True)
         return OK
-    return _start(config, lambda: load(arguments.flags, arguments.handlers, os.environ))
-
-
-def _print_as_utf8() -> None:
-    """Switch stdout to UTF-8, which TOML and unit files need in every locale."""
-    if isinstance(sys.stdout, io.TextIOWrapper):
-        sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
-
-
-def _start(config: Config, read_again: Callable[[], Config]) -> int:
     _refuse_without_packages()
     _refuse_outdated_modules()
     _refuse_impossible_web_servers(config)
@@ -67,7 +58,13 @@ def _start(config: Config, read_again: Callable[[], Config]) -> int:
         _refuse_without({"distributed": "distributed"}, "Dask", "--on")
     from balancer.launcher.launcher import run
 
-    return run(config, read_again)
+    return run(config, read_config)
+
+
+def _print_as_utf8() -> None:
+    """Switch stdout to UTF-8, which TOML and unit files need in every locale."""
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
 
 
 def _command(word: str, argv: list[str]) -> int:
@@ -78,11 +75,11 @@ def _command(word: str, argv: list[str]) -> int:
         _refuse_outdated_modules()
         raise_descriptor_limit()
         return check_handlers(config)
-    if word == "key":
+    if word in ("key", "worker", "bench"):
         _refuse_without_packages()
+    if word == "key":
         return print_key(argv)
     if word == "worker":
-        _refuse_without_packages()
         from balancer.process.child_process import python
 
         # A new interpreter, so that the worker has loaded no more than one of a launcher.
@@ -97,7 +94,6 @@ def _command(word: str, argv: list[str]) -> int:
 
         return top(argv, os.environ)
     if word == "bench":
-        _refuse_without_packages()
         from balancer.cli.bench.command import bench
 
         return bench(argv, os.environ)

@@ -11,13 +11,13 @@ from balancer.cli.arguments import OK, parse_cluster
 from balancer.cli.cluster_commands import STOP_MARGIN_S
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, load
-from balancer.config.options import OPTIONS
+from balancer.config.options import VARIABLES
 from balancer.control.discovery import user_name
 from balancer.text.command_name import PROGRAM
 from balancer.text.printable_text import quoted
 
 START_MARGIN_S = 15
-_VARIABLES = (*(option.variable for option in OPTIONS), "CLUSTER_HANDLERS", "PYTHONPATH")
+_VARIABLES = (*VARIABLES, "PYTHONPATH")
 """The variables to copy into the unit. Others may hold secrets, and every user can read a unit."""
 
 

@@ -2,14 +2,14 @@
 result."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, fields
 from typing import Any
 
 from balancer.config.addresses import check_is_local, is_loopback
 from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
-from balancer.config.options import OPTIONS, Settings
+from balancer.config.options import FILE_KINDS, OPTIONS, Settings
 from balancer.config.pools import POOL_KEYS, Pool, Variables, build_pools, check_weights, read_pool
 from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX
 from balancer.core.limits import Limits
@@ -59,27 +59,16 @@ def to_json(config: Config) -> dict[str, Any]:
 
 
 def from_json(data: Mapping[str, Any]) -> Config:
-    pools = tuple(
-        Pool(
-            **pool
-            | {key: tuple(pool[key]) for key in ("endpoints", "routes")}
-            | {"slot_numbers": _numbers(pool.get("slot_numbers"))}
-            | {"policy": Policy(pool["policy"])}
-            | {"env": _pairs(pool.get("env", ()))}
-            | {"worker": tuple(map(_pairs, pool.get("worker", ())))}
-        )
-        for pool in data["pools"]
-    )
-    values: dict[str, Any] = {**data, "pools": pools, "limits": Limits(**data["limits"])}
+    pools = []
+    for pool in data["pools"]:
+        own = {key: _with_tuples(value) for key, value in pool.items() if key != "policy"}
+        pools.append(Pool(**own, policy=Policy(pool["policy"])))
+    values: dict[str, Any] = {**data, "pools": tuple(pools), "limits": Limits(**data["limits"])}
     return Config(**values)
 
 
-def _numbers(numbers: Sequence[int] | None) -> tuple[int, ...] | None:
-    return None if numbers is None else tuple(numbers)
-
-
-def _pairs(variables: Sequence[Sequence[str]]) -> Variables:
-    return tuple((name, value) for name, value in variables)
+def _with_tuples(value: Any) -> Any:
+    return tuple(map(_with_tuples, value)) if isinstance(value, list | tuple) else value
 
 
 def to_toml(config: Config) -> str:
@@ -87,7 +76,7 @@ def to_toml(config: Config) -> str:
     import json
 
     # The JSON form of a string is valid TOML, too, except for the character DEL.
-    def quote(value: str | tuple[str, ...]) -> str:
+    def quote(value: object) -> str:
         return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
 
     def env_line(variables: Variables) -> str:
@@ -99,22 +88,12 @@ def to_toml(config: Config) -> str:
         if option.field:
             text = option.kind.write(option.value_in(config))
             lines.append(f"{option.name} = {text if option.kind.is_bare else quote(text)}")
+    plain = Pool(name="", handler=None)
+    optional = ("routes", "weight", "policy", "overflow", "on_empty")
     for pool in config.pools:
-        lines += ["", "[[pool]]", f"name = {quote(pool.name)}"]
-        if pool.handler is not None:
-            lines += [f"handler = {quote(pool.handler)}", f"workers = {pool.workers}"]
-        else:
-            lines += [f"endpoints = {quote(pool.endpoints)}", f"probe = {str(pool.probe).lower()}"]
-        if pool.routes:
-            lines.append(f"routes = {quote(pool.routes)}")
-        if pool.weight is not None:
-            lines.append(f"weight = {pool.weight}")
-        if pool.policy is not Policy.RECENT:
-            lines.append(f"policy = {quote(pool.policy)}")
-        if pool.overflow is not None:
-            lines.append(f"overflow = {quote(pool.overflow)}")
-        if pool.on_empty is not None:
-            lines.append(f"on_empty = {quote(pool.on_empty)}")
+        keys = ["name", "handler", "workers"] if pool.handler else ["name", "endpoints", "probe"]
+        keys += [key for key in optional if getattr(pool, key) != getattr(plain, key)]
+        lines += ["", "[[pool]]", *(f"{key} = {quote(getattr(pool, key))}" for key in keys)]
         if pool.env:
             lines.append(env_line(pool.env))
         for variables in pool.worker:
@@ -141,16 +120,15 @@ def load(flags: Mapping[str, str], handlers: Sequence[str], environ: Mapping[str
 def from_options(pools: Sequence[Mapping[str, Any]], options: Mapping[str, Any]) -> Config:
     """Return the checked configuration for the arguments of ``Cluster``, which have the keys and
     values of a TOML file. Raise ConfigError if they are invalid."""
-    kinds = {option.name: option.kind for option in OPTIONS if option.in_file}
     for name in options:
-        if name in POOL_KEYS and name not in kinds:
+        if name in POOL_KEYS and name not in FILE_KINDS:
             raise ConfigError(f"{name} belongs to one pool: pass {{'handler': …, {name!r}: …}}")
     if "on" in options:
         raise ConfigError("on needs a cluster of its own: start one with --on, and use a Client")
     if "retries" in options:
         raise ConfigError("retries belongs to one function: write @task(retries=…) above it")
-    check_keys("Cluster", options, tuple(kinds))
-    settings = {name: read_value(kinds[name], value, name) for name, value in options.items()}
+    check_keys("Cluster", options, tuple(FILE_KINDS))
+    settings = {name: read_value(FILE_KINDS[name], value, name) for name, value in options.items()}
     return _build([read_pool(pool, "Cluster") for pool in pools], settings)
 
 
@@ -164,9 +142,7 @@ def _build(
     )
     _check_times(config.limits)
     check_workers(config)
-    _check_web_access(
-        (config.http, config.dashboard), config.tls_cert, config.tls_key, config.token
-    )
+    _check_web_access(config)
     if config.http is not None and config.http == config.dashboard:
         raise ConfigError(f"http and dashboard cannot share {config.http}: give two ports")
     return config
@@ -255,13 +231,12 @@ def _check_key(config: Config) -> None:
         raise ConfigError(str(error)) from None
 
 
-def _check_web_access(
-    addresses: Iterable[str | None], tls_cert: str | None, tls_key: str | None, token: str | None
-) -> None:
+def _check_web_access(config: Config) -> None:
     """Raise ConfigError if a web server beyond loopback lacks usable TLS files or a token."""
+    tls_cert, tls_key, token = config.tls_cert, config.tls_key, config.token
     files = {"--tls-cert": tls_cert, "--tls-key": tls_key, "--token": token}
     missing = " ".join(f"{flag} FILE" for flag, path in files.items() if path is None)
-    for address in filter(None, addresses):
+    for address in filter(None, (config.http, config.dashboard)):
         host, _, port = address.rpartition(":")
         if missing and not is_loopback(host):
             raise ConfigError(

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
-from balancer.config.options import OPTIONS, VARIABLE_PREFIX
+from balancer.config.options import FILE_KINDS, OPTIONS, VARIABLE_PREFIX, VARIABLES
 from balancer.config.pools import POOL_KEYS, read_pool
 from balancer.config.value_types import HANDLER
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
@@ -14,7 +14,6 @@ from balancer.text.units import format_size_bytes
 
 FILE_BYTES_MAX = 4 << 20
 
-_VARIABLES = {option.variable for option in OPTIONS} | {"CLUSTER_HANDLERS"}
 _ALMOST = 0.8
 """Similarity, as difflib's ratio, from which an unknown name is taken for a misspelt option."""
 
@@ -48,11 +47,10 @@ def read_file(flags: Mapping[str, str], environ: Mapping[str, str]) -> File:
     if not path:
         return File({})
     data = _parse_file(path)
-    kinds = {option.name: option.kind for option in OPTIONS if option.in_file}
     for name in data:
-        if name in POOL_KEYS and name not in kinds:
+        if name in POOL_KEYS and name not in FILE_KINDS:
             raise ConfigError(f"{path}: {name} belongs to one pool; write it below a line [[pool]]")
-    check_keys(path, data, (*kinds, "handlers", "pool"))
+    check_keys(path, data, (*FILE_KINDS, "handlers", "pool"))
     handlers, pools = data.pop("handlers", []), data.pop("pool", [])
     if handlers and pools:
         raise ConfigError(f"{path}: write either handlers or [[pool]] tables, not both")
@@ -60,7 +58,7 @@ def read_file(flags: Mapping[str, str], environ: Mapping[str, str]) -> File:
         raise ConfigError(f"{path}: pool must be tables; begin each with a line [[pool]]")
     words = read_all(HANDLER, handlers, f"{path}: handlers")
     return File(
-        {name: read_value(kinds[name], value, f"{path}: {name}") for name, value in data.items()},
+        {key: read_value(FILE_KINDS[key], value, f"{path}: {key}") for key, value in data.items()},
         [read_pool(pool, f"{path}: [[pool]] {n}") for n, pool in enumerate(pools, 1)]
         or [{"handler": word} for word in words],
     )
@@ -69,9 +67,9 @@ def read_file(flags: Mapping[str, str], environ: Mapping[str, str]) -> File:
 def _check_variables(environ: Mapping[str, str]) -> None:
     """Raise ConfigError for a CLUSTER_ variable that looks like a misspelt option. Ignore other
     unknown ones."""
-    known = {variable.removeprefix(VARIABLE_PREFIX): variable for variable in _VARIABLES}
+    known = {variable.removeprefix(VARIABLE_PREFIX): variable for variable in VARIABLES}
     for variable in environ:
-        if variable.startswith(VARIABLE_PREFIX) and variable not in _VARIABLES:
+        if variable.startswith(VARIABLE_PREFIX) and variable not in VARIABLES:
             import difflib
 
             name = variable.removeprefix(VARIABLE_PREFIX)

@@ -93,10 +93,6 @@ class Option(NamedTuple):
         return VARIABLE_PREFIX + self.name.upper()
 
     @property
-    def in_file(self) -> bool:
-        return self.name != "config"
-
-    @property
     def field(self) -> str:
         """The option's field in ``Settings`` or ``Limits``: its name with the unit, if any."""
         name = "ipc_mode" if self.name == "ipc_access" else self.name
@@ -319,3 +315,6 @@ GROUPS: dict[str, tuple[Option, ...]] = {
 }
 """The options under the headings of ``--help``."""
 OPTIONS = tuple(option for group in GROUPS.values() for option in group)
+FILE_KINDS = {option.name: option.kind for option in OPTIONS if option.name != "config"}
+"""The type of each option that a TOML file may set."""
+VARIABLES = (*(option.variable for option in OPTIONS), "CLUSTER_HANDLERS")

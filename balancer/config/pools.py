@@ -9,7 +9,7 @@ from typing import Any
 
 from balancer.config.addresses import is_dns_name
 from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
-from balancer.config.options import ON_EMPTY, OPTIONS
+from balancer.config.options import FILE_KINDS, ON_EMPTY
 from balancer.config.value_types import (
     ENDPOINT,
     HANDLER,
@@ -21,7 +21,7 @@ from balancer.config.value_types import (
     WORKERS_MAX,
     choice,
 )
-from balancer.config.worker_count import default_worker_count
+from balancer.config.worker_count import usable_cpus
 from balancer.core.pool_settings import NO_ROUTE, Policy, PoolSettings
 from balancer.text.printable_text import quoted
 
@@ -104,9 +104,9 @@ class Pool:
 
 
 def read_pool(table: Mapping[str, Any], source: str) -> Mapping[str, Any]:
-    for option in OPTIONS:
-        if option.in_file and option.name in table and option.name not in POOL_KEYS:
-            text = f"{option.name} holds for all pools; write it above the first [[pool]]"
+    for name in FILE_KINDS:
+        if name in table and name not in POOL_KEYS:
+            text = f"{name} holds for all pools; write it above the first [[pool]]"
             raise ConfigError(f"{source}: {text}")
     check_keys(source, table, POOL_KEYS)
     is_static = bool(table.get("endpoints")) or ("endpoints" in table and "handler" not in table)
@@ -178,7 +178,7 @@ def build_pools(
     """Create the pools from their parsed tables, with defaults for names and sizes. ``workers``,
     from a flag or a variable, overrides the size of every pool."""
     is_alone = sum("handler" in draft for draft in drafts) == 1
-    default = default_worker_count(is_alone=is_alone)
+    default = usable_cpus() if is_alone else 1
     drafts = _join_by_name(drafts) or [{"handler": handler} for handler in DEMO]
     pools = []
     for draft, name in zip(drafts, _names(drafts), strict=True):

@@ -11,11 +11,6 @@ NUMEXPR_THREADS_MAX = 64
 _USUAL_MOUNTS = ("sys/fs/cgroup", "sys/fs/cgroup/cpu")
 
 
-def default_worker_count(*, is_alone: bool) -> int:
-    """Return the default size of a pool: a worker for each CPU if it is the only pool, else 1."""
-    return usable_cpus() if is_alone else 1
-
-
 def usable_cpus() -> int:
     """Return the number of CPUs that this process may use: its affinity, and the quota of its
     container or service rounded up."""

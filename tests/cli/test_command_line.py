@@ -310,7 +310,8 @@ def test_status_as_json_is_the_stable_format(capsys: pytest.CaptureFixture[str])
         asked.append((name, op))
         return {"op": op, **snapshot}
 
-    assert show_status("blue", True, ask) == 0
+    with patch.object(cluster_commands, "ask", ask):
+        assert show_status("blue", True) == 0
     shown = capsys.readouterr().out
     assert json.loads(shown) == snapshot
     assert "\x1b" not in shown
@@ -324,7 +325,11 @@ def test_stop_reports_a_cluster_that_does_not_go(capsys: pytest.CaptureFixture[s
         waited_s.append(timeout_s)
         return False
 
-    assert stop("blue", lambda name, op: {"op": op, "drain_timeout_s": 60.0}, wait_until_gone) == 1
+    def ask(name: str, op: str) -> dict[str, Any]:
+        return {"op": op, "drain_timeout_s": 60.0}
+
+    with patch.multiple(cluster_commands, ask=ask, wait_until_gone=wait_until_gone):
+        assert stop("blue") == 1
     assert capsys.readouterr().err == (
         "run_cluster.py: error: cluster 'blue' is still stopping after 75s\n"
     )

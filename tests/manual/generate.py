@@ -12,7 +12,7 @@ from typing import Any, Never, get_args, get_type_hints
 
 import balancer
 from balancer import errors
-from balancer.config.options import OPTIONS
+from balancer.config.options import FILE_KINDS, OPTIONS
 from balancer.executor.call_future import CallFuture
 from balancer.wire.reply import Reply, Try
 from tests.manual.pages import page
@@ -52,7 +52,8 @@ SECTIONS: dict[str, list[Any]] = {
 
 def configuration() -> str:
     """Return the page on configuration with the current table of options."""
-    rows = (f"| `{o.name}` | {o.shown_default} | {o.help} |\n" for o in OPTIONS if o.in_file)
+    in_file = (option for option in OPTIONS if option.name in FILE_KINDS)
+    rows = (f"| `{o.name}` | {o.shown_default} | {o.help} |\n" for o in in_file)
     before, head, rest = CONFIGURATION.text.partition("| option | default | |\n|---|---|---|\n")
     assert head, "the table of options has another head"
     return before + head + "".join(rows) + re.sub(r"\A(\|.*\n)*", "", rest)
