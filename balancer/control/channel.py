@@ -45,19 +45,15 @@ class Channel:
         self._on_message = on_message
         self._on_close = on_close
         self._incoming = bytearray()
-        self._is_open = True
+        self.is_open = True
         self._dropped = 0
 
     def send(self, message: Message) -> None:
         """Queue a message. Close the channel if the peer has left megabytes unread."""
-        if self._is_open:
+        if self.is_open:
             self._stream.send(encode_message(message))
             if len(self._stream.unsent) > self._backlog_bytes_max:
                 self.close()
-
-    @property
-    def is_open(self) -> bool:
-        return self._is_open
 
     def send_log(self, message: Message) -> None:
         """Queue a log message, or drop and count it if the peer is too far behind."""
@@ -73,7 +69,7 @@ class Channel:
         """Send what is queued, for at most ``timeout_s``. Return True if all of it reached the
         peer."""
         self._stream.flush(timeout_s)
-        return self._is_open and not self._stream.unsent and not self._stream.has_dropped_data
+        return self.is_open and not self._stream.unsent and not self._stream.has_dropped_data
 
     def read_rest(self) -> None:
         """Read what a peer sent before it ended, then close."""
@@ -82,8 +78,8 @@ class Channel:
 
     def close(self) -> None:
         """Close the channel; repeated calls do nothing. ``on_close`` is called the first time."""
-        if self._is_open:
-            self._is_open = False
+        if self.is_open:
+            self.is_open = False
             self._incoming.clear()
             self._stream.close()
             self._on_close()
@@ -101,7 +97,7 @@ class Channel:
             self.close()
             return
         for line in lines:
-            if not self._is_open:
+            if not self.is_open:
                 return  # a callback has closed the channel
             message = decode_message(line)
             if message is None:

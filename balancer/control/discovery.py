@@ -4,19 +4,10 @@ import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 from balancer.control.runtime_directory import CONTROL, control_path, path_of, usual_parents
 
 _runtime_dir: str | None = None
-
-
-class Listed(NamedTuple):
-    """A running cluster, of any user, found in /proc/net/unix. Its directory may be in another
-    mount namespace."""
-
-    directory: Path
-    uid: int
 
 
 def look_first_in(runtime_dir: str | None) -> None:
@@ -32,21 +23,24 @@ def control_paths(name: str) -> Iterator[Path]:
     yield control_path(name)
     for parent in usual_parents():
         yield from _socket_if_ours(path_of(name, parent))
-    for directory, uid in listed_clusters():
-        if (directory.name, uid) == (name, os.getuid()):
+    for directory in _own_directories():
+        if directory.name == name:
             yield from _socket_if_ours(directory)
 
 
 def known_names() -> list[str]:
     """Return the names of this user's clusters, including killed ones that left a socket."""
-    names = {path.parent.name for path in path_of("x").parent.glob(f"*/{CONTROL}")}
-    return sorted(
-        names | {one.directory.name for one in listed_clusters() if one.uid == os.getuid()}
-    )
+    usual = (path.parent for path in path_of("x").parent.glob(f"*/{CONTROL}"))
+    return sorted({directory.name for directory in (*usual, *_own_directories())})
 
 
-def listed_clusters() -> list[Listed]:
-    """Return the clusters in Linux's table of Unix sockets, which every user can read."""
+def _own_directories() -> list[Path]:
+    return [directory for directory, uid in listed_clusters() if uid == os.getuid()]
+
+
+def listed_clusters() -> list[tuple[Path, int]]:
+    """Return the directory and user id of each cluster in Linux's table of Unix sockets, which
+    every user can read. The directory may be in another mount namespace."""
     try:
         table = os.fsdecode(Path("/proc/net/unix").read_bytes())
     except OSError:
@@ -55,7 +49,7 @@ def listed_clusters() -> list[Listed]:
     path = r"(/.*failover-cluster-([0-9]{1,10})/[^/\n]+)/control\.new"
     # These flags mark a listening socket. Its connections may stay open a little longer.
     found = re.findall(rf" 00010000 [^/\n]* {path}$", table, re.M)
-    return [Listed(Path(directory), int(uid)) for directory, uid in dict.fromkeys(found)]
+    return [(Path(directory), int(uid)) for directory, uid in dict.fromkeys(found)]
 
 
 def other_user_of(name: str) -> str | None:
@@ -73,10 +67,8 @@ def other_user_of(name: str) -> str | None:
 
 def hidden_directory_of(name: str) -> Path | None:
     """Return a running cluster's runtime directory if this process cannot see it, else None."""
-    for directory, uid in listed_clusters():
-        if (directory.name, uid) == (name, os.getuid()) and not os.path.exists(directory):
-            return directory
-    return None
+    hidden = (one for one in _own_directories() if one.name == name and not os.path.exists(one))
+    return next(hidden, None)
 
 
 def user_name(uid: int) -> str:

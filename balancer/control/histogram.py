@@ -81,11 +81,8 @@ def difference(later: Counts, earlier: Counts) -> Counter[int]:
 
     If any count has decreased, the counting was restarted, and all of ``later`` is new.
     """
-    if any(later.get(number, 0) < count for number, count in earlier.items()):
-        return Counter(later)
-    return Counter(
-        {number: grown for number in later if (grown := later[number] - earlier.get(number, 0))}
-    )
+    now, before = Counter(later), Counter(earlier)
+    return now - before if before <= now else now
 
 
 def from_json(counts: Mapping[str, int]) -> Counter[int]:

@@ -120,14 +120,10 @@ def wait_until_gone(name: str, timeout_s: float) -> bool:
     """Wait for the launcher of that name to end. Return False if it is still running."""
     deadline = time.monotonic() + timeout_s
     try:
-        connection = _connect_once(name, None)
+        with _connect_once(name, None) as connection:
+            connection.settimeout(max(0.0, deadline - time.monotonic()) or None)
+            return connection.recv(1) == b""
+    except TimeoutError:
+        return False
     except OSError:
         return True
-    with connection:
-        connection.settimeout(max(0.0, deadline - time.monotonic()) or None)
-        try:
-            return connection.recv(1) == b""
-        except TimeoutError:
-            return False
-        except OSError:
-            return True

@@ -6,7 +6,6 @@ from itertools import count
 from os import fspath, getpid
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Never
-from weakref import WeakSet
 
 from balancer.client import Client
 from balancer.client.calls import Request
@@ -33,26 +32,6 @@ keys of a ``[[pool]]`` table."""
 _FILE_OPTIONS = {"key", "tls_cert", "tls_key", "token"}
 _numbers = count(1)
 
-_checked: "WeakSet[Cluster]" = WeakSet()
-
-
-def check_name(cluster: "Cluster", name: str) -> None:
-    """Raise AttributeError if a function is called by name on a cluster without routes. The first
-    handler would get the request, whatever the name."""
-    if cluster in _checked:
-        return
-    if not _has_routes(cluster):
-        raise AttributeError(
-            f"no function of this cluster can be called by its name: write @task above {name!r}"
-        )
-    _checked.add(cluster)
-
-
-def _has_routes(cluster: "Cluster") -> bool:
-    if cluster._local is not None:
-        return cluster._local.has_routes
-    return any(pool["routes"] for pool in cluster.status()["pools"])
-
 
 class Cluster(Client):
     """A cluster that belongs to this process, and a client of it.
@@ -62,10 +41,23 @@ class Cluster(Client):
     """
 
     _usual_name = "cluster"
-    call = CallableByName(Client.call, check_name)
-    submit = CallableByName(Client.submit, check_name)
-    map = CallableByName(Client.map, check_name)
-    stream = CallableByName(Client.stream, check_name)
+    _has_routes = False
+    """True once the cluster is known to have routes."""
+
+    def _check_name(self, name: str) -> None:
+        """Raise AttributeError if a function is called by name on a cluster without routes. The
+        first handler would get the request, whatever the name."""
+        if not self._has_routes and self._local is None:
+            self._has_routes = any(pool["routes"] for pool in self.status()["pools"])
+        if not self._has_routes:
+            raise AttributeError(
+                f"no function of this cluster can be called by its name: write @task above {name!r}"
+            )
+
+    call = CallableByName(Client.call, _check_name)
+    submit = CallableByName(Client.submit, _check_name)
+    map = CallableByName(Client.map, _check_name)
+    stream = CallableByName(Client.stream, _check_name)
 
     def __init__(
         self,
@@ -114,6 +106,7 @@ class Cluster(Client):
             from balancer.embedded import local_handlers
 
             self._local = local_handlers.LocalHandlers(config)
+            self._has_routes = self._local.has_routes
             self._timeout_s = checked_seconds("timeout", timeout)
             return
         self._launcher = LauncherProcess(config)

@@ -115,17 +115,14 @@ class LauncherProcess:
         if record["level"] == "error" and not record.get("output"):
             self._last_error = record["text"]
         if record.get("event") in ("ready", "died"):
-            self._note_start(record["event"], record["worker"])
+            self._starting.discard(record["worker"])
+        if record.get("event") == "ready":
+            self._unready_pools.discard(record["worker"].rpartition("-")[0])
         self._is_announced |= bool(record.get("is_ready"))
         if self._is_announced and not self._starting and not self._unready_pools:
             self._is_settled.set()
         with contextlib.suppress(Exception):  # the program may have closed its stderr
             _pass_on(record)
-
-    def _note_start(self, event: str, slot: str) -> None:
-        self._starting.discard(slot)
-        if event == "ready":
-            self._unready_pools.discard(slot.rpartition("-")[0])
 
 
 def _pass_on(record: dict[str, Any]) -> None:

@@ -12,20 +12,14 @@ from importlib.util import find_spec, module_from_spec
 from types import ModuleType
 from typing import Any
 
-from balancer.worker.handler import BadRequest, Current, Decline, Retry, current
+from balancer.worker import handler
 
 # Each worker would pay half a megabyte for pathlib.
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 _CHECKOUT = os.path.dirname(_PACKAGE)
 _OURS = [os.path.join(_PACKAGE, "import_names"), _CHECKOUT]
 """Where this package's own ``workers`` may be: in an installed wheel, or in a checkout."""
-_SUPPLIED = {
-    "BadRequest": BadRequest,
-    "Current": Current,
-    "Decline": Decline,
-    "Retry": Retry,
-    "current": current,
-}
+_SUPPLIED = ("BadRequest", "Current", "Decline", "Retry", "current")
 
 
 class HiddenModule(ImportError):
@@ -44,8 +38,7 @@ class _CompletedModule(ModuleType):
 
     def __getattr__(self, name: str) -> Any:
         if name in _SUPPLIED and not PathFinder.find_spec(f"workers.{name}", self.__path__):
-            vars(self)[name] = _SUPPLIED[name]
-            return _SUPPLIED[name]
+            return vars(self).setdefault(name, getattr(handler, name))
         return super().__getattribute__(name)  # raises Python's own error
 
 
