@@ -32,6 +32,7 @@ from balancer.net.listener import CannotBind, descriptors_for_clients
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.server.links.endpoint_slots import EndpointSlots
 from balancer.server.links.link import ASKED_FOR_REPLACEMENT
+from balancer.server.links.worker_socket import Target
 from balancer.server.reports import log_messages
 from balancer.server.reports.log_messages import LogMessage
 from balancer.server.reports.monitoring import Monitoring
@@ -243,7 +244,7 @@ class Server:
     def _on_message(self, message: Message) -> None:
         match message:
             case {"op": "dial", "slot": slot, "incarnation": incarnation, "endpoint": endpoint}:
-                self._transport.links.dial(
+                target = Target(
                     WorkerId(slot, incarnation),
                     endpoint,
                     stream_path="" if self._config.req_rep_only else message.get("stream_path", ""),
@@ -251,6 +252,7 @@ class Server:
                     must_ping=True,
                     beside_older=bool(message.get("beside")),
                 )
+                self._transport.links.dial(target)
             case {"op": "exited", "slot": slot, "incarnation": incarnation, "cause": cause}:
                 self._transport.links.record_exit(WorkerId(slot, incarnation), cause)
             case {"op": "removed", "slot": slot}:

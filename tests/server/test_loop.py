@@ -10,6 +10,7 @@ import pytest
 from balancer.core.events import WorkerId
 from balancer.core.limits import Limits
 from balancer.process.descriptor_limit import raise_descriptor_limit
+from balancer.server.links.worker_socket import Target
 from balancer.server.loop import SOCKETS_MAX
 from balancer.server.transport import Transport
 from tests.support.processes import PROJECT
@@ -96,7 +97,7 @@ def test_there_are_sockets_for_more_workers_than_libzmq_allows_by_itself(low_lim
     with closing(Transport(Limits(), "many", SOCKETS_MAX)) as transport:
         for number in range(workers):
             worker = WorkerId(f"w-{number}", 1)
-            transport.links.dial(worker, f"ipc://{tmp_path}/none", is_ours=True, must_ping=False)
+            transport.links.dial(Target(worker, f"ipc://{tmp_path}/none", is_ours=True))
         assert len(transport.links.open) == workers
 
 

@@ -42,6 +42,7 @@ from balancer.core.limits import Limits
 from balancer.server import transport
 from balancer.server.clients.client_connection import ClientConnection
 from balancer.server.links.all_links import EXIT_GRACE_S
+from balancer.server.links.worker_socket import Target
 from balancer.server.transport import NAP_S, SETTLE_MAX_S, STALL_S, Transport
 from balancer.wire import worker_messages
 from tests.server.arrivals import one_by_one
@@ -135,7 +136,7 @@ class Loop:
     ) -> None:
         """Open a link and wait until it is ready."""
         self.transport.links.dial(
-            worker, address, stream_path=stream_path, is_ours=is_ours, must_ping=False
+            Target(worker, address, is_ours or bool(stream_path), stream_path=stream_path)
         )
         assert [self.next(), self.next()] == [WorkerConnected(worker), WorkerReady(worker)]
 

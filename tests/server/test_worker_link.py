@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import Any
 
 import msgpack
 import pytest
@@ -32,6 +31,7 @@ from balancer.net.unix_stream import Stream
 from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.server.links.link import Link
 from balancer.server.links.stream_link import StreamLink
+from balancer.server.links.worker_socket import Target
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.stream_frames import encode
 from tests.server.old_workers import old_worker, serving
@@ -56,12 +56,9 @@ def dial() -> Iterator[Dial]:
     def dial(
         address: str, *, stream_path: str = "", is_ours: bool = False, must_ping: bool = False
     ) -> Link:
-        options: Any = {"must_ping": must_ping, "max_body_bytes": MAX_BODY_BYTES}
-        links.append(
-            StreamLink(context, WORKER, address, stream_path, **options)
-            if stream_path
-            else Link(context, WORKER, address, is_ours=is_ours, **options)
-        )
+        is_ours = is_ours or bool(stream_path)
+        target = Target(WORKER, address, is_ours, must_ping, stream_path=stream_path)
+        links.append((StreamLink if stream_path else Link)(context, target, MAX_BODY_BYTES))
         return links[-1]
 
     yield dial
@@ -553,14 +550,8 @@ def test_links_that_come_and_go_leave_no_descriptor_behind(beside: StreamPeer) -
 
         def cycle(number: int) -> None:
             address = nobody if number % 3 == 1 else worker.address
-            with (
-                closing(
-                    StreamLink(
-                        context, WORKER, address, beside.path, must_ping=False, max_body_bytes=1
-                    )
-                ) as link,
-                closing(beside.accept()),
-            ):
+            target = Target(WORKER, address, is_ours=True, stream_path=beside.path)
+            with closing(StreamLink(context, target, 1)) as link, closing(beside.accept()):
                 if number % 3 < 2:
                     read_until(link, WorkerLost if address == nobody else WorkerReady)
 

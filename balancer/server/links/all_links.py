@@ -4,7 +4,6 @@ import selectors
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any
 
 import zmq
 
@@ -17,10 +16,11 @@ from balancer.core.events import (
     WorkerId,
     WorkerLost,
 )
-from balancer.server.links.endpoints import Endpoint, Endpoints
+from balancer.server.links.endpoints import Endpoints
 from balancer.server.links.keyed_link import KEY_REMOVED, KeyedLink
 from balancer.server.links.link import ASKED_FOR_REPLACEMENT, Link
 from balancer.server.links.stream_link import StreamLink
+from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
 
 NO_DESCRIPTORS_PAUSE_S = 0.5
@@ -44,7 +44,7 @@ class Links:
         after: Callable[[float, Callable[[], None]], None],
     ) -> None:
         self.open: dict[WorkerId, Link] = {}
-        self.endpoints = Endpoints(self._dial_endpoint, self._is_linked, selector, emit, after)
+        self.endpoints = Endpoints(self.dial, self._is_linked, selector, emit, after)
         self._pools_keeping_empty: set[str] = set()
         self._context = context
         self._max_body_bytes = max_body_bytes
@@ -163,41 +163,14 @@ class Links:
 
     # --- opening ----------------------------------------------------------------------------------
 
-    def dial(
-        self,
-        worker: WorkerId,
-        address: str,
-        *,
-        stream_path: str = "",
-        is_ours: bool,
-        must_ping: bool,
-        beside_older: bool = False,
-    ) -> None:
-        """Open a link. WorkerConnected and WorkerReady follow, or WorkerLost. ``stream_path`` is
-        the path of the worker's Unix stream, or empty if it has none."""
-        options: dict[str, Any] = {
-            "must_ping": must_ping,
-            "beside_older": beside_older,
-            "max_body_bytes": self._max_body_bytes,
-        }
-
-        def new_link() -> Link:
-            if stream_path:
-                # Without the Unix stream, ZeroMQ carries everything and shows the worker's death.
-                with suppress(OSError):
-                    return StreamLink(self._context, worker, address, stream_path, **options)
-            return Link(self._context, worker, address, is_ours=is_ours, **options)
-
-        self._open(new_link, address)
-
-    def _open(self, new_link: Callable[[], Link], address: str) -> None:
+    def dial(self, target: Target) -> None:
+        """Open a link. WorkerConnected and WorkerReady follow, or WorkerLost."""
         try:
-            link = new_link()
+            link = self._new_link(target)
         except zmq.ZMQError:
             # No descriptors are left. Try again later, because clients may disconnect.
-            self._after(NO_DESCRIPTORS_PAUSE_S, lambda: self._open(new_link, address))
+            self._after(NO_DESCRIPTORS_PAUSE_S, lambda: self.dial(target))
             return
-        link.address = address
         self._configure(link)
         self.open[link.worker] = link
         monitor, *replies = link.filenos()
@@ -209,30 +182,23 @@ class Links:
             link.watch_silence(self._after, self._on_monitor_event)
         self.needs_check[link] = None
 
+    def _new_link(self, target: Target) -> Link:
+        if target.secret is not None:
+            assert self.endpoints.key is not None
+            return KeyedLink(self._context, target, self._max_body_bytes, self.endpoints.key)
+        if target.stream_path:
+            # Without the Unix stream, ZeroMQ carries everything and shows the worker's death.
+            with suppress(OSError):
+                return StreamLink(self._context, target, self._max_body_bytes)
+        return Link(self._context, target, self._max_body_bytes)
+
     def _on_monitor_event(self, link: Link) -> None:
         """Read the monitor immediately, so that a dead worker gets no task in this turn."""
         link.watch()
         self.needs_check[link] = None
 
-    def _dial_endpoint(self, worker: WorkerId, endpoint: Endpoint, secret: bytes | None) -> None:
-        arguments = (self._context, worker, endpoint.numeric_address)
-        options: dict[str, Any] = {
-            "must_ping": endpoint.probe,
-            "beside_older": endpoint.follows_another,
-            "max_body_bytes": self._max_body_bytes,
-            "capabilities": endpoint.capabilities,
-        }
-        if secret is None:
-            self._open(partial(Link, *arguments, is_ours=False, **options), endpoint.address)
-        else:
-            assert self.endpoints.key is not None
-            self._open(
-                partial(KeyedLink, *arguments, self.endpoints.key, secret, **options),
-                endpoint.address,
-            )
-
     def _is_linked(self, address: str) -> bool:
-        return any(link.numeric_address == address for link in self.open.values())
+        return any(link.target.address == address for link in self.open.values())
 
     # --- closing ----------------------------------------------------------------------------------
 

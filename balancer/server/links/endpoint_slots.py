@@ -67,7 +67,7 @@ class EndpointSlots:
     def on_ready(self, worker: WorkerId) -> None:
         link = self._transport.links.open.get(worker)
         if link is not None and worker.slot in self.addresses:
-            self._ready[worker] = link.address
+            self._ready[worker] = link.target.configured_address
             self._restarting.pop(worker.slot, None)
             self._update_placeholders()
 

@@ -15,6 +15,7 @@ from balancer.core.events import Event, WorkerId, WorkerLost
 from balancer.net.admission import LogThrottle
 from balancer.server.links.keyed_link import KeySettings
 from balancer.server.links.worker_diagnosis import Diagnosis
+from balancer.server.links.worker_socket import Target
 from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
 REDIAL_FIRST_S = 0.05
@@ -59,7 +60,7 @@ class Endpoints:
 
     def __init__(
         self,
-        dial: Callable[[WorkerId, Endpoint, bytes | None], None],
+        dial: Callable[[Target], None],
         is_linked: Callable[[str], bool],
         selector: selectors.BaseSelector,
         emit: Callable[[Event], None],
@@ -132,7 +133,7 @@ class Endpoints:
         endpoint = self._endpoints.get(worker.slot)
         if endpoint is None or endpoint.worker != worker or not endpoint.untried_secrets:
             return False
-        self._dial_with_secret(endpoint)
+        self._connect(endpoint)
         return True
 
     def on_link_closed(self, worker: WorkerId) -> None:
@@ -180,17 +181,24 @@ class Endpoints:
             self._fail(endpoint, result)
             return
         endpoint.capabilities = result
-        if key is None:
-            self._dial(self._new_worker(endpoint), endpoint, None)
-        elif secrets := key.read_secrets():
-            endpoint.untried_secrets = [*secrets]
-            self._dial_with_secret(endpoint)
+        endpoint.untried_secrets = [] if key is None else [*key.read_secrets()]
+        if key is None or endpoint.untried_secrets:
+            self._connect(endpoint)
         else:
             self._fail(endpoint, key.problem)
 
-    def _dial_with_secret(self, endpoint: Endpoint) -> None:
-        # The last secret comes first, because a link with it outlasts the change of the key.
-        self._dial(self._new_worker(endpoint), endpoint, endpoint.untried_secrets.pop())
+    def _connect(self, endpoint: Endpoint) -> None:
+        target = Target(
+            self._new_worker(endpoint),
+            endpoint.numeric_address,
+            must_ping=endpoint.probe,
+            beside_older=endpoint.follows_another,
+            capabilities=endpoint.capabilities,
+            # The last secret comes first, because a link with it outlasts the change of the key.
+            secret=endpoint.untried_secrets.pop() if endpoint.untried_secrets else None,
+            configured_address=endpoint.address,
+        )
+        self._dial(target)
 
     def _fail(self, endpoint: Endpoint, cause: str) -> None:
         worker = self._new_worker(endpoint)

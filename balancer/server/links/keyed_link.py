@@ -5,14 +5,14 @@ from time import monotonic
 
 import zmq
 
-from balancer.core.events import Event, Forward, WorkerId
+from balancer.core.events import Event, Forward
 from balancer.net.keys.key_file import KeyFileError, read_secrets
 from balancer.net.zmq_socket import Part
 from balancer.server.links.link import Link
+from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import KEY_REMOVED_REPLY
 from balancer.wire.zmtp.curve_handshake import WRONG_KEY
-from balancer.wire.zmtp.worker_handshake import Capabilities
 
 KEY_CHECK_S = 0.25
 KEY_REMOVED = "the key of its connection was removed from the key file"
@@ -41,7 +41,7 @@ class KeySettings:
             self.problem = str(error)
         return self._secrets
 
-    def has(self, secret: bytes) -> bool:
+    def has(self, secret: bytes | None) -> bool:
         """Return True if the key file has this secret. The file is read at most four times a
         second."""
         is_recent = monotonic() < self._read_again_at
@@ -53,33 +53,12 @@ class KeyedLink(Link):
     secret is removed."""
 
     def __init__(
-        self,
-        context: zmq.Context[zmq.Socket[bytes]],
-        worker: WorkerId,
-        endpoint: str,
-        settings: KeySettings,
-        secret: bytes,
-        *,
-        must_ping: bool,
-        beside_older: bool,
-        max_body_bytes: int,
-        capabilities: Capabilities,
+        self, context: zmq.SyncContext, target: Target, max_body_bytes: int, settings: KeySettings
     ) -> None:
+        super().__init__(context, target, max_body_bytes)
         self.is_accepted = False
         """The handshake has succeeded."""
         self._settings = settings
-        self._secret = secret
-        super().__init__(
-            context,
-            worker,
-            endpoint,
-            is_ours=False,
-            must_ping=must_ping,
-            beside_older=beside_older,
-            max_body_bytes=max_body_bytes,
-            capabilities=capabilities,
-            secret=secret,
-        )
 
     def send_request(
         self, name: str, attempt: Forward, payload: Blob, route: str | None = None
@@ -98,7 +77,7 @@ class KeyedLink(Link):
         return super().send_batch(names, attempts, payloads, routes)
 
     def _check_key(self) -> None:
-        if not self._settings.has(self._secret):
+        if not self._settings.has(self.target.secret):
             self._lose(KEY_REMOVED)
 
     def _to_event(self, frames: Sequence[Part]) -> Event | None:

@@ -18,13 +18,13 @@ from balancer.core.events import (
     PieceArrived,
     ReplyArrived,
     WorkerConnected,
-    WorkerId,
     WorkerLost,
     WorkerReady,
 )
 from balancer.net.tcp_liveness import CHECK_INTERVAL_S, LivenessCheck
 from balancer.net.zmq_socket import Part, ZmqSocket, has_message
 from balancer.server.links import worker_heartbeat, worker_socket
+from balancer.server.links.worker_socket import Target
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
 from balancer.wire.encoding import Blob
@@ -35,7 +35,6 @@ from balancer.wire.worker_reply import (
     decode_worker_reply,
     is_marked_as_last,
 )
-from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
 _NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
 _DECLINED = attrgetter("declined")
@@ -50,31 +49,13 @@ class Link:
     """A connection to one worker process. It is used once: after WorkerLost, close it and open
     another."""
 
-    def __init__(
-        self,
-        context: zmq.Context[zmq.Socket[bytes]],
-        worker: WorkerId,
-        endpoint: str,
-        *,
-        is_ours: bool,
-        must_ping: bool,
-        beside_older: bool = False,
-        max_body_bytes: int,
-        capabilities: Capabilities = CURRENT,
-        secret: bytes | None = None,
-    ) -> None:
-        """Start to connect to the worker. Raise ZMQError if no descriptors are left. A worker that
-        ``is_ours`` runs our runtime on this machine: it shares our clock, and its replies are valid
-        msgpack."""
-        self.worker = worker
-        self.address = self.numeric_address = endpoint
-        """If the address was configured with a host name, ``Links`` puts that into the first."""
+    def __init__(self, context: zmq.SyncContext, target: Target, max_body_bytes: int) -> None:
+        """Start to connect to the worker. Raise ZMQError if no descriptors are left."""
+        self.target = target
+        self.worker = target.worker
         self.keeps_empty = False
         """True if None and empty texts are results in the worker's pool."""
-        self._is_ours = is_ours
-        self._has_key = secret is not None
-        self._must_ping = must_ping
-        self._beside_older = beside_older
+        self._is_ours = target.is_ours
         self._max_body_bytes = max_body_bytes
         self._is_new = False
         """The handshake has succeeded, but WorkerConnected was not emitted yet."""
@@ -82,24 +63,17 @@ class Link:
         self._expected_replies = 0
         """Number of requests that the worker has not answered yet. It is above 1 only for a
         batch."""
-        self._loss_cause: str | None = None
+        self.loss_cause: str | None = None
         """Why the link is lost, or None."""
         self._was_undelivered = False
         """The last task was certainly not delivered."""
         self._exit_cause: str | None = None
         """How the worker's process ended, once the launcher has reported it."""
-        self.counts_bytes = worker_heartbeat.counts_bytes(endpoint, capabilities)
+        self.counts_bytes = worker_heartbeat.counts_bytes(target.address, target.capabilities)
         """True if ``watch_silence`` detects a lost host."""
         self._liveness: LivenessCheck | None = None
-        self._socket, self._monitor = worker_socket.connect(
-            context, endpoint, capabilities, max_body_bytes, secret
-        )
+        self._socket, self._monitor = worker_socket.connect(context, target, max_body_bytes)
         self._messages = ZmqSocket(self._socket)
-
-    @property
-    def loss_cause(self) -> str | None:
-        """Why the link is lost, or None."""
-        return self._loss_cause
 
     def filenos(self) -> list[int]:
         """Return the descriptors to poll: the monitor's first, then those that replies arrive
@@ -179,7 +153,7 @@ class Link:
         """Return True if the worker is connected and has answered everything."""
         if self._expected_replies:
             return False
-        self._was_undelivered = self._loss_cause is not None
+        self._was_undelivered = self.loss_cause is not None
         return not self._was_undelivered
 
     def _on_sent(self, is_sent: bool, requests: int) -> bool:
@@ -201,7 +175,7 @@ class Link:
         an invalid answer to the ping, or a batch that is left unanswered."""
         expected, self._expected_replies = self._expected_replies, 0
         if is_marked_as_last(frames):
-            self._loss_cause = ASKED_FOR_REPLACEMENT  # its disconnect may have been seen first
+            self.loss_cause = ASKED_FOR_REPLACEMENT  # its disconnect may have been seen first
             if expected > 1 and len(frames) == 2:
                 return None
         if self._is_pinging:
@@ -224,7 +198,7 @@ class Link:
         return ReplyArrived(self.worker, reply, took_s)
 
     def _lose(self, cause: str) -> None:
-        self._loss_cause = self._loss_cause or cause
+        self.loss_cause = self.loss_cause or cause
 
     def read(self) -> Iterator[Event]:
         """Return all events since the last call. Replies are read before and after the monitor,
@@ -235,18 +209,18 @@ class Link:
             self._lose(self._exit_cause)
         if self._is_new:
             self._is_new = False
-            is_remote = self.numeric_address.startswith("tcp://")
-            host = self.numeric_address.rpartition(":")[0] if is_remote else ""
-            yield WorkerConnected(self.worker, self._beside_older, host, self._has_key)
-            if not self._must_ping:
+            target = self.target
+            host = target.address.rpartition(":")[0] if target.address.startswith("tcp://") else ""
+            yield WorkerConnected(self.worker, target.beside_older, host, target.secret is not None)
+            if not target.must_ping:
                 yield WorkerReady(self.worker)
             else:
                 self._is_pinging = self.send(worker_messages.PING)
                 if not self._is_pinging:
                     self._lose("its connection closed")
-        if self._loss_cause is not None:
+        if self.loss_cause is not None:
             yield from self._replies()
-            cause = self._loss_cause
+            cause = self.loss_cause
             yield WorkerLost(self.worker, cause, self._was_undelivered, is_silent=cause == SILENT)
 
     def watch(self) -> None:
@@ -263,7 +237,7 @@ class Link:
     ) -> None:
         """Check periodically that the worker still sends bytes, and call ``on_lost`` if it does
         not. ``after`` schedules a delayed call."""
-        if self._socket.closed or self._loss_cause is not None:
+        if self._socket.closed or self.loss_cause is not None:
             return
         if self._liveness is not None and self._liveness.check():
             self._lose(SILENT)

@@ -9,10 +9,11 @@ from typing import Any
 
 import zmq
 
-from balancer.core.events import Event, Forward, Outcome, ReplyArrived, WorkerId, WorkerReply
+from balancer.core.events import Event, Forward, Outcome, ReplyArrived, WorkerReply
 from balancer.net.unix_stream import Stream, connect
 from balancer.net.zmq_socket import has_message
 from balancer.server.links.link import Link
+from balancer.server.links.worker_socket import Target
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_message
 from balancer.wire.encoding import LARGE_BYTES, Blob
 from balancer.wire.stream_frames import frame_of
@@ -27,30 +28,12 @@ class StreamLink(Link):
     """A link to a local worker that sends small messages over a Unix stream instead of ZeroMQ. If
     the stream closes, no further task is sent."""
 
-    def __init__(
-        self,
-        context: zmq.Context[zmq.Socket[bytes]],
-        worker: WorkerId,
-        endpoint: str,
-        stream_path: str,
-        *,
-        must_ping: bool,
-        beside_older: bool = False,
-        max_body_bytes: int,
-    ) -> None:
-        """Start to connect. Raise OSError if the worker does not listen at ``stream_path``, and
+    def __init__(self, context: zmq.SyncContext, target: Target, max_body_bytes: int) -> None:
+        """Start to connect. Raise OSError if the worker does not listen at its ``stream_path``, and
         ZMQError if no descriptors are left for the sockets."""
-        stream = connect(stream_path, max_body_bytes)
+        stream = connect(target.stream_path, max_body_bytes)
         try:
-            super().__init__(
-                context,
-                worker,
-                endpoint,
-                is_ours=True,
-                must_ping=must_ping,
-                beside_older=beside_older,
-                max_body_bytes=max_body_bytes,
-            )
+            super().__init__(context, target, max_body_bytes)
         except BaseException:
             stream.close()
             raise
@@ -80,7 +63,7 @@ class StreamLink(Link):
             or type(payload) is not bytes
             or len(payload) >= STREAMED_BYTES_MAX
             or self._expected_replies
-            or self._loss_cause is not None
+            or self.loss_cause is not None
         ):
             return super().send_request(name, attempt, payload, route)
         self._is_streaming = True
@@ -153,7 +136,7 @@ class StreamLink(Link):
         """Return a stream that closed while a reply is still expected on the ZeroMQ socket, else
         None. The caller must unregister and close it."""
         stream = self._stream
-        if stream is None or not stream.has_ended or self._loss_cause is not None:
+        if stream is None or not stream.has_ended or self.loss_cause is not None:
             return None
         self._stream = None
         return stream

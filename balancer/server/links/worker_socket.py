@@ -6,14 +6,17 @@ not reach the worker's successor. REQ_RELAXED is off, because a late reply would
 reply to the next request.
 """
 
+from typing import NamedTuple
+
 import zmq
 
+from balancer.core.events import WorkerId
 from balancer.net.keys.curve import protect_client
 from balancer.net.zmq_socket import Monitor
 from balancer.server.links import worker_heartbeat
 from balancer.server.links.worker_diagnosis import NO_LISTENER
 from balancer.wire import size_limits
-from balancer.wire.zmtp.worker_handshake import Capabilities
+from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
 HANDSHAKE_IVL_MS = 1000
 CURVE_HANDSHAKE_IVL_MS = 1500
@@ -32,19 +35,34 @@ LOSS_CAUSES: dict[int, str] = {
 """The monitor has one other event, which means that the worker can get tasks."""
 
 
+class Target(NamedTuple):
+    """The worker that a link goes to, and how to connect to it."""
+
+    worker: WorkerId
+    address: str
+    """Without a host name."""
+    is_ours: bool = False
+    """It runs our runtime on this machine: it shares our clock, and replies with valid msgpack."""
+    must_ping: bool = False
+    beside_older: bool = False
+    stream_path: str = ""
+    """The path of its Unix stream, or empty if it has none."""
+    capabilities: Capabilities = CURRENT
+    secret: bytes | None = None
+    configured_address: str = ""
+    """The address as the user gave it, perhaps with a host name."""
+
+
 def connect(
-    context: zmq.Context[zmq.Socket[bytes]],
-    address: str,
-    capabilities: Capabilities,
-    max_body_bytes: int,
-    secret: bytes | None = None,
+    context: zmq.SyncContext, target: Target, max_body_bytes: int
 ) -> tuple[zmq.Socket[bytes], Monitor]:
     """Return a socket that has started to connect, and its monitor. Raise ZMQError if no
     descriptors are left."""
+    address, capabilities = target.address, target.capabilities
     request = context.socket(zmq.REQ)
     _configure(request, capabilities, max_body_bytes)
-    if secret is not None:
-        _configure_for_network(request, secret)
+    if target.secret is not None:
+        _configure_for_network(request, target.secret)
     usable = zmq.EVENT_HANDSHAKE_SUCCEEDED if capabilities.sends_ready else zmq.EVENT_CONNECTED
     events = int(usable) | sum(LOSS_CAUSES)
     worker_heartbeat.enable(request, address, capabilities)
