@@ -60,16 +60,14 @@ def refuse_in_plain_text(status: int, error: str, headers: Mapping[str, str] | N
     return PlainTextResponse(f"{error}\n", status, headers)
 
 
+@dataclass(frozen=True)
 class Guard:
     """ASGI middleware that checks every request and adds HEADERS to every response."""
 
-    def __init__(
-        self, app: ASGIApp, hosts: frozenset[str] | None, refuse: Refuse = refuse_in_plain_text
-    ) -> None:
-        """Wrap the application. ``hosts`` are the accepted host names, or None to accept all."""
-        self._app = app
-        self._hosts = hosts
-        self._refuse = refuse
+    app: ASGIApp
+    hosts: frozenset[str] | None
+    """The accepted host names, or None to accept all."""
+    refuse: Refuse = refuse_in_plain_text
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -82,22 +80,22 @@ class Guard:
             await send(message)
 
         refusal = self._refusal(scope)
-        await (refusal or self._app)(scope, receive, send_with_headers)
+        await (refusal or self.app)(scope, receive, send_with_headers)
 
     def _refusal(self, scope: Scope) -> ASGIApp | None:
         headers = Headers(scope=scope)
         if _head_bytes(scope) > HEAD_BYTES_MAX:
-            return self._refuse(431, "the request head exceeds 8 KiB", None)
+            return self.refuse(431, "the request head exceeds 8 KiB", None)
         host = headers.get("host", "").lower()
-        if self._hosts is not None and self._hosts.isdisjoint((host, host.rpartition(":")[0])):
-            known = ", ".join(sorted(self._hosts))
+        if self.hosts is not None and self.hosts.isdisjoint((host, host.rpartition(":")[0])):
+            known = ", ".join(sorted(self.hosts))
             fix = "give the name of a proxy with --allowed-hosts"
-            return self._refuse(421, f"unknown host name: this server is {known}; {fix}", None)
+            return self.refuse(421, f"unknown host name: this server is {known}; {fix}", None)
         if scope["method"] not in METHODS:
             allowed = ", ".join(METHODS)
-            return self._refuse(405, f"method not allowed: use {allowed}", {"allow": allowed})
+            return self.refuse(405, f"method not allowed: use {allowed}", {"allow": allowed})
         if not _is_ours(headers, host):
-            return self._refuse(403, "requests from other web pages are not allowed", None)
+            return self.refuse(403, "requests from other web pages are not allowed", None)
         return None
 
 

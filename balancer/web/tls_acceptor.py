@@ -8,6 +8,7 @@ import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 
 from balancer.net.admission import HandshakeLimit
 from balancer.net.keys.certificate import Certificate
@@ -31,23 +32,18 @@ _HANDSHAKE_RECORD = b"\x16"
 _READ_BYTES = 64 * 1024
 
 
+@dataclass
 class TlsAcceptor:
     """Accepts connections, runs their TLS handshakes within limits, and passes each on to a new
     HTTP protocol."""
 
-    def __init__(
-        self,
-        certificate: Certificate,
-        new_protocol: Callable[[], asyncio.Protocol],
-        log: WarningLog,
-        close_timeout_s: float,
-    ) -> None:
-        """Create the acceptor. A client gets ``close_timeout_s`` to read the last data of a closed
-        connection."""
-        self._certificate = certificate
-        self._new_protocol = new_protocol
-        self._log = log
-        self._close_timeout_s = close_timeout_s
+    certificate: Certificate
+    new_protocol: Callable[[], asyncio.Protocol]
+    warnings: WarningLog
+    close_timeout_s: float
+    """Time that a client gets to read the last data of a closed connection."""
+
+    def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._handshakes = HandshakeLimit[asyncio.Task[None]](HANDSHAKES_MAX)
 
@@ -58,7 +54,7 @@ class TlsAcceptor:
             try:
                 connection, (host, *_) = await self._loop.sock_accept(listener)
             except OSError as error:
-                self._log.warn("cannot accept a client", str(error))
+                self.warnings.warn("cannot accept a client", str(error))
                 await asyncio.sleep(PAUSE_S)
                 continue
             while self._handshakes.is_full:
@@ -71,7 +67,7 @@ class TlsAcceptor:
         """End the oldest handshake of the host with the most, or wait if that one is young."""
         oldest = self._handshakes.next_to_evict()
         if oldest in self._handshakes.older_than(AGE_BEFORE_EVICTION_S, self._loop.time()):
-            self._log.refused(self._handshakes.remove(oldest), TOO_MANY)
+            self.warnings.refused(self._handshakes.remove(oldest), TOO_MANY)
             oldest.cancel()
         await asyncio.wait([oldest], timeout=PAUSE_S)
 
@@ -83,12 +79,12 @@ class TlsAcceptor:
                     if first_byte == _HANDSHAKE_RECORD:
                         await self._shake_hands(socket.socket(fileno=connection.detach()))
                     elif first_byte:
-                        self._log.refused(host, NO_TLS)
+                        self.warnings.refused(host, NO_TLS)
                         await self._refuse_plain_request(connection)
             except TimeoutError:
-                self._log.refused(host, TOO_SLOW)
+                self.warnings.refused(host, TOO_SLOW)
             except ssl.SSLError:
-                self._log.refused(host, FAILED)
+                self.warnings.refused(host, FAILED)
 
     async def _peek(self, connection: socket.socket) -> bytes:
         """Wait for the client's first byte and return it, but leave it unread. Return empty bytes
@@ -105,14 +101,14 @@ class TlsAcceptor:
         """Let asyncio run the TLS handshake with the current certificate. It owns the connection
         from then on."""
         try:
-            self._certificate.refresh()
+            self.certificate.refresh()
         except ValueError as error:
-            self._log.warn("the previous certificate stays in use", str(error))
+            self.warnings.warn("the previous certificate stays in use", str(error))
         await self._loop.connect_accepted_socket(
-            self._new_protocol,
+            self.new_protocol,
             connection,
-            ssl=self._certificate.context,
-            ssl_shutdown_timeout=self._close_timeout_s,
+            ssl=self.certificate.context,
+            ssl_shutdown_timeout=self.close_timeout_s,
         )
 
     async def _refuse_plain_request(self, connection: socket.socket) -> None:

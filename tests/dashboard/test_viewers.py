@@ -8,12 +8,12 @@ from balancer.web.dashboard.event_stream import BACKLOG_MAX, Viewers, encode
 def test_whoever_reads_too_slowly_is_dropped_alone():
     async def publish():
         viewers = Viewers()
-        slow, quick = viewers.add([]), viewers.add([])
-        await quick.get()
+        slow, quick = viewers.read(viewers.add([])), viewers.read(viewers.add([]))
+        await anext(quick)
         for number in range(BACKLOG_MAX + 5):
             message = encode("state", {"n": number})
             viewers.publish([message])
-            assert await quick.get() == message
-        assert (len(viewers), await slow.get()) == (1, None)
+            assert await anext(quick) == message
+        assert await anext(slow, None) is None
 
     asyncio.run(publish())

@@ -29,27 +29,8 @@ def encode(name: str, data: Message) -> bytes:
     return f"event: {name}\ndata: {json.dumps(data, separators=(',', ':'))}\n\n".encode()
 
 
-class Viewer:
-    """A bounded queue of encoded messages for one connected browser."""
-
-    def __init__(self) -> None:
-        self._messages: asyncio.Queue[bytes] = asyncio.Queue(BACKLOG_MAX)
-        self._is_dropped = False
-
-    def put(self, data: bytes) -> bool:
-        """Queue the data and return True, or return False if the queue is full.
-
-        A full queue ends the stream. The browser then reconnects by itself.
-        """
-        try:
-            self._messages.put_nowait(data)
-        except asyncio.QueueFull:
-            self._is_dropped = True
-        return not self._is_dropped
-
-    async def get(self) -> bytes | None:
-        """Return the next message, or None after the viewer was dropped."""
-        return None if self._is_dropped else await self._messages.get()
+Viewer = asyncio.Queue[bytes]
+"""The unread messages of one connected browser."""
 
 
 class Viewers:
@@ -58,13 +39,13 @@ class Viewers:
     def __init__(self) -> None:
         self._all: set[Viewer] = set()
 
-    def __len__(self) -> int:
-        return len(self._all)
-
     def publish(self, messages: Iterable[bytes]) -> None:
-        """Send the messages to all viewers, joined into one chunk."""
+        """Send the messages to all viewers, joined into one chunk. Drop each viewer whose queue is
+        full, which ends its stream. The browser then reconnects by itself."""
         data = b"".join(messages)
-        self._all = {viewer for viewer in self._all if viewer.put(data)}
+        self._all = {viewer for viewer in self._all if not viewer.full()}
+        for viewer in self._all:
+            viewer.put_nowait(data)
 
     def add(self, first: Iterable[bytes]) -> Viewer:
         """Return a new viewer that gets the messages in ``first`` before all others.
@@ -73,16 +54,16 @@ class Viewers:
         """
         if len(self._all) >= VIEWERS_MAX:
             raise TooManyViewers
-        viewer = Viewer()
-        viewer.put(f"retry: {RECONNECT_AFTER_MS}\n\n".encode() + b"".join(first))
+        viewer = Viewer(BACKLOG_MAX)
+        viewer.put_nowait(f"retry: {RECONNECT_AFTER_MS}\n\n".encode() + b"".join(first))
         self._all.add(viewer)
         return viewer
 
     async def read(self, viewer: Viewer) -> AsyncIterator[bytes]:
         """Yield the viewer's messages until it is dropped or disconnects."""
         try:
-            while data := await viewer.get():
-                yield data
+            while viewer in self._all:
+                yield await viewer.get()
         finally:
             self._all.discard(viewer)
 

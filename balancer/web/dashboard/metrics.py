@@ -5,6 +5,7 @@ Label values come from bounded sets only: the configured pools, and the constant
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any, Literal, NamedTuple
 
 from prometheus_client.metrics_core import (
@@ -28,8 +29,9 @@ add time series."""
 
 
 Status = Mapping[str, Any]
-Reading = tuple[tuple[str, ...], float]
-"""The label values and the metric's value."""
+Reading = tuple[Any, ...]
+"""The label values, and then the metric's value, or the buckets and the sum of a histogram."""
+Reader = Callable[[Status], Iterable[Reading]]
 NONE = "none"
 """The pool of a request that was sent to no worker, and the reason of a successful answer."""
 STATES = (
@@ -45,15 +47,6 @@ REASONS = {
 }
 """Reasons and their status. An error that a worker returns has one of the reasons of its status."""
 STATUSES = tuple(sorted({200, *REASONS.values()}))
-
-
-class Durations(NamedTuple):
-    """The value of a histogram metric for one set of label values."""
-
-    labels: tuple[str, ...]
-    counts: Mapping[int, int]
-    """Count by class number, as in ``Histogram.counts``."""
-    sum_s: float
 
 
 def requests(status: Status) -> Iterator[Reading]:
@@ -92,11 +85,11 @@ def errors(status: Status) -> Iterator[Reading]:
     yield from found.items()
 
 
-def durations_of(which: str) -> Callable[[Status], Iterator[Durations]]:
+def durations_of(which: str) -> Reader:
     """Return a function that reads one histogram of each pool from a status. ``which`` names its
     field."""
 
-    def read(status: Status) -> Iterator[Durations]:
+    def read(status: Status) -> Iterator[Reading]:
         counts: dict[str, Counter[int]] = {}
         sums_s: defaultdict[str, float] = defaultdict(float)
         for pool in status["pools"]:
@@ -104,7 +97,7 @@ def durations_of(which: str) -> Callable[[Status], Iterator[Durations]]:
             counts.setdefault(name, Counter()).update(from_json(pool[which]["counts"]))
             sums_s[name] += pool[which]["sum_s"]
         for name in counts:
-            yield Durations((name,), counts[name], sums_s[name])
+            yield (name,), _buckets(counts[name]), sums_s[name]
 
     return read
 
@@ -123,7 +116,7 @@ def worker_restarts(status: Status) -> Iterator[Reading]:
         yield (cause,), status["restarts"].get(cause, 0)
 
 
-def queue_of(field: str) -> Callable[[Status], Iterator[Reading]]:
+def queue_of(field: str) -> Reader:
     """Return a function that reads this field of the queue from a status.
 
     Only the balancer knows the queue's length. The limits are known even if it does not respond.
@@ -136,7 +129,7 @@ def queue_of(field: str) -> Callable[[Status], Iterator[Reading]]:
     return read
 
 
-def total_of(*path: str) -> Callable[[Status], Iterator[Reading]]:
+def total_of(*path: str) -> Reader:
     """Return a function that reads one of the totals from a status. ``path`` leads to it through
     nested objects."""
 
@@ -167,166 +160,117 @@ def up(status: Status) -> Iterator[Reading]:
 class Row(NamedTuple):
     """The definition of one metric, with the function that reads it from a status."""
 
-    name: str
     type: Literal["counter", "gauge", "histogram"]
-    labels: tuple[str, ...]
+    name: str
     help: str
-    read: Callable[[Status], Iterable[Reading] | Iterable[Durations]]
+    read: Reader
+    labels: tuple[str, ...] = ()
 
+
+counter = partial(Row, "counter")
+gauge = partial(Row, "gauge")
+histogram = partial(Row, "histogram")
+_FAMILIES: dict[str, Any] = {
+    "counter": CounterMetricFamily,
+    "gauge": GaugeMetricFamily,
+    "histogram": HistogramMetricFamily,
+}
 
 METRICS = (
-    Row("failover_up", "gauge", (), "1 if the balancer answered, else 0", up),
-    Row(
+    gauge("failover_up", "1 if the balancer answered, else 0", up),
+    counter(
         "failover_requests_total",
-        "counter",
-        ("status", "reason"),
         "answered requests; `reason` is `none` if the status needs no explanation",
         requests,
+        ("status", "reason"),
     ),
-    Row(
-        "failover_requests_in_flight",
-        "gauge",
-        (),
-        "requests that are queued or running",
-        total_of("open"),
-    ),
-    Row(
+    gauge("failover_requests_in_flight", "requests that are queued or running", total_of("open")),
+    histogram(
         "failover_request_duration_seconds",
-        "histogram",
-        ("pool",),
         "time from arrival to answer, by the pool that answered; `none` if no pool did",
         durations_of("latency"),
-    ),
-    Row(
-        "failover_queue_time_seconds",
-        "histogram",
         ("pool",),
+    ),
+    histogram(
+        "failover_queue_time_seconds",
         "time from arrival to the first attempt, by the pool of that attempt",
         durations_of("queue_time"),
+        ("pool",),
     ),
-    Row(
+    counter(
         "failover_tries_total",
-        "counter",
-        ("pool", "outcome"),
         "attempts (a request sent to a worker), by outcome",
         tries,
+        ("pool", "outcome"),
     ),
-    Row(
+    counter(
         "failover_handler_errors_total",
-        "counter",
-        ("pool",),
         "answers that report an error of the handler",
         errors,
+        ("pool",),
     ),
-    Row(
+    counter(
         "failover_failovers_total",
-        "counter",
-        (),
         "attempts after the first one of a request, except hedges",
         total_of("failovers"),
     ),
-    Row(
+    counter(
         "failover_batches_total",
-        "counter",
-        (),
         "messages that carried several requests to a worker",
         total_of("batches"),
     ),
-    Row(
+    counter(
         "failover_late_replies_total",
-        "counter",
-        (),
         "worker replies that arrived after their request had ended",
         total_of("late_replies"),
     ),
-    Row(
+    counter(
         "failover_clients_gone_total",
-        "counter",
-        (),
         "requests dropped because their client disconnected or cancelled them",
         total_of("clients_gone"),
     ),
-    Row(
+    counter(
         "failover_replies_undelivered_total",
-        "counter",
-        (),
         "answers that could not be delivered to their client",
         total_of("replies_undelivered"),
     ),
-    Row(
-        "failover_queue_length",
-        "gauge",
-        (),
-        "requests that wait in the queue",
-        queue_of("length"),
-    ),
-    Row(
-        "failover_queue_limit",
-        "gauge",
-        (),
-        "most requests that may wait in the queue",
-        queue_of("limit"),
-    ),
-    Row(
-        "failover_queue_bytes",
-        "gauge",
-        (),
-        "total size of the queued requests",
-        queue_of("bytes"),
-    ),
-    Row(
+    gauge("failover_queue_length", "requests that wait in the queue", queue_of("length")),
+    gauge("failover_queue_limit", "most requests that may wait in the queue", queue_of("limit")),
+    gauge("failover_queue_bytes", "total size of the queued requests", queue_of("bytes")),
+    gauge(
         "failover_queue_limit_bytes",
-        "gauge",
-        (),
         "largest total size of the queued requests",
         queue_of("limit_bytes"),
     ),
-    Row(
+    gauge(
         "failover_retry_budget_spent",
-        "gauge",
-        (),
         "recent attempts that were charged to the retry budget",
         total_of("retry_budget", "spent"),
     ),
-    Row(
+    gauge(
         "failover_retry_budget_allowed",
-        "gauge",
-        (),
         "attempts that the retry budget allows at present",
         total_of("retry_budget", "allowed"),
     ),
-    Row(
-        "failover_workers",
-        "gauge",
-        ("pool", "state"),
-        "workers in each state",
-        workers,
-    ),
-    Row(
+    gauge("failover_workers", "workers in each state", workers, ("pool", "state")),
+    counter(
         "failover_worker_restarts_total",
-        "counter",
-        ("cause",),
         "worker restarts, by what ended the previous process",
         worker_restarts,
+        ("cause",),
     ),
-    Row(
+    counter(
         "failover_ejections_total",
-        "counter",
-        (),
         "workers taken out of rotation after repeated failures",
         total_of("ejections"),
     ),
-    Row(
+    counter(
         "failover_balancer_restarts_total",
-        "counter",
-        (),
         "balancer processes that replaced a failed one",
         balancer_restarts,
     ),
-    Row(
+    gauge(
         "failover_balancer_pulse_seconds",
-        "gauge",
-        (),
         "time that the balancer took to answer the launcher's last health check",
         pulse,
     ),
@@ -347,21 +291,10 @@ class StatusCollector(Collector):
             yield GaugeMetricFamily(METRICS[0].name, METRICS[0].help, 0.0)
             return
         for row in METRICS:
-            yield _family(row, status)
-
-
-def _family(row: Row, status: Status) -> Metric:
-    if row.type == "histogram":
-        histogram = HistogramMetricFamily(row.name, row.help, labels=row.labels)
-        for reading in row.read(status):
-            assert isinstance(reading, Durations)
-            histogram.add_metric(reading.labels, _buckets(reading.counts), reading.sum_s)
-        return histogram
-    kind = CounterMetricFamily if row.type == "counter" else GaugeMetricFamily
-    family = kind(row.name, row.help, labels=row.labels)
-    for labels, figure in row.read(status):  # type: ignore[misc]
-        family.add_metric(labels, figure)
-    return family
+            family = _FAMILIES[row.type](row.name, row.help, labels=row.labels)
+            for reading in row.read(status):
+                family.add_metric(*reading)
+            yield family
 
 
 def _buckets(counts: Mapping[int, int]) -> list[tuple[str, float]]:

@@ -29,7 +29,8 @@ class RecentHistory:
         each point its time."""
         self._clock = clock
         self._date = date
-        self._status: Message | None = None
+        self.last_known: Message | None = None
+        """The last status, however old it is."""
         self._answered_at = 0.0
         self._is_silent = True
         self._history = ChartPoints()
@@ -42,7 +43,7 @@ class RecentHistory:
     @property
     def status(self) -> Message | None:
         """The last status, or None if it is outdated."""
-        return self._status if self.answers else None
+        return self.last_known if self.answers else None
 
     @property
     def answers(self) -> bool:
@@ -50,17 +51,12 @@ class RecentHistory:
         return not self._is_silent and self._clock() - self._answered_at < FRESH_S
 
     @property
-    def last_known(self) -> Message | None:
-        """The last status, however old it is."""
-        return self._status
-
-    @property
     def points(self) -> list[dict[str, Any]]:
         return [asdict(point) for point in self._history.points]
 
     def record_status(self, status: Mapping[str, Any]) -> Point | None:
         """Store the status. Return the point that it added to the history, or None."""
-        self._status = public_status(status)
+        self.last_known = public_status(status)
         self._answered_at = self._clock()
         self._is_silent = False
         for worker in status["workers"]:
@@ -101,7 +97,7 @@ class RecentHistory:
 
     def worker(self, name: str) -> Message | None:
         """Return the status, the events and the last stack of a worker; None if it is unknown."""
-        status = self._status or {"workers": []}
+        status = self.last_known or {"workers": []}
         row = next((one for one in status["workers"] if one["name"] == name), None)
         history = self._workers.get(name)
         if row is None and history is None:

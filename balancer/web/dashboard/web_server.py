@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from prometheus_client.exposition import generate_latest
-from prometheus_client.registry import CollectorRegistry
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route, Router
@@ -38,8 +37,7 @@ class Application:
 
     def __init__(self, state: LiveState, token: str | None) -> None:
         self._state = state
-        self._registry = CollectorRegistry()
-        self._registry.register(StatusCollector(lambda: state.history.status))
+        self._collector = StatusCollector(lambda: state.history.status)
         self.asgi: ASGIApp = Router(
             [
                 *_page_routes(),
@@ -56,7 +54,7 @@ class Application:
         )
 
     async def _metrics(self, _: Request) -> Response:
-        return Response(generate_latest(self._registry), media_type=_METRICS_TYPE)
+        return Response(generate_latest(self._collector), media_type=_METRICS_TYPE)
 
     async def _healthz(self, _: Request) -> Response:
         return PlainTextResponse("ok\n")

@@ -5,6 +5,7 @@ import json
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
@@ -21,23 +22,15 @@ NAME_CHARACTERS_MAX = 200
 Ask = Callable[[Message], Awaitable[Message]]
 
 
-class Refused(Exception):
-    """Raised to answer an admin request with this HTTP status and error text."""
-
-    def __init__(self, status: int, error: str) -> None:
-        super().__init__(error)
-        self.status = status
-
-
 def _check_permission(request: Request, token: str) -> None:
-    """Raise Refused unless the dashboard's own page sent the request with this token."""
+    """Raise HTTPException unless the dashboard's own page sent the request with this token."""
     if not is_sent_by_our_page(request.headers):
-        raise Refused(403, "only the dashboard's own page may send this request")
+        raise HTTPException(403, "only the dashboard's own page may send this request")
     if not hmac.compare_digest(_token_of(request).encode(), token.encode()):
-        raise Refused(401, "wrong token")
+        raise HTTPException(401, "wrong token", {"www-authenticate": "Bearer"})
     content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if content_type != "application/json":
-        raise Refused(415, "the body must be application/json")
+        raise HTTPException(415, "the body must be application/json")
 
 
 def _token_of(request: Request) -> str:
@@ -61,9 +54,8 @@ async def _act(action: str, token: str, ask: Ask, request: Request) -> Response:
         _check_permission(request, token)
         worker = _worker_in(await _body_of(request))
         reply = await ask({"op": action, "worker": worker, "by": "dashboard"})
-    except Refused as refused:
-        challenge = {"www-authenticate": "Bearer"} if refused.status == 401 else None
-        return JSONResponse({"error": str(refused)}, refused.status, challenge)
+    except HTTPException as refused:
+        return JSONResponse({"error": refused.detail}, refused.status_code, refused.headers)
     except NotRunning:
         return JSONResponse({"error": "the cluster does not answer"}, 503)
     if "error" in reply:
@@ -78,9 +70,9 @@ async def _body_of(request: Request) -> bytes:
         async for chunk in request.stream():
             body += chunk
             if len(body) > BODY_BYTES_MAX:
-                raise Refused(413, "the body exceeds 4 KiB")
+                raise HTTPException(413, "the body exceeds 4 KiB")
     except ClientDisconnect:
-        raise Refused(400, "the body is incomplete") from None
+        raise HTTPException(400, "the body is incomplete") from None
     return body
 
 
@@ -88,8 +80,8 @@ def _worker_in(body: bytes) -> str:
     try:
         asked = json.loads(body)
     except (ValueError, RecursionError):
-        raise Refused(400, "the body is not valid JSON") from None
+        raise HTTPException(400, "the body is not valid JSON") from None
     worker = asked.get("worker") if isinstance(asked, dict) else None
     if not isinstance(worker, str) or not 0 < len(worker) <= NAME_CHARACTERS_MAX:
-        raise Refused(400, 'the body must be {"worker": name}')
+        raise HTTPException(400, 'the body must be {"worker": name}')
     return worker

@@ -104,27 +104,20 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
         status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
         for status, meaning in sorted(meanings.items())
     }
+    parameters = [_parameter(name, "header", meaning) for name, meaning in HEADERS.items()]
+    if "*" in operation.path:
+        parameters.insert(0, _parameter(ANY_TEXT, "path", "Any text.") | {"required": True})
     described = {"summary": text.partition("\n")[0], "description": text} if text else {}
     return {
         **described,
         "tags": [operation.pools],
-        "parameters": [*_path_parameters(operation.path), *_header_parameters()],
+        "parameters": parameters,
         "requestBody": {"required": True, "content": _json(request)},
         "responses": {
             "200": {"description": "The handler's answer.", "content": _json(answer) | pieces},
             **errors,
         },
     }
-
-
-def _path_parameters(path: str) -> Iterator[dict[str, Any]]:
-    if "*" in path:
-        yield _parameter(ANY_TEXT, "path", "Any text.") | {"required": True}
-
-
-def _header_parameters() -> Iterator[dict[str, Any]]:
-    for name, meaning in HEADERS.items():
-        yield _parameter(name, "header", meaning)
 
 
 def _parameter(name: str, place: str, meaning: str) -> dict[str, Any]:

@@ -4,6 +4,7 @@ from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing, suppress
 from typing import NamedTuple
 
+from starlette.datastructures import Headers
 from starlette.requests import ClientDisconnect
 from starlette.types import Receive, Scope, Send
 
@@ -87,10 +88,7 @@ class PieceResponse:
             "Content-Type": self._format.media_type,
             "X-Accel-Buffering": "no",  # NGINX would collect the pieces
         }
-        encoded = [
-            (name.lower().encode(), text.encode("latin-1")) for name, text in headers.items()
-        ]
-        return {"type": "http.response.start", "status": 200, "headers": encoded}
+        return {"type": "http.response.start", "status": 200, "headers": Headers(headers).raw}
 
     async def _send_unsent(self, send: Send) -> None:
         """Send the encoded chunk. Wait while the HTTP client has too much unread."""
