@@ -63,8 +63,6 @@ class Acceptor:
         self._on_accepted = on_accepted
         self._throttle = LogThrottle()
         self._listener = listener
-        self.address = self._listener.address
-        """The bound address, with the actual port if the port was a wildcard."""
         self._listen()
 
     def _listen(self) -> None:
@@ -87,9 +85,6 @@ class Acceptor:
             self._after(NO_DESCRIPTORS_PAUSE_S, self._listen)
             if self._throttle.allows("full", monotonic()):
                 self._on_full()
-
-    def close(self) -> None:
-        self._listener.close()
 
 
 class Listener:

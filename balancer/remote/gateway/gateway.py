@@ -60,7 +60,7 @@ class Gateway:
         self._log = log
         self._throttle = LogThrottle()
         self._removed_at: dict[Tunnel, float] = {}
-        self._pulse = BalancerPulse(context, round(FROZEN_AFTER_S / CHECK_INTERVAL_S))
+        self._pulse = BalancerPulse(context)
         self._acceptor = Acceptor(
             listener,
             context.selector,
@@ -212,15 +212,14 @@ class BalancerPulse:
     their heartbeats. It counts unanswered PINGs, not seconds, so that a pause of this process
     counts as one."""
 
-    def __init__(self, context: GatewayContext, missed_max: int) -> None:
+    def __init__(self, context: GatewayContext) -> None:
         self._context = context
-        self._missed_max = missed_max
         self._missed = 0
         self._stream: ByteStream | None = None
 
     @property
     def is_frozen(self) -> bool:
-        return self._missed > self._missed_max
+        return self._missed > FROZEN_AFTER_S / CHECK_INTERVAL_S
 
     def connect(self) -> None:
         """Open the connection for the PINGs, unless it is open already."""

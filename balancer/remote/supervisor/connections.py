@@ -50,7 +50,8 @@ class PeerConnections:
         self._count = 0
         self._handshakes = HandshakeLimit[socket.socket](HANDSHAKES_MAX)
         self._throttle = LogThrottle()
-        self._acceptor = Acceptor(
+        self._listener = listener
+        Acceptor(
             listener,
             loop.selector,
             loop.after,
@@ -61,7 +62,7 @@ class PeerConnections:
 
     def finish(self) -> None:
         """Stop listening, and wait a short time until the last reply has left."""
-        self._acceptor.close()
+        self._listener.close()
         with self._changed:
             self._changed.wait_for(lambda: self._count == len(self._handshakes), LINGER_S)
 

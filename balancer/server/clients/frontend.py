@@ -27,6 +27,7 @@ from balancer.core.events import (
     RequestArrived,
     RequestId,
     RequestsArrived,
+    RequestUnreadable,
 )
 from balancer.core.limits import Limits
 from balancer.net.listener import Acceptor, Listener
@@ -38,7 +39,7 @@ from balancer.server.clients.connections import (
     drain_connections,
 )
 from balancer.server.clients.control_messages import ControlMessages
-from balancer.server.clients.open_requests import ClientRequest, UnreadableMessages, once_id_digest
+from balancer.server.clients.open_requests import ClientRequest, once_id_digest
 from balancer.server.clients.returning_clients import ReturningClients, kept_until
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request, reply_encoding, size_limits
@@ -85,7 +86,7 @@ class Frontend:
         # A reload cannot raise the limits that these two follow.
         self._frame_bytes_max = size_limits.frame_bytes_max(limits.max_body_bytes)
         self._unread_max = max(connections.UNREAD_ANSWERS_MAX, 2 * limits.client_limit)
-        self._acceptor: Acceptor | None = None
+        self._listener: Listener | None = None
         self._heartbeats = ClientHeartbeats(after)
         self._refusal_log = RefusalLog()
         self._accepted_count = 0
@@ -93,7 +94,6 @@ class Frontend:
         self.open_requests: dict[RequestId, ClientRequest] = {}
         """Requests that are not answered yet. Only this class changes it."""
         self._control = ControlMessages(cluster_run_id, self.open_requests)
-        self._unreadable = UnreadableMessages(self._request_ids)
         self._to_flush: dict[ClientConnection, None] = {}
         """Connections with queued replies for ``flush`` to send. Used as an ordered set."""
         self._returning = ReturningClients(
@@ -121,8 +121,9 @@ class Frontend:
 
     def bind(self, address: str, ipc_mode: int = 0o600) -> None:
         """Listen for clients. Raise CannotBind if the address is taken or invalid."""
-        self._acceptor = Acceptor(
-            Listener(address, ipc_mode),
+        self._listener = Listener(address, ipc_mode)
+        Acceptor(
+            self._listener,
             self._selector,
             self._after,
             room=lambda: self._connections_max - len(self._connections),
@@ -133,8 +134,8 @@ class Frontend:
     @property
     def address(self) -> str:
         """The bound address, with the actual port if the port was a wildcard."""
-        assert self._acceptor is not None
-        return self._acceptor.address
+        assert self._listener is not None
+        return self._listener.address
 
     def _on_accepted(self, accepted: socket.socket) -> None:
         self._accepted_count += 1
@@ -224,7 +225,7 @@ class Frontend:
         frames, envelope = message
         found = client_request.decode_request(frames)
         if isinstance(found, client_request.Unreadable):
-            return self._unreadable.to_event(connection, envelope, found, self.limits)
+            return self._on_unreadable(connection, envelope, found)
         request = next(self._request_ids)
         connection.is_known_to_core = True
         header, payload = found
@@ -254,21 +255,31 @@ class Frontend:
             header.key,
         )
 
+    def _on_unreadable(
+        self, connection: ClientConnection, envelope: bytes, found: client_request.Unreadable
+    ) -> Event | None:
+        """Keep an invalid message as an open request until the core refuses it, and return its
+        event. Return None for a message that only introduces its sender."""
+        if found is client_request.INTRODUCTION:
+            return None
+        request, header = next(self._request_ids), client_request.Header(id=found.id)
+        connection.is_known_to_core = True
+        self.open_requests[request] = ClientRequest(connection, envelope, header, b"")
+        if found.is_too_large:  # the core refuses it, like any request above max_body
+            return RequestArrived(request, connection.id, self.limits.max_body_bytes + 1)
+        return RequestUnreadable(request, connection.id, found.error)
+
     # --- sending ----------------------------------------------------------------------------------
 
     def refuse(self, action: Refuse) -> None:
-        unreadable = self._unreadable.pop(action.request)
-        if unreadable is not None:
-            (connection, envelope, id), timeout_s = unreadable, None
-        else:
-            connection, envelope, header, _ = self.open_requests.pop(action.request)
-            id, timeout_s = header.id, header.timeout_s
+        connection, envelope, header, _ = self.open_requests.pop(action.request)
+        id = header.id
         body = reply_encoding.encode_refusal(action, id)
         if connection.is_write_blocked and not connection.has_room_for(body):
             body = reply_encoding.encode_unread(
                 "", action.attempts, id, may_have_run=action.may_have_run
             )
-        ends_at = kept_until(self.limits, action.arrived_at, timeout_s)
+        ends_at = kept_until(self.limits, action.arrived_at, header.timeout_s)
         self._queue_reply(connection, envelope, body, ends_at)
 
     def forget(self, action: Forget) -> None:
@@ -323,8 +334,8 @@ class Frontend:
 
     def close(self) -> None:
         """Stop listening and close all connections. Replies in transit get half a second."""
-        if self._acceptor is not None:
-            self._acceptor.close()
+        if self._listener is not None:
+            self._listener.close()
         self.flush()
         told = [c for c in self._connections if c.is_known_to_core and not c.has_ended]
         drain_connections(told, LINGER_S)

@@ -69,7 +69,6 @@ class ReturningClients:
         """Clients that will get their replies even if they disconnect first."""
         self._by_id: dict[ClientId, IdentifiedClient] = {}
         """The same clients by their id in the core."""
-        self._disconnected: dict[ClientId, IdentifiedClient] = {}
         self._kept = self._kept_bytes = 0
         """Number and total size of the kept replies."""
         self._is_check_scheduled = False
@@ -88,7 +87,6 @@ class ReturningClients:
         elif client is not None:
             connection.id, connection.is_known_to_core = client.id, True
             client.connection = connection
-            self._disconnected.pop(client.id, None)
             # Wait for the next turn, because the rest of the greeting has to be sent first.
             self._after(0.0, lambda: self._send_kept(client))
         else:
@@ -113,7 +111,6 @@ class ReturningClients:
                 self._forget(client)
                 return False
             client.connection = None
-            self._disconnected[client.id] = client
             self._schedule_check()
         for envelope, body in connection.take_unsent():
             self.queue_reply(connection, envelope, body, resend_until)
@@ -182,25 +179,21 @@ class ReturningClients:
         """Drop expired replies, and forget disconnected clients without replies or open
         requests."""
         self._is_check_scheduled = False
-        now, have_open = monotonic(), set(self._have_open())
-        for client in list(self._disconnected.values()):
+        have_open = set(self._have_open())
+        for client in [one for one in self._by_id.values() if one.connection is None]:
             for _ in range(len(client.answers)):
-                kept = self._take(client)
-                if kept[0] <= now:
-                    self.lost += 1
-                else:
-                    self._keep(client, kept[1], kept[2], kept[0])
-            if not client.answers and client.id not in have_open:
+                ends_at, envelope, body = self._take(client)
+                self._keep(client, envelope, body, ends_at)  # unless it has expired
+            if client.answers or client.id in have_open:
+                self._schedule_check()
+            else:
                 self._forget(client)
-        if self._disconnected:
-            self._schedule_check()
 
     def _forget(self, client: IdentifiedClient) -> None:
         """Remove the client from the registry and drop its kept replies."""
         del self._by_id[client.id]
         if self._clients.get(client.key) is client:
             del self._clients[client.key]
-        self._disconnected.pop(client.id, None)
         while client.answers:
             self._take(client)
             self.lost += 1

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from balancer.text.printable_text import printable_line
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp import curve_handshake
-from balancer.wire.zmtp.zmtp_frames import COMMAND, FRAMING, encode_command
+from balancer.wire.zmtp.zmtp_frames import COMMAND, FRAMING, encode_command, split_field
 from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
 
 TIMEOUT_S = 1.0
@@ -164,22 +164,16 @@ def _read_command(start: bytes) -> Generator[Step, bytes, bytes]:
 
 
 def _check_ready(command: bytes) -> None:
-    name, properties = _split_field(command, 1)
+    name, properties = split_field(command, 1)
     if name == b"ERROR":
         raise WireError("it refuses the connection: check which addresses its ZAP handler allows")
     if name != b"READY":
         raise WireError(_NOT_ZMTP)
     while properties:
-        name, properties = _split_field(properties, 1)
-        value, properties = _split_field(properties, 4)
+        name, properties = split_field(properties, 1)
+        value, properties = split_field(properties, 4)
         if name.lower() == b"socket-type":
             _check_socket_type(value)
-
-
-def _split_field(data: bytes, length_bytes: int) -> tuple[bytes, bytes]:
-    """Return the field that follows its length at the start of ``data``, and the rest."""
-    end = length_bytes + int.from_bytes(data[:length_bytes], "big")
-    return data[length_bytes:end], data[end:]
 
 
 def _check_socket_type(name: bytes) -> None:

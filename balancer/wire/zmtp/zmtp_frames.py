@@ -95,6 +95,12 @@ def encode_command(name: bytes, data: bytes = b"") -> bytes:
     return _write_head(COMMAND, len(body)) + body
 
 
+def split_field(data: bytes, length_bytes: int) -> tuple[bytes, bytes]:
+    """Return the field that follows its length at the start of ``data``, and the rest."""
+    end = length_bytes + int.from_bytes(data[:length_bytes], "big")
+    return data[length_bytes:end], data[end:]
+
+
 def _take_usual(data: bytes, at: int, most: int, messages: list[Message]) -> int:
     """Decode small messages of the usual form on a fast path, and append them to ``messages``. That
     form is a request id, an empty frame, perhaps a header, and a body. Return the position of the

@@ -16,6 +16,7 @@ from balancer.wire.zmtp.zmtp_frames import (
     Framing,
     Message,
     encode_command,
+    split_field,
 )
 
 _SIGNATURE = b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f"
@@ -227,12 +228,12 @@ class Peer:
 
 def _read_ready(command: bytes) -> bytes:
     """Return the peer's identity. Raise WireError if its socket type cannot send requests."""
-    name, data = _split_name(command)
+    name, data = split_field(command, 1)
     if name != b"READY":
         raise WireError("expected a READY command")
     socket_type, identity, is_truncated = None, b"", False
     while data:
-        name, data = _split_name(data)
+        name, data = split_field(data, 1)
         end = 4 + int.from_bytes(data[:4], "big")
         if len(data) < end:
             is_truncated = True
@@ -251,8 +252,3 @@ def _read_ready(command: bytes) -> bytes:
 
 def _quoted(name: bytes) -> str:
     return printable_line(name[:20].decode(errors="replace")) or "without a name"
-
-
-def _split_name(data: bytes) -> tuple[bytes, bytes]:
-    end = 1 + data[0] if data else 1
-    return data[1:end], data[end:]
