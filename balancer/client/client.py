@@ -13,7 +13,7 @@ from balancer.client.connection.dialer import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.map_window import WINDOW, Plan, prepare_map
 from balancer.client.named_calls import CallableByName
-from balancer.client.streams import StreamSteps, pieces_of
+from balancer.client.streams import StreamSteps, chunks_of
 from balancer.errors import outcome
 from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
@@ -233,10 +233,10 @@ class Client(BaseClient):
         The worker is busy until the iterator has ended or is closed, as by ``break`` in a ``for``
         loop. Raises what ``call`` raises, after the chunks so far.
         """
-        return self._pieces_of(self._pack(payload, timeout, once, id, options))
+        return self._chunks_of(self._pack(payload, timeout, once, id, options))
 
-    def _pieces_of(self, request: Request) -> Iterator[Any]:
-        return pieces_of(self._connection, StreamSteps(request), self)
+    def _chunks_of(self, request: Request) -> Iterator[Any]:
+        return chunks_of(self._connection, StreamSteps(request), self)
 
     def _run_plan(
         self, plan: Plan[Request], requests: Iterator[Request | Exception]

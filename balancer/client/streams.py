@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from balancer.client.connection.asyncio_connection import LoopConnection
 
 ID_BYTES = 8
-ONE, PIECE, END = 200, 206, 204
+ONE, CHUNK, END = 200, 206, 204
 """The status of an ordinary result, of a chunk of a stream, and of the end of a stream."""
 _NIL = encode_payload(None)
 
@@ -40,7 +40,7 @@ class StreamSteps:
         self.is_over = False
         """True if the stream has ended well. After an error it may still be open, because the chunk
         may have been lost on its way."""
-        self._pieces = 0
+        self._chunks = 0
 
     def read(self, reply: Reply) -> bool:
         """Return True if the reply has a chunk, and False at the end. Raise if it is an error."""
@@ -49,16 +49,16 @@ class StreamSteps:
             return False
         if reply.status == ONE and not reply.worker:
             raise error_for(replace(reply, status=501, error=_TOO_OLD))
-        if reply.status not in (ONE, PIECE):
+        if reply.status not in (ONE, CHUNK):
             raise error_for(self._explained(reply))
-        self._pieces += 1
+        self._chunks += 1
         return True
 
     def _explained(self, reply: Reply) -> Reply:
         """Add the number of received chunks to an error's text, unless the handler raised it."""
-        if not self._pieces or reply.reason == "handler_error":
+        if not self._chunks or reply.reason == "handler_error":
             return reply
-        count = plural(self._pieces, "piece")
+        count = plural(self._chunks, "chunk")
         tried = "".join(f" {one.worker}: {one.why}." for one in reply.tried)
         text = f"The stream ended after {count}. {reply.error}{tried}"
         return replace(reply, error=text, may_have_run=True)
@@ -67,7 +67,7 @@ class StreamSteps:
 _TOO_OLD = "Error 501: Not Implemented. This cluster is too old for streams: update it."
 
 
-def pieces_of(connection: SharedConnection, steps: StreamSteps, client: object) -> Iterator[Any]:
+def chunks_of(connection: SharedConnection, steps: StreamSteps, client: object) -> Iterator[Any]:
     """Yield the chunks of a stream. Close the stream if the caller leaves early.
 
     ``client`` is kept meanwhile, because its connection is closed when it is garbage-collected.
@@ -96,7 +96,7 @@ def pieces_of(connection: SharedConnection, steps: StreamSteps, client: object) 
         connection.streams.discard(id(steps.first))
 
 
-async def async_pieces_of(
+async def async_chunks_of(
     connection: "LoopConnection", steps: StreamSteps, client: object
 ) -> AsyncGenerator[Any, None]:
     """Yield the chunks of a stream on an event loop. Close it if the caller leaves early."""

@@ -108,8 +108,8 @@ STATUS: dict[Reason, int] = {
     Reason.DEADLINE: 504,
     Reason.STREAM_OVER: 503,
 }
-PIECE_STATUS = 206
-"""The status of a reply with one piece of a stream. The client can ask for the next one."""
+CHUNK_STATUS = 206
+"""The status of a reply with one chunk of a stream. The client can ask for the next one."""
 END_STATUS = 204
 """The status of the reply that ends a stream. It has no value."""
 
@@ -202,15 +202,15 @@ class ClientGone:
 
 @record
 class StreamArrived:
-    """A request arrived whose client takes the result in pieces, if the handler yields them."""
+    """A request arrived whose client takes the result in chunks, if the handler yields them."""
 
     arrival: RequestArrived
     stream: StreamId
 
 
 @record
-class PieceAsked:
-    """A client asks for the next piece of its stream. This is a request of its own, which only the
+class ChunkAsked:
+    """A client asks for the next chunk of its stream. This is a request of its own, which only the
     worker of the stream can answer."""
 
     arrival: RequestArrived
@@ -219,7 +219,7 @@ class PieceAsked:
 
 @record
 class StreamClosed:
-    """A client needs no further piece of its stream."""
+    """A client needs no further chunk of its stream."""
 
     client: ClientId
     stream: StreamId
@@ -304,9 +304,9 @@ class ReplyArrived:
 
 
 @record
-class PieceArrived:
-    """The worker replied with a piece and keeps the stream open, or says that the stream has ended.
-    The status of the reply is PIECE_STATUS or END_STATUS."""
+class ChunkArrived:
+    """The worker replied with a chunk and keeps the stream open, or says that the stream has ended.
+    The status of the reply is CHUNK_STATUS or END_STATUS."""
 
     worker: WorkerId
     reply: WorkerReply
@@ -409,7 +409,7 @@ class HedgeDue:
 
 @record
 class StreamIdle:
-    """Timer: the client has not asked for the next piece of its stream within ``stream_idle``."""
+    """Timer: the client has not asked for the next chunk of its stream within ``stream_idle``."""
 
     client: ClientId
     stream: StreamId
@@ -443,7 +443,7 @@ Event = (
     | RequestCancelled
     | ClientGone
     | StreamArrived
-    | PieceAsked
+    | ChunkAsked
     | StreamClosed
     | SlotAdded
     | SlotRemoved
@@ -453,7 +453,7 @@ Event = (
     | WorkerReady
     | WorkerLost
     | ReplyArrived
-    | PieceArrived
+    | ChunkArrived
     | BatchReplied
     | DrainStarted
     | Timer
@@ -503,7 +503,7 @@ class Hedge:
 
 @record
 class Continue:
-    """Ask the worker of a stream for its next piece. If that is impossible, report WorkerLost."""
+    """Ask the worker of a stream for its next chunk. If that is impossible, report WorkerLost."""
 
     forward: Forward
 
@@ -573,6 +573,8 @@ class Kill:
     is_unneeded: bool = False
     """True if the worker need not hang, but no client waits for this request any more: it was
     cancelled, or others took as long."""
+    task_timeout_s: float | None = None
+    """Set if the worker has exceeded this ``try_timeout`` of its task."""
 
 
 @record

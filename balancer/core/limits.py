@@ -27,7 +27,7 @@ class Limits:
     """How long a request with a key waits for the busy worker that the key prefers, although others
     may be idle. None: as long as that worker is in rotation."""
     stream_idle_s: float = 60.0
-    """How long a worker waits for the client of its stream to ask for the next piece."""
+    """How long a worker waits for the client of its stream to ask for the next chunk."""
     client_limit: int = 1024
     """How many requests of one client may be open at the same time."""
     max_body_bytes: int = 16 * 1024 * 1024

@@ -166,8 +166,8 @@ class Cluster(Client):
         future.set_reply(self._local.send(request))
         return future
 
-    def _pieces_of(self, request: Request) -> Iterator[Any]:
-        return super()._pieces_of(request) if self._local is None else self._local.stream(request)
+    def _chunks_of(self, request: Request) -> Iterator[Any]:
+        return super()._chunks_of(request) if self._local is None else self._local.stream(request)
 
     def _run_plan(
         self, plan: Plan[Request], requests: Iterator[Request | Exception]

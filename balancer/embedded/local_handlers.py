@@ -147,7 +147,7 @@ class LocalHandlers:
 
             return call_and_watch
 
-        handler.call, handler.take_piece = watched(handler.call), watched(handler.take_piece)
+        handler.call, handler.take_chunk = watched(handler.call), watched(handler.take_chunk)
         if handler.begin_stream is not None:
             handler.begin_stream = watched(handler.begin_stream)
 

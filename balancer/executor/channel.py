@@ -38,7 +38,7 @@ class SharedFile:
     @classmethod
     def of(cls, parts: Sequence[Sequence[memoryview]]) -> "SharedFile":
         """Write the parts, each a list of buffers, to a new file. Raise OSError if that fails."""
-        sizes = [sum(piece.nbytes for piece in part) for part in parts]
+        sizes = [sum(chunk.nbytes for chunk in part) for part in parts]
         with tempfile.TemporaryFile() as file:
             file.write(struct.pack(f"{1 + len(sizes)}q", len(sizes), *sizes))
             for at, part in zip(_offsets(sizes), parts, strict=False):

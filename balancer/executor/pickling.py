@@ -45,7 +45,7 @@ class NamePickler(ForkingPickler):
         return NotImplemented
 
 
-class _Pieces(list[Any]):
+class _Chunks(list[Any]):
     """A file-like list that collects what pickle writes, without copying large bytes."""
 
     write = list.append
@@ -58,18 +58,18 @@ class _Pieces(list[Any]):
         return not is_large
 
     def views(self) -> list[memoryview]:
-        return [pickle.PickleBuffer(piece).raw() for piece in self]
+        return [pickle.PickleBuffer(chunk).raw() for chunk in self]
 
 
 def to_message(new_pickler: Callable[[Any, Any], Any], value: Any) -> Message:
-    new_pickler(pieces := _Pieces(), pieces.is_small).dump(value)
-    if len(pieces) == 1 and len(pieces[0]) <= SMALL_BYTES and not pieces.buffers:
-        return pieces[0]  # type: ignore[no-any-return]
+    new_pickler(chunks := _Chunks(), chunks.is_small).dump(value)
+    if len(chunks) == 1 and len(chunks[0]) <= SMALL_BYTES and not chunks.buffers:
+        return chunks[0]  # type: ignore[no-any-return]
     with suppress(OSError):
-        return SharedFile.of([pieces.views(), *([buffer] for buffer in pieces.buffers)])
+        return SharedFile.of([chunks.views(), *([buffer] for buffer in chunks.buffers)])
     # There is no room for a file, so the socket carries everything.
-    new_pickler(pieces := _Pieces(), None).dump(value)
-    return b"".join(pieces.views())
+    new_pickler(chunks := _Chunks(), None).dump(value)
+    return b"".join(chunks.views())
 
 
 def loads(message: Message) -> Any:
@@ -84,12 +84,12 @@ def checksum(value: Any, opaque: Container[type] = ()) -> int:
 
     Only the identity counts of code, of memory maps and of objects of the ``opaque`` types.
     """
-    pickler = _ContentPickler(pieces := _Pieces(), PROTOCOL)
+    pickler = _ContentPickler(chunks := _Chunks(), PROTOCOL)
     pickler.opaque = opaque
     pickler.dispatch_table = sys.modules["cloudpickle"].Pickler.dispatch_table
     with suppress(Exception):
         pickler.dump(value)
-    return hash(tuple(map(crc32, pieces.views())))
+    return hash(tuple(map(crc32, chunks.views())))
 
 
 class _ContentPickler(pickle.Pickler):

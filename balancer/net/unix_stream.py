@@ -14,13 +14,13 @@ from collections.abc import Sequence
 
 from balancer.wire.encoding import LARGE_BYTES, WireError
 from balancer.wire.size_limits import worker_frame_bytes_max
-from balancer.wire.stream_frames import Assembler, encode, encode_head
+from balancer.wire.unix_stream_frames import Assembler, encode, encode_head
 
 BUFFER_BYTES = 4 * LARGE_BYTES
 """Socket buffer size. The kernel accepts any task for this stream in one call."""
-_PIECE_BYTES = LARGE_BYTES + 8192
-_PIECES_MAX = 16
-"""Most pieces read in one turn. The kernel keeps fewer than this from a peer that has died."""
+_CHUNK_BYTES = LARGE_BYTES + 8192
+_CHUNKS_MAX = 16
+"""Most chunks read in one turn. The kernel keeps fewer than this from a peer that has died."""
 _RESET_MEANS_UNREAD = sys.platform == "linux"
 """Linux resets a connection if the peer closes it with unread data (unix_release_sock,
 af_unix.c)."""
@@ -41,7 +41,7 @@ class Stream:
         self.has_ended = False
         """The peer is gone or has sent invalid data. Close the stream."""
         self.has_begun = False
-        """Part of a message has arrived. The next piece continues it and must not be read as a new
+        """Part of a message has arrived. The next chunk continues it and must not be read as a new
         one."""
         self.was_unread = False
         """The peer certainly closed the connection without reading the last message."""
@@ -56,35 +56,35 @@ class Stream:
     def receive(self) -> list[bytes] | None:
         """Return the next message if it is complete. Otherwise, or if the stream has ended, return
         None."""
-        piece = self.receive_piece()
-        return self.assemble(piece) if piece is not None else None
+        chunk = self.receive_chunk()
+        return self.assemble(chunk) if chunk is not None else None
 
-    def receive_piece(self) -> bytes | None:
+    def receive_chunk(self) -> bytes | None:
         """Read the bytes that have arrived, or return None. Pass them to ``assemble``, unless
         ``has_begun`` is False and they are known to be a complete message."""
         if self.has_ended:
             return None
         try:
-            piece = self._receive(_PIECE_BYTES, _DONTWAIT)
+            chunk = self._receive(_CHUNK_BYTES, _DONTWAIT)
         except BlockingIOError:
             return None
         except OSError as error:
             self.was_unread = _RESET_MEANS_UNREAD and isinstance(error, ConnectionResetError)
-            piece = b""
-        self.has_ended = not piece
-        return piece or None
+            chunk = b""
+        self.has_ended = not chunk
+        return chunk or None
 
-    def assemble(self, piece: bytes) -> list[bytes] | None:
+    def assemble(self, chunk: bytes) -> list[bytes] | None:
         """Add received bytes to the current message, and read more if they have arrived. Return its
         frames once it is complete, else None."""
         frames: list[bytes] | None = None
         try:
-            frames = self._take(piece)
-            for _ in range(_PIECES_MAX):  # if more is left, the descriptor stays readable
-                next_piece = self.receive_piece() if frames is None else None
-                if next_piece is None:
+            frames = self._take(chunk)
+            for _ in range(_CHUNKS_MAX):  # if more is left, the descriptor stays readable
+                next_chunk = self.receive_chunk() if frames is None else None
+                if next_chunk is None:
                     break
-                frames = self._take(next_piece)
+                frames = self._take(next_chunk)
         except WireError:
             self.has_ended = True
         self.has_begun = frames is None

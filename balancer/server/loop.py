@@ -185,6 +185,7 @@ class Server:
             "unneeded" if action.is_unneeded else "hung",
             action.worker,
             request=self._monitoring.names(action.requests),
+            task_timeout_s=action.task_timeout_s,
         )
         self._endpoints.on_gone(action.worker)
 

@@ -52,7 +52,7 @@ guarantees allow 50 ms."""
 
 NAP_S = 0.004
 """Longest time that client sockets are left unread while new requests could only be queued. A large
-request arrives in many pieces. Requests of other clients may delay each piece until the next
+request arrives in many chunks. Requests of other clients may delay each chunk until the next
 reply."""
 
 
@@ -196,7 +196,7 @@ class Transport:
     def _read_requests(self) -> list[Event]:
         events = self.frontend.read()
         if events:
-            # A piece of a large request does not start a new pause, or each piece would cost one.
+            # A chunk of a large request does not start a new pause, or each chunk would cost one.
             self._unread_until = time.monotonic() + NAP_S
         return events
 

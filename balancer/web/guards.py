@@ -134,7 +134,7 @@ def _is_origin_of(host: str, origin: str, sites: list[str]) -> bool:
 def _head_bytes(scope: Scope) -> int:
     """Return the approximate size of the request line and the headers.
 
-    The parser applies its own limit only to incomplete heads. A head that arrives in one piece has
+    The parser applies its own limit only to incomplete heads. A head that arrives in one chunk has
     to be checked here.
     """
     head = sum(len(name) + len(value) + 4 for name, value in scope["headers"])

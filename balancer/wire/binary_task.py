@@ -22,7 +22,7 @@ _pack_entry, _pack_lone, _unpack_lone = _ENTRY.pack, _LONE.pack, _LONE.unpack_fr
 _MESSAGE = Struct("<QQQcBIdd")
 _pack_message, unpack_head, SHORTEST_BYTES = _MESSAGE.pack, _MESSAGE.unpack_from, _MESSAGE.size
 """Packs what precedes the id and the payload of a single task on the Unix stream: the head that
-``stream_frames`` writes for two frames, and the fixed part of the first frame."""
+``unix_stream_frames`` writes for two frames, and the fixed part of the first frame."""
 HEADER_AT = SHORTEST_BYTES - FIXED_BYTES
 _ID_SEPARATOR = "\0"
 

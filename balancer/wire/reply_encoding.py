@@ -28,7 +28,7 @@ ERRORS: dict[Reason, str] = {
     Reason.DEADLINE: "Error 504: Deadline exceeded. The request's deadline has passed.",
     Reason.STREAM_OVER: (
         f"{_SERVICE_UNAVAILABLE} The stream is not open any more: its worker or its connection was "
-        "lost, or its client did not ask for the next piece in time."
+        "lost, or its client did not ask for the next chunk in time."
     ),
 }
 UNREAD_STATUS = 507
@@ -52,7 +52,7 @@ def encode_answer(
     if reply.status == 200 and not tried and id is None and value[0] != MARK:
         head, tail = _around_body(worker, attempts, sticky)
         return b"".join((head, value, tail))
-    if reply.status < 300:  # 200, or a piece or the end of a stream
+    if reply.status < 300:  # 200, or a chunk or the end of a stream
         fields: dict[str, Any] = {"status": reply.status}
     else:
         reason = "handler_error" if reply.status == 500 else Reason.MALFORMED.value

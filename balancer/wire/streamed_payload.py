@@ -1,4 +1,4 @@
-"""The payload of a request whose client takes the result in pieces.
+"""The payload of a request whose client takes the result in chunks.
 
 This module is not compiled, because mypyc cannot compile a class that inherits from ``bytes``.
 """

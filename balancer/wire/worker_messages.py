@@ -47,8 +47,8 @@ RETURNED_NONE_REPLY = [msgpack.packb({"status": 404}), b"\xc0"]
 """The handler ran and returned None, although it returns a value for other requests."""
 
 BEGIN, NEXT, CLOSE = "begin", "next", "close"
-"""What a worker is to do with a stream: take the first piece or the next one, or end it."""
-PIECE_HEADER = msgpack.packb({"stream": "piece"})
+"""What a worker is to do with a stream: take the first chunk or the next one, or end it."""
+CHUNK_HEADER = msgpack.packb({"stream": "piece"})
 END_REPLY = [msgpack.packb({"stream": "end"}), b"\xc0"]
 """The stream has ended, because the handler yields no more or because the client needs no more."""
 
@@ -102,7 +102,7 @@ def encode_task(
 
 
 def encode_next(id: str, remaining_s: float, expires_at: float | None) -> list[bytes]:
-    """Encode the question for the next piece of the worker's stream."""
+    """Encode the question for the next chunk of the worker's stream."""
     header: dict[str, Any] = {"id": id, "remaining_ms": int(remaining_s * 1000), "stream": NEXT}
     if expires_at is not None:
         header["expires_at"] = expires_at
@@ -354,7 +354,7 @@ def time_limit_s(frames: Sequence[Blob]) -> float:
 
 
 def continues_stream(frames: Sequence[Blob]) -> bool:
-    """Return True if the message asks for the next piece of a stream, or ends the stream."""
+    """Return True if the message asks for the next chunk of a stream, or ends the stream."""
     return len(frames) == 2 and _header(frames).get("stream") in (NEXT, CLOSE)
 
 

@@ -6,8 +6,8 @@ from typing import Any
 import msgpack
 
 from balancer.core.events import (
+    CHUNK_STATUS,
     END_STATUS,
-    PIECE_STATUS,
     Batching,
     Outcome,
     RetryLater,
@@ -66,7 +66,7 @@ def decode_worker_reply(
         fields = decode_map(frames[0])
         if "took_us" in fields:
             return _read_value(value, is_trusted)
-        return _read_piece(fields, value, is_trusted) if "stream" in fields else _read_error(fields)
+        return _read_chunk(fields, value, is_trusted) if "stream" in fields else _read_error(fields)
     except WireError:
         return _GARBLED
 
@@ -145,15 +145,15 @@ def _read_value(blob: Blob, is_trusted: bool) -> WorkerReply:
     raise WireError("not msgpack")
 
 
-def _read_piece(fields: Mapping[str, Any], blob: Blob, is_trusted: bool) -> WorkerReply:
-    """Read a piece of a stream, or the end of the stream."""
+def _read_chunk(fields: Mapping[str, Any], blob: Blob, is_trusted: bool) -> WorkerReply:
+    """Read a chunk of a stream, or the end of the stream."""
     if fields["stream"] not in ("piece", "end") or not blob:
-        raise WireError("neither a piece of a stream nor its end")
+        raise WireError("neither a chunk of a stream nor its end")
     value = _read_value(blob, is_trusted).value
     return WorkerReply(_ANSWER, _STREAM_STATUS[fields["stream"]], value)
 
 
-_STREAM_STATUS = {"piece": PIECE_STATUS, "end": END_STATUS}
+_STREAM_STATUS = {"piece": CHUNK_STATUS, "end": END_STATUS}
 
 
 def _read_error(fields: Any) -> WorkerReply:

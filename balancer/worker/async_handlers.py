@@ -39,17 +39,17 @@ def run_async(call: Callable[..., Any]) -> Callable[..., Any]:
     return call_and_wait
 
 
-def pieces_of(generator: AsyncGenerator[Any, None]) -> Iterator[Any]:
+def chunks_of(generator: AsyncGenerator[Any, None]) -> Iterator[Any]:
     """Yield what an asynchronous generator yields. It runs on the event loop, and is closed with
     this one."""
     loop = process_loop()
     try:
         while True:
             try:
-                piece = loop.run(anext(generator))
+                chunk = loop.run(anext(generator))
             except StopAsyncIteration:
                 return
-            yield piece
+            yield chunk
     finally:
         loop.run(generator.aclose())
 

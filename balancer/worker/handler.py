@@ -134,8 +134,8 @@ class Handler:
         self.has_try_timeout = any(one.limits.try_timeout_s for one in [self, *methods.values()])
         self.begin_stream: Callable[[Any], Any] | None = None
         """The user's function, if it yields its results. ``call`` then returns a list of them."""
-        self.take_piece: Callable[[Any], Any] = next
-        """Returns the next piece of a generator, within the limits of its task."""
+        self.take_chunk: Callable[[Any], Any] = next
+        """Returns the next chunk of a generator, within the limits of its task."""
         self.stream: Any = None
         """The ``OpenStream`` that this worker has open."""
         self.has_key = False
@@ -236,11 +236,11 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
 
 def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: TaskLimits) -> None:
     """Set up a generator handler, so that an ordinary call gets a list and a stream gets single
-    pieces."""
+    chunks."""
     handler.call = _limited(collecting(run), limits)
     handler.begin_stream = run if limits.retries is None else _within_retries(run, limits.retries)
     if limits.try_timeout_s is not None:
-        handler.take_piece = _within_try_timeout(next, limits.try_timeout_s)
+        handler.take_chunk = _within_try_timeout(next, limits.try_timeout_s)
 
 
 def _load_methods(
@@ -325,7 +325,7 @@ def iterator_of(generator: Any) -> Iterator[Any]:
     if isinstance(generator, GeneratorType):
         return generator
     from balancer.worker.async_handlers import (
-        pieces_of,  # It takes a worker 50 ms to import asyncio.
+        chunks_of,  # It takes a worker 50 ms to import asyncio.
     )
 
-    return pieces_of(generator)
+    return chunks_of(generator)

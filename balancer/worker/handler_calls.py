@@ -88,8 +88,8 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
 
 def last_reply(reply: list[bytes], *, is_for_balancer: bool) -> list[bytes] | None:
     """Mark the reply as the last one of a process whose handler has called ``replace_worker``.
-    Return None for a piece of a stream, because the stream is finished first."""
-    if len(reply) > 1 and reply[0] == worker_messages.PIECE_HEADER:
+    Return None for a chunk of a stream, because the stream is finished first."""
+    if len(reply) > 1 and reply[0] == worker_messages.CHUNK_HEADER:
         return None
     return worker_messages.mark_as_last(reply) if is_for_balancer else reply
 

@@ -22,7 +22,7 @@ from balancer.wire.binary_task import (
     unpack_head,
 )
 from balancer.wire.encoding import LARGE_BYTES, unpack
-from balancer.wire.stream_frames import frame_of, pack_one
+from balancer.wire.unix_stream_frames import frame_of, pack_one
 from balancer.worker import fork_guard
 from balancer.worker.handler import Current, Handler, current_request
 from balancer.worker.handler_calls import answer, last_reply, pong

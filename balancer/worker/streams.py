@@ -1,4 +1,4 @@
-"""Streams: take what a handler yields piece by piece, each when the client asks for it."""
+"""Streams: take what a handler yields chunk by chunk, each when the client asks for it."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -31,35 +31,35 @@ from balancer.worker.replies import (
 class OpenStream:
     """A generator of the handler that has not ended."""
 
-    def __init__(self, task: Task, pieces: Iterator[Any], take: Callable[[Any], Any]) -> None:
-        """Wrap a generator. ``take`` gets its next piece like ``next``, within the task's time
+    def __init__(self, task: Task, chunks: Iterator[Any], take: Callable[[Any], Any]) -> None:
+        """Wrap a generator. ``take`` gets its next chunk like ``next``, within the task's time
         limit."""
         self._task = task
-        self._pieces = pieces
+        self._chunks = chunks
         self._take = take
         self._has_begun = False
 
     def next_reply(self, task: Task, max_body_bytes: int) -> tuple[list[bytes], bool]:
-        """Return the reply to this task: the next piece, the end or an error. Also return whether
+        """Return the reply to this task: the next chunk, the end or an error. Also return whether
         more may follow."""
         about = self._task._replace(remaining_s=task.remaining_s)
         current_request.make_current = partial(current_for, about, time.monotonic())
         try:
-            piece = self._take(self._pieces)
+            chunk = self._take(self._chunks)
         except StopIteration:
             return worker_messages.END_REPLY, False
         except BaseException as error:
             if self._has_begun and isinstance(error, Decline | Retry):
-                error = RuntimeError(f"{describe(error)} (raised after the first piece)")
+                error = RuntimeError(f"{describe(error)} (raised after the first chunk)")
             return reply_to_error(about, error), False
         finally:
             current_request.make_current = None
         self._has_begun = True
         try:
-            reply = [worker_messages.PIECE_HEADER, *pack_result(task, piece)]
+            reply = [worker_messages.CHUNK_HEADER, *pack_result(task, chunk)]
         except BaseException as error:
             self.close()
-            return reply_to_unpackable(about, piece, error), False
+            return reply_to_unpackable(about, chunk, error), False
         if len(reply[-1]) > max_body_bytes:
             self.close()
             return reply_to_too_large(about, len(reply[-1]), max_body_bytes), False
@@ -69,7 +69,7 @@ class OpenStream:
         """Close the generator, so that its ``finally`` runs. An exception is only logged."""
         current_request.make_current = partial(current_for, self._task, time.monotonic())
         try:
-            self._pieces.close()  # type: ignore[attr-defined]  # it is a generator
+            self._chunks.close()  # type: ignore[attr-defined]  # it is a generator
         except BaseException as error:
             log_problem(self._task, format_traceback(error))
         finally:
@@ -112,7 +112,7 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
         current_request.make_current = None
     if not isinstance(result, GeneratorType | AsyncGeneratorType):
         return encode_reply(task, result, chosen, max_body_bytes)  # a decorator has collected it
-    stream = OpenStream(task, iterator_of(result), chosen.take_piece)
+    stream = OpenStream(task, iterator_of(result), chosen.take_chunk)
     return _next_reply(stream, task, handler, max_body_bytes)
 
 

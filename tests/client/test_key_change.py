@@ -72,9 +72,9 @@ def test_a_stream_keeps_its_connection_and_the_next_one_has_the_new_key(tmp_path
         Cluster("tests.client.keyed_jobs:count", "-w", "1", "--key", key) as cluster,
         Client(cluster.address, key=key) as client,
     ):
-        pieces = client.stream(5)
-        assert next(pieces) == 0
+        chunks = client.stream(5)
+        assert next(chunks) == 0
         write_keys(tmp_path / "cluster.key", OLD, NEW)
-        assert list(pieces) == [1, 2, 3, 4]
+        assert list(chunks) == [1, 2, 3, 4]
         assert list(client.stream(2)) == [0, 1]
         assert is_connected_with(client, NEW)

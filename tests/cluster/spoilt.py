@@ -34,7 +34,7 @@ async def work_async(request: Any) -> int:
     return work(request)
 
 
-def pieces(request: Any) -> Iterator[int]:
+def chunks(request: Any) -> Iterator[int]:
     yield work(request)
     yield os.getpid()
 

@@ -193,9 +193,9 @@ def test_a_client_that_speaks_an_old_version_is_answered(cluster: Cluster) -> No
         raw.sendall(b"\x01\x00" + b"\x01\x01" + bytes([len(GOOD) + 1, 0]) + GOOD)
         received = b""
         while b"good" not in received:
-            piece = raw.recv(1 << 16)
-            assert piece, "the connection has ended"
-            received += piece
+            chunk = raw.recv(1 << 16)
+            assert chunk, "the connection has ended"
+            received += chunk
     assert msgpack.packb({"status": 200})[1:] in received
 
 

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.system
 STREAMS = ("tests.embedded.streaming_jobs:Jobs", "-w", "1", *LONG_TIMEOUTS)
 
 
-def test_max_requests_counts_streams_and_not_their_pieces():
+def test_max_requests_counts_streams_and_not_their_chunks():
     arguments = (*STREAMS, "--max-requests", "4")
     with Cluster(*arguments) as cluster, Client(cluster.address, timeout=PATIENCE_S) as client:
         for _ in range(3):
@@ -49,7 +49,7 @@ def test_a_stream_is_one_request_in_the_log_the_status_and_the_metrics():
         assert 'status="200"} 2.0' in page.get("/metrics").text
 
 
-def test_a_stream_is_open_between_its_pieces_and_ends_with_its_worker():
+def test_a_stream_is_open_between_its_chunks_and_ends_with_its_worker():
     with Cluster(*STREAMS) as cluster, plain_client(cluster.address) as client:
         client.send(9, hello=True, stream="s", route="describe")
         name = client.receive()["body"][0]

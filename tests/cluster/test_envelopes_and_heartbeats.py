@@ -43,8 +43,8 @@ def raw_client(cluster, data):
 def receives(client, wanted):
     """Return False if the connection ends first."""
     data = b""
-    while wanted not in data and (piece := client.recv(4096)):
-        data += piece
+    while wanted not in data and (chunk := client.recv(4096)):
+        data += chunk
     return wanted in data
 
 

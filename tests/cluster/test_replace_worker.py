@@ -75,7 +75,7 @@ def test_of_a_batch_that_spoils_its_process_only_the_cause_gets_the_error(gate):
 
 
 def test_a_stream_is_finished_first():
-    with pool_of_one("pieces") as cluster:
+    with pool_of_one("chunks") as cluster:
         first, second = cluster.client.stream("spoil")
         assert first == second != cluster.client.call("next")[0]
 

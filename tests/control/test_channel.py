@@ -83,7 +83,7 @@ def test_messages_go_both_ways_in_order(ends: tuple[End, End]) -> None:
     assert one.messages == [{"op": "status", "text": "Grüße\n"}]
 
 
-def test_a_message_in_pieces_is_put_together(pair: tuple[End, socket.socket]) -> None:
+def test_a_message_in_chunks_is_put_together(pair: tuple[End, socket.socket]) -> None:
     end, peer = pair
     for byte in b'{"op": "a"}\n{"op": "b"}\n':
         peer.send(bytes([byte]))

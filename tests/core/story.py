@@ -115,7 +115,7 @@ def say(action: Action) -> str:
             beside = f"{_name(worker)} beside {_name(slow_worker)}"
             return f"{request} -> {beside} (attempt {attempt})"
         case Continue(Forward(worker, request)):
-            return f"{request} -> {_name(worker)} for its next piece"
+            return f"{request} -> {_name(worker)} for its next chunk"
         case CloseStream(worker):
             return f"end the stream of {_name(worker)}"
         case Answer(request, worker, reply, attempts, tried):

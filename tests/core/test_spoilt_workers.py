@@ -7,7 +7,7 @@ import pytest
 from balancer.core.events import (
     Batching,
     BatchReplied,
-    PieceArrived,
+    ChunkArrived,
     RequestsArrived,
     SlotAdded,
     StreamArrived,
@@ -134,9 +134,9 @@ def test_a_spoilt_worker_that_is_not_ours_is_ejected_for_longer_each_time():
 
 def test_a_stream_that_its_client_closes_is_a_success():
     story = Story("a", "b")
-    piece, end = (PieceArrived(worker_id("a"), answer("a", status).reply) for status in (206, 204))
+    chunk, end = (ChunkArrived(worker_id("a"), answer("a", status).reply) for status in (206, 204))
     fail(story, "a", range(2))
-    story.at(START, StreamArrived(request(2), "s"), piece, StreamClosed(b"client", "s"), end)
+    story.at(START, StreamArrived(request(2), "s"), chunk, StreamClosed(b"client", "s"), end)
     assert fail(story, "a", range(3, 5)) == ["4 <- 500 from a"]
 
 

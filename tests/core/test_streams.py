@@ -1,17 +1,17 @@
-"""A worker that yields its result in pieces is asked for each one, and keeps the request."""
+"""A worker that yields its result in chunks is asked for each one, and keeps the request."""
 
 import pytest
 
 from balancer.core.events import (
+    CHUNK_STATUS,
     END_STATUS,
-    PIECE_STATUS,
     Batching,
+    ChunkArrived,
+    ChunkAsked,
     ClientId,
     DrainStarted,
     Event,
     Outcome,
-    PieceArrived,
-    PieceAsked,
     Reconfigured,
     RequestsArrived,
     SlotRetired,
@@ -45,36 +45,36 @@ def begins(number: int, client: str = "client", **wishes: object) -> StreamArriv
     return StreamArrived(request(number, client, **wishes), ID)
 
 
-def asks(number: int, client: str = "client", **wishes: object) -> PieceAsked:
-    return PieceAsked(request(number, client, **wishes), ID)
+def asks(number: int, client: str = "client", **wishes: object) -> ChunkAsked:
+    return ChunkAsked(request(number, client, **wishes), ID)
 
 
 def closes(client: str = "client") -> StreamClosed:
     return StreamClosed(ClientId(client.encode()), ID)
 
 
-def piece(worker: str) -> PieceArrived:
-    return PieceArrived(worker_id(worker), WorkerReply(Outcome.ANSWER, PIECE_STATUS, b"\x01"))
+def chunk(worker: str) -> ChunkArrived:
+    return ChunkArrived(worker_id(worker), WorkerReply(Outcome.ANSWER, CHUNK_STATUS, b"\x01"))
 
 
-def end(worker: str) -> PieceArrived:
-    return PieceArrived(worker_id(worker), WorkerReply(Outcome.ANSWER, END_STATUS, b"\xc0"))
+def end(worker: str) -> ChunkArrived:
+    return ChunkArrived(worker_id(worker), WorkerReply(Outcome.ANSWER, END_STATUS, b"\xc0"))
 
 
 def streaming(*workers: str, **limits: object) -> Story:
-    """A core whose worker ``a`` has sent the first piece to a client and waits."""
+    """A core whose worker ``a`` has sent the first chunk to a client and waits."""
     story = Story(*workers, **limits)
     assert story.at(1000.0, begins(1)) == ["1 -> a (attempt 1)"]
-    assert story.at(1001.0, piece("a")) == ["1 <- 206 from a"]
+    assert story.at(1001.0, chunk("a")) == ["1 <- 206 from a"]
     return story
 
 
-def test_each_piece_is_asked_for_and_the_worker_is_free_after_the_last() -> None:
+def test_each_chunk_is_asked_for_and_the_worker_is_free_after_the_last() -> None:
     story = streaming("a")
     assert story.at(1002.0, request(9, "other")) == []
-    assert story.at(1003.0, asks(2)) == ["2 -> a for its next piece"]
-    assert story.at(1004.0, piece("a")) == ["2 <- 206 from a"]
-    assert story.at(1005.0, asks(3)) == ["3 -> a for its next piece"]
+    assert story.at(1003.0, asks(2)) == ["2 -> a for its next chunk"]
+    assert story.at(1004.0, chunk("a")) == ["2 <- 206 from a"]
+    assert story.at(1005.0, asks(3)) == ["3 -> a for its next chunk"]
     assert story.at(1006.0, end("a")) == ["3 <- 204 from a", "9 -> a (attempt 1)"]
     assert story.at(1007.0, asks(4)) == ["4 <- 503 stream_over; may have run"]
 
@@ -86,18 +86,18 @@ def test_a_handler_that_returns_its_result_gives_an_ordinary_answer() -> None:
     assert story.at(1002.0, request(2)) == ["2 -> a (attempt 1)"]
 
 
-def test_before_the_first_piece_another_worker_takes_over() -> None:
+def test_before_the_first_chunk_another_worker_takes_over() -> None:
     story = Story("a", "b")
     story.at(1000.0, begins(1))
     assert story.at(1001.0, dies("a")) == ["1 -> b (attempt 2)"]
-    assert story.at(1002.0, piece("b")) == ["1 <- 206 from b after 2 attempts; a died"]
+    assert story.at(1002.0, chunk("b")) == ["1 <- 206 from b after 2 attempts; a died"]
 
 
 @pytest.mark.parametrize(
     ("event", "why"),
     [(dies("a"), "died"), (undelivered("a"), "undelivered"), (empty("a"), "empty")],
 )
-def test_after_the_first_piece_no_other_worker_gets_the_stream(event: Event, why: str) -> None:
+def test_after_the_first_chunk_no_other_worker_gets_the_stream(event: Event, why: str) -> None:
     story = streaming("a", "b")
     story.at(1002.0, asks(2))
     refused = f"2 <- 503 exhausted after 1 attempt; a {why}" + "; may have run" * (why == "died")
@@ -115,7 +115,7 @@ def test_a_reload_does_not_give_the_stream_to_another_worker() -> None:
     ]
 
 
-def test_a_worker_that_dies_between_two_pieces_is_noticed_with_the_next_question() -> None:
+def test_a_worker_that_dies_between_two_chunks_is_noticed_with_the_next_question() -> None:
     story = streaming("a")
     story.at(1002.0, dies("a"), *comes_up("a#2"))
     assert story.at(1003.0, asks(2)) == ["2 <- 503 stream_over; may have run"]
@@ -134,19 +134,19 @@ def test_the_stream_of_a_client_that_wants_no_more_ends(event: Event) -> None:
 
 
 @pytest.mark.parametrize("event", [closes(), leaves()])
-def test_a_piece_that_is_being_made_is_the_last(event: Event) -> None:
+def test_a_chunk_that_is_being_made_is_the_last(event: Event) -> None:
     story = streaming("a")
     story.at(1002.0, asks(2), request(9, "other"))
     assert story.at(1003.0, event) == ["2 forgotten"]
-    assert story.at(1004.0, piece("a")) == [ENDS_STREAM]
+    assert story.at(1004.0, chunk("a")) == [ENDS_STREAM]
     assert story.at(1004.1, end("a")) == ["9 -> a (attempt 1)"]
 
 
-def test_a_client_that_leaves_before_the_first_piece_gets_none() -> None:
+def test_a_client_that_leaves_before_the_first_chunk_gets_none() -> None:
     story = Story("a")
     story.at(1000.0, begins(1))
     assert story.at(1001.0, closes()) == ["1 forgotten"]
-    assert story.at(1002.0, piece("a")) == [ENDS_STREAM]
+    assert story.at(1002.0, chunk("a")) == [ENDS_STREAM]
     assert story.at(1002.1, end("a"), request(2)) == ["2 -> a (attempt 1)"]
 
 
@@ -169,66 +169,66 @@ def test_only_its_own_client_can_continue_or_close_a_stream() -> None:
     story = streaming("a")
     assert story.at(1002.0, asks(2, "other")) == ["2 <- 503 stream_over; may have run"]
     assert story.at(1003.0, closes("other"), leaves("other")) == []
-    assert story.at(1004.0, asks(3)) == ["3 -> a for its next piece"]
+    assert story.at(1004.0, asks(3)) == ["3 -> a for its next chunk"]
 
 
-def test_a_second_question_before_the_piece_is_refused() -> None:
+def test_a_second_question_before_the_chunk_is_refused() -> None:
     story = streaming("a")
     story.at(1002.0, asks(2))
     assert story.at(1003.0, asks(3)) == ["3 <- 503 stream_over; may have run"]
-    assert story.at(1004.0, piece("a")) == ["2 <- 206 from a"]
+    assert story.at(1004.0, chunk("a")) == ["2 <- 206 from a"]
 
 
 def test_a_new_stream_with_the_same_id_ends_the_earlier_one() -> None:
     story = streaming("a", "b")
     assert story.at(1002.0, begins(2)) == ["2 -> b (attempt 1)"]
-    assert story.at(1003.0, piece("b")) == [ENDS_STREAM, "2 <- 206 from b"]
-    assert story.at(1004.0, asks(3)) == ["3 -> b for its next piece"]
+    assert story.at(1003.0, chunk("b")) == [ENDS_STREAM, "2 <- 206 from b"]
+    assert story.at(1004.0, asks(3)) == ["3 -> b for its next chunk"]
 
 
 # --- time -----------------------------------------------------------------------------------------
 
 
-def test_the_time_for_each_piece_begins_with_its_question() -> None:
+def test_the_time_for_each_chunk_begins_with_its_question() -> None:
     story = streaming("a", deadline_s=30.0, try_timeout_s=10.0)
     for second in range(1, 100):
         at = 1001.0 + 9 * second
-        assert story.at(at, asks(2 * second)) == [f"{2 * second} -> a for its next piece"]
-        assert story.at(at + 8.9, piece("a")) == [f"{2 * second} <- 206 from a"]
+        assert story.at(at, asks(2 * second)) == [f"{2 * second} -> a for its next chunk"]
+        assert story.at(at + 8.9, chunk("a")) == [f"{2 * second} <- 206 from a"]
 
 
-def test_a_piece_that_takes_too_long_ends_the_stream_and_its_worker() -> None:
+def test_a_chunk_that_takes_too_long_ends_the_stream_and_its_worker() -> None:
     story = streaming("a", "b", try_timeout_s=10.0, hang_kill_after_s=2.0)
     story.at(1002.0, asks(2))
     assert story.at(1012.0) == ["2 <- 503 exhausted after 1 attempt; a timeout; may have run"]
     assert story.at(1014.0) == ["kill a for 2"]
 
 
-def test_a_late_piece_for_which_nobody_waits_ends_the_stream() -> None:
+def test_a_late_chunk_for_which_nobody_waits_ends_the_stream() -> None:
     story = streaming("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
     story.at(1002.0, asks(2))
     story.at(1012.0)
-    assert story.at(1013.0, piece("a")) == [ENDS_STREAM]
+    assert story.at(1013.0, chunk("a")) == [ENDS_STREAM]
     assert story.at(1013.1, end("a"), request(3)) == ["3 -> a (attempt 1)"]
 
 
-def test_with_overtime_a_long_piece_counts_while_its_client_waits() -> None:
+def test_with_overtime_a_long_chunk_counts_while_its_client_waits() -> None:
     story = streaming("a", "b", try_timeout_s=10.0, overtime=True)
     story.at(1002.0, asks(2))
     assert story.at(1013.0) == []
     assert story.at(1020.0) == ["replace a"]
-    assert story.at(1020.0, piece("a")) == ["2 <- 206 from a after 1 attempt; a timeout"]
-    assert story.at(1021.0, asks(3)) == ["3 -> a for its next piece"]
+    assert story.at(1020.0, chunk("a")) == ["2 <- 206 from a after 1 attempt; a timeout"]
+    assert story.at(1021.0, asks(3)) == ["3 -> a for its next chunk"]
     assert story.at(1022.0, end("a"))[:1] == ["3 <- 204 from a"]
 
 
-def test_an_ejected_worker_that_sends_a_piece_is_in_rotation_again() -> None:
+def test_an_ejected_worker_that_sends_a_chunk_is_in_rotation_again() -> None:
     story = Story("a", "b", ejection_tries=1, ejection_s=60.0)
     story.at(1000.0, request(1, once=True), garbled("a"))
     story.at(1001.0, dies("b"), begins(2))
     assert story.at(1002.0, request(3)) == []
-    assert story.at(1002.0, piece("a")) == ["2 <- 206 from a"]
-    assert story.at(1003.0, asks(4)) == ["4 -> a for its next piece"]
+    assert story.at(1002.0, chunk("a")) == ["2 <- 206 from a"]
+    assert story.at(1003.0, asks(4)) == ["4 -> a for its next chunk"]
     assert story.at(1004.0, end("a")) == ["4 <- 204 from a", "3 -> a (attempt 1)"]
 
 
@@ -236,16 +236,16 @@ def test_of_two_workers_with_the_stream_the_slower_one_ends_it() -> None:
     story = Story("a", "b", hedge_after=1.0, tries_per_hedge=1)
     story.at(1000.0, begins(1))
     assert story.at(1002.0) == ["1 -> b beside a (attempt 2)"]
-    assert story.at(1003.0, piece("b"))[-1].startswith("1 <- 206 from b")
-    assert story.at(1004.0, piece("a")) == [ENDS_STREAM]
-    assert story.at(1005.0, asks(2)) == ["2 -> b for its next piece"]
+    assert story.at(1003.0, chunk("b"))[-1].startswith("1 <- 206 from b")
+    assert story.at(1004.0, chunk("a")) == [ENDS_STREAM]
+    assert story.at(1005.0, asks(2)) == ["2 -> b for its next chunk"]
 
 
-def test_no_other_worker_is_asked_for_the_next_piece_however_slow_it_is() -> None:
+def test_no_other_worker_is_asked_for_the_next_chunk_however_slow_it_is() -> None:
     story = streaming("a", "b", hedge_after=3.0, tries_per_hedge=1)
     story.at(1002.0, asks(2))
     assert story.at(1009.0) == []
-    assert story.at(1009.0, piece("a")) == ["2 <- 206 from a"]
+    assert story.at(1009.0, chunk("a")) == ["2 <- 206 from a"]
 
 
 # --- the cluster changes --------------------------------------------------------------------------
@@ -254,10 +254,10 @@ def test_no_other_worker_is_asked_for_the_next_piece_however_slow_it_is() -> Non
 def test_a_retired_worker_finishes_its_stream() -> None:
     story = streaming("a")
     assert story.at(1002.0, SlotRetired("a")) == []
-    assert story.at(1003.0, asks(2)) == ["2 -> a for its next piece"]
-    assert story.at(1004.0, piece("a"), asks(3)) == [
+    assert story.at(1003.0, asks(2)) == ["2 -> a for its next chunk"]
+    assert story.at(1004.0, chunk("a"), asks(3)) == [
         "2 <- 206 from a",
-        "3 -> a for its next piece",
+        "3 -> a for its next chunk",
     ]
     assert story.at(1005.0, end("a")) == ["3 <- 204 from a", "a released"]
 
@@ -266,7 +266,7 @@ def test_a_worker_is_replaced_only_after_its_stream() -> None:
     story = streaming("a")
     assert story.at(1002.0, connects("a#2", beside_older=True), ready("a#2")) == []
     assert story.at(1003.0, request(7)) == ["7 -> a#2 (attempt 1)"]
-    assert story.at(1004.0, asks(2)) == ["2 -> a for its next piece"]
+    assert story.at(1004.0, asks(2)) == ["2 -> a for its next chunk"]
     assert story.at(1005.0, end("a")) == ["2 <- 204 from a", "a released"]
 
 
@@ -275,7 +275,7 @@ def test_a_stopping_cluster_finishes_its_streams() -> None:
     story.at(1002.0, DrainStarted(10.0))
     assert not story.core.drained
     assert story.at(1003.0, begins(2, "other")) == ["2 <- 503 draining"]
-    assert story.at(1004.0, asks(3)) == ["3 -> a for its next piece"]
+    assert story.at(1004.0, asks(3)) == ["3 -> a for its next chunk"]
     assert story.at(1005.0, end("a")) == ["3 <- 204 from a"]
     assert story.core.drained
 
@@ -297,17 +297,17 @@ def test_a_stream_shares_no_batch() -> None:
     assert story.at(1000.2, answer("a"))[-1] == "2, 3 -> a together"
 
 
-def test_a_piece_for_which_no_client_has_asked_is_an_invalid_reply() -> None:
+def test_a_chunk_for_which_no_client_has_asked_is_an_invalid_reply() -> None:
     story = Story("a", "b")
     story.at(1000.0, request(1))
-    assert story.at(1001.0, piece("a")) == ["1 -> b (attempt 2)"]
+    assert story.at(1001.0, chunk("a")) == ["1 -> b (attempt 2)"]
 
 
 def test_questions_are_read_at_once_although_no_worker_is_idle() -> None:
     story = Story("a")
     story.at(1000.0, begins(1))
     assert story.core.has_no_idle_worker
-    story.at(1001.0, piece("a"))
+    story.at(1001.0, chunk("a"))
     assert not story.core.has_no_idle_worker
     story.at(1002.0, asks(2))
     assert story.core.has_no_idle_worker
@@ -317,7 +317,7 @@ def test_nothing_is_kept_of_streams_that_have_ended() -> None:
     story = Story("a")
     for number in range(1, 1000, 2):
         client = f"client {number}"
-        story.at(1000.0, begins(number, client), piece("a"))
+        story.at(1000.0, begins(number, client), chunk("a"))
         story.at(1000.0, asks(number + 1, client), answer("a", 500))
     assert len(story.core._streams._streams) < 100
     assert not story.core._streams.are_open

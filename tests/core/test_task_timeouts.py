@@ -3,11 +3,11 @@
 import pytest
 
 from balancer.core.events import (
-    PIECE_STATUS,
+    CHUNK_STATUS,
     Batching,
+    ChunkArrived,
+    ChunkAsked,
     Outcome,
-    PieceArrived,
-    PieceAsked,
     RequestsArrived,
     SlotAdded,
     StreamArrived,
@@ -79,8 +79,8 @@ def test_a_longer_limit_ends_overtime():
 def test_each_chunk_of_a_stream_has_the_limit():
     story = story_with(2.0)
     story.at(START, StreamArrived(request(1, route="slow"), "s"))
-    story.at(START + 1, PieceArrived(worker_id("a"), WorkerReply(Outcome.ANSWER, PIECE_STATUS)))
-    assert story.at(START + 5, PieceAsked(request(2), "s")) == ["2 -> a for its next piece"]
+    story.at(START + 1, ChunkArrived(worker_id("a"), WorkerReply(Outcome.ANSWER, CHUNK_STATUS)))
+    assert story.at(START + 5, ChunkAsked(request(2), "s")) == ["2 -> a for its next chunk"]
     assert story.at(START + 6.999) == []
     assert story.at(START + 7)[0] == "kill a for 2"
 

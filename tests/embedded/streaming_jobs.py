@@ -70,14 +70,14 @@ class Jobs:
         os.kill(os.getpid(), signal.SIGKILL)
 
     def die_once(self, path: str) -> Iterator[int]:
-        """Die before the first piece, unless another worker has done that."""
+        """Die before the first chunk, unless another worker has done that."""
         if not Path(path).exists():
             Path(path).touch()
             os.kill(os.getpid(), signal.SIGKILL)
         yield from range(3)
 
     def pause(self, request: list[float]) -> Iterator[float]:
-        """Take so many seconds for each piece."""
+        """Take so many seconds for each chunk."""
         for pause_s in request:
             time.sleep(pause_s)
             yield pause_s
@@ -94,7 +94,7 @@ class Jobs:
         yield [current().deadline]
 
     def wait_then_hang(self, path: str) -> Iterator[int]:
-        """Yield one piece when the file exists, and never a second one."""
+        """Yield one chunk when the file exists, and never a second one."""
         Path(f"{path}.begun").touch()
         while not Path(path).exists():
             time.sleep(0.01)
@@ -102,7 +102,7 @@ class Jobs:
         time.sleep(600)
 
     def fill(self, request: list[int]) -> Iterator[bytes]:
-        """Yield so many pieces of so many bytes."""
+        """Yield so many chunks of so many bytes."""
         count, size_bytes = request
         for _ in range(count):
             yield os.urandom(size_bytes)

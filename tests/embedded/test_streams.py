@@ -1,4 +1,4 @@
-"""Results that come piece by piece, with real workers that fail and clients that leave."""
+"""Results that come chunk by chunk, with real workers that fail and clients that leave."""
 
 import asyncio
 import os
@@ -38,25 +38,25 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("route", ["count", "count_decorated", "count_async"])
-def test_the_pieces_come_in_their_order(cluster: Cluster, route: str) -> None:
+def test_the_chunks_come_in_their_order(cluster: Cluster, route: str) -> None:
     assert list(cluster.stream(100, route=route)) == list(range(100))
     assert list(cluster.stream(0, route=route)) == []
     assert cluster.call(3, route=route) == [0, 1, 2]
 
 
-def test_a_handler_that_returns_its_result_gives_one_piece(cluster: Cluster) -> None:
+def test_a_handler_that_returns_its_result_gives_one_chunk(cluster: Cluster) -> None:
     assert list(cluster.stream.double(21)) == [42]
 
 
 def test_an_async_client_gets_the_same(cluster: Cluster) -> None:
     async def read() -> list[Any]:
         async with AsyncClient(cluster.address) as client:
-            return [piece async for piece in client.stream.count(100)]
+            return [chunk async for chunk in client.stream.count(100)]
 
     assert asyncio.run(read()) == list(range(100))
 
 
-def test_without_processes_the_pieces_are_the_same() -> None:
+def test_without_processes_the_chunks_are_the_same() -> None:
     with Cluster(Jobs, workers=0) as local:
         assert [*local.stream.count(3), *local.stream.count_async(2)] == [0, 1, 2, 0, 1]
         assert list(local.stream.double(21)) == [42]
@@ -66,15 +66,15 @@ def test_without_processes_the_pieces_are_the_same() -> None:
             list(local.stream.fail_after(1))
 
 
-def test_each_piece_may_be_large(cluster: Cluster) -> None:
-    assert [len(piece) for piece in cluster.stream.fill([3, 5_000_000])] == [5_000_000] * 3
+def test_each_chunk_may_be_large(cluster: Cluster) -> None:
+    assert [len(chunk) for chunk in cluster.stream.fill([3, 5_000_000])] == [5_000_000] * 3
 
 
 def test_a_large_request_gets_a_stream_too(cluster: Cluster) -> None:
     assert list(cluster.stream.measure("x" * 100_000)) == [100_000, "x"]
 
 
-def test_all_pieces_have_the_id_of_their_request(cluster: Cluster) -> None:
+def test_all_chunks_have_the_id_of_their_request(cluster: Cluster) -> None:
     about = list(cluster.stream.describe(3, timeout=100, try_timeout=200))
     assert len({id for id, _, _ in about}) == 1
     assert all(attempt == 1 and 100 - PATIENCE_S < left_s <= 100 for _, attempt, left_s in about)
@@ -103,61 +103,61 @@ def test_a_plain_client_can_read_a_stream(cluster: Cluster) -> None:
 # --- errors ---------------------------------------------------------------------------------------
 
 
-def pieces_and_error(pieces: Iterator[Any]) -> tuple[list[Any], ClusterError]:
+def chunks_and_error(chunks: Iterator[Any]) -> tuple[list[Any], ClusterError]:
     got = []
     while True:
         try:
-            got.append(next(pieces))
+            got.append(next(chunks))
         except ClusterError as error:
             return got, error
 
 
-def test_an_exception_ends_the_stream_after_the_pieces_so_far(cluster: Cluster) -> None:
-    got, error = pieces_and_error(cluster.stream.fail_after(3))
+def test_an_exception_ends_the_stream_after_the_chunks_so_far(cluster: Cluster) -> None:
+    got, error = chunks_and_error(cluster.stream.fail_after(3))
     assert (got, type(error), str(error)) == ([0, 1, 2], HandlerError, "ValueError: no more rows")
     with pytest.raises(HandlerError, match="no more rows"):
         cluster.call.fail_after(3)
 
 
-def test_a_piece_that_cannot_be_packed_ends_the_stream(cluster: Cluster) -> None:
-    got, error = pieces_and_error(cluster.stream.yield_range(1))
+def test_a_chunk_that_cannot_be_packed_ends_the_stream(cluster: Cluster) -> None:
+    got, error = chunks_and_error(cluster.stream.yield_range(1))
     assert got == [1]
     assert "cannot be packed as msgpack" in str(error)
     wait_until(lambda: cluster.status()["workers"][0]["state"] == "idle")
 
 
-def test_a_worker_that_dies_ends_the_stream_with_the_number_of_pieces(cluster: Cluster) -> None:
-    got, error = pieces_and_error(cluster.stream.die_after(3))
+def test_a_worker_that_dies_ends_the_stream_with_the_number_of_chunks(cluster: Cluster) -> None:
+    got, error = chunks_and_error(cluster.stream.die_after(3))
     assert (got, type(error)) == ([0, 1, 2], Unavailable)
-    assert "The stream ended after 3 pieces." in str(error)
+    assert "The stream ended after 3 chunks." in str(error)
     assert [one.why for one in error.tries] == ["died"]
 
 
-def test_before_the_first_piece_another_worker_takes_over(tmp_path: Path, cluster: Cluster) -> None:
+def test_before_the_first_chunk_another_worker_takes_over(tmp_path: Path, cluster: Cluster) -> None:
     assert list(cluster.stream.die_once(str(tmp_path / "died"))) == [0, 1, 2]
 
 
 def test_a_declined_stream_has_no_worker(cluster: Cluster) -> None:
-    got, error = pieces_and_error(cluster.stream.decline(1))
+    got, error = chunks_and_error(cluster.stream.decline(1))
     assert (got, error.reason) == ([], "exhausted")
-    got, error = pieces_and_error(cluster.stream.decline_late(1))
+    got, error = chunks_and_error(cluster.stream.decline_late(1))
     assert (got, type(error)) == ([1], HandlerError)
-    assert "raised after the first piece" in str(error)
+    assert "raised after the first chunk" in str(error)
 
 
-def test_the_timeouts_begin_again_with_each_piece(cluster: Cluster) -> None:
+def test_the_timeouts_begin_again_with_each_chunk(cluster: Cluster) -> None:
     for timeout_s, limit_s in ((100, 100), (300, 200)):
         [first_at], [ends_at] = cluster.stream.limits(None, timeout=timeout_s, try_timeout=250)
         assert limit_s - 0.01 < ends_at - first_at < limit_s + PATIENCE_S
 
 
-def test_a_piece_that_takes_too_long_ends_the_stream() -> None:
+def test_a_chunk_that_takes_too_long_ends_the_stream() -> None:
     def end_of(stream: Any, **options: float) -> ClusterError:
-        """Return the error after the first piece. On a busy machine that one may be late, too."""
+        """Return the error after the first chunk. On a busy machine that one may be late, too."""
 
         def attempt() -> ClusterError | None:
             assert cluster.call.double(2, try_timeout=PATIENCE_S) == 4  # a worker is ready
-            got, error = pieces_and_error(stream([0, NEVER_S], **options))
+            got, error = chunks_and_error(stream([0, NEVER_S], **options))
             return error if got == [0] else None
 
         return wait_until(attempt)
@@ -170,23 +170,23 @@ def test_a_piece_that_takes_too_long_ends_the_stream() -> None:
         assert isinstance(end_of(cluster.stream.pause, timeout=0.2), DeadlineExceeded)
 
 
-def test_a_stream_with_a_piece_may_have_run_whatever_is_said_of_the_next_piece() -> None:
+def test_a_stream_with_a_chunk_may_have_run_whatever_is_said_of_the_next_chunk() -> None:
     steps = StreamSteps(Request(b"", 1.0))
     assert steps.read(Reply(206, body=1, worker="jobs-1"))
-    with pytest.raises(Unavailable, match="The stream ended after 1 piece") as raised:
+    with pytest.raises(Unavailable, match="The stream ended after 1 chunk") as raised:
         steps.read(Reply(503, error="Error 503", reason="draining"))
     assert raised.value.reply.may_have_run
 
 
-def test_a_lost_balancer_ends_the_stream_with_the_number_of_pieces(tmp_path: Path) -> None:
+def test_a_lost_balancer_ends_the_stream_with_the_number_of_chunks(tmp_path: Path) -> None:
     with Cluster(Jobs, workers=1, timeout=PATIENCE_S) as cluster:
         end = tmp_path / "end"
-        pieces = cluster.stream.write_end(str(end))
-        assert [next(pieces) for _ in range(3)] == [0, 1, 2]
+        chunks = cluster.stream.write_end(str(end))
+        assert [next(chunks) for _ in range(3)] == [0, 1, 2]
         os.kill(balancer_pid(cluster), signal.SIGKILL)
-        got, error = pieces_and_error(pieces)
+        got, error = chunks_and_error(chunks)
         assert error.reason == "stream_over"
-        assert f"The stream ended after {3 + len(got)} piece" in str(error)
+        assert f"The stream ended after {3 + len(got)} chunk" in str(error)
         wait_until(end.exists)
         assert cluster.call.double(2) == 4
 
@@ -216,16 +216,16 @@ def test_after_a_break_in_a_task_the_worker_is_free(cluster: Cluster, tmp_path: 
     assert (tmp_path / "end").exists()
 
 
-def test_a_cancelled_task_frees_the_worker_after_its_piece(
+def test_a_cancelled_task_frees_the_worker_after_its_chunk(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     async def read() -> None:
         async with AsyncClient(cluster.address, timeout=PATIENCE_S) as client:
-            pieces = client.stream.wait_then_hang(str(tmp_path / "go"), try_timeout=PATIENCE_S)
-            piece = asyncio.ensure_future(anext(pieces))
+            chunks = client.stream.wait_then_hang(str(tmp_path / "go"), try_timeout=PATIENCE_S)
+            chunk = asyncio.ensure_future(anext(chunks))
             await wait_until_async((tmp_path / "go.begun").exists)
-            piece.cancel()
-            await asyncio.wait([piece])
+            chunk.cancel()
+            await asyncio.wait([chunk])
             (tmp_path / "go").touch()
             assert await client.call.double(2) == 4
 
@@ -237,9 +237,9 @@ def test_a_cancelled_task_frees_the_worker_after_its_piece(
 READER = """
 import sys
 from balancer import Client
-for piece in Client(sys.argv[1]).stream.write_end(sys.argv[2]):
-    print(piece, flush=True)
-    if piece == 2:
+for chunk in Client(sys.argv[1]).stream.write_end(sys.argv[2]):
+    print(chunk, flush=True)
+    if chunk == 2:
         sys.stdin.read()
 """
 
@@ -256,21 +256,21 @@ def test_the_death_of_a_client_closes_the_generator(cluster: Cluster, tmp_path: 
         assert [reader.stdout.readline() for _ in range(3)] == ["0\n", "1\n", "2\n"]
         assert not end.exists()
     assert cluster.call.double(2) == 4
-    # The client may have asked for one piece ahead, and the worker makes no other.
+    # The client may have asked for one chunk ahead, and the worker makes no other.
     assert end.read_text() in ("closed after 2", "closed after 3")
 
 
 def test_a_client_that_does_not_read_on_loses_the_worker(tmp_path: Path) -> None:
     with Cluster(Jobs, workers=1, timeout=PATIENCE_S, stream_idle="200ms") as cluster:
         end = tmp_path / "end"
-        pieces = cluster.stream.write_end(str(end))
-        assert next(pieces) == 0
+        chunks = cluster.stream.write_end(str(end))
+        assert next(chunks) == 0
         assert cluster.call.double(2) == 4
         assert end.exists()
-        got, error = pieces_and_error(pieces)
-        assert got in ([1], [])  # the client asks for one piece ahead, unless it is too late
+        got, error = chunks_and_error(chunks)
+        assert got in ([1], [])  # the client asks for one chunk ahead, unless it is too late
         assert error.reason == "stream_over"
-        assert f"The stream ended after {1 + len(got)} piece" in str(error)
+        assert f"The stream ended after {1 + len(got)} chunk" in str(error)
 
 
 # --- memory ---------------------------------------------------------------------------------------
@@ -285,16 +285,16 @@ def peak_bytes(pid: int) -> int:
     return 1024 * int(status.partition("VmHWM:")[2].split()[0])
 
 
-def test_a_slow_reader_keeps_no_pieces_in_memory(cluster: Cluster) -> None:
+def test_a_slow_reader_keeps_no_chunks_in_memory(cluster: Cluster) -> None:
     with Client(cluster.address) as client:
         pids = [os.getpid(), balancer_pid(cluster), cluster.call.pid(None)]
         for pid in pids:
             Path(f"/proc/{pid}/clear_refs").write_text("5")  # the peak begins with the present
         idle = [peak_bytes(pid) for pid in pids]
         sizes = []
-        for piece in client.stream.fill([600, 100_000]):
+        for chunk in client.stream.fill([600, 100_000]):
             time.sleep(0.001)
-            sizes.append(len(piece))
+            sizes.append(len(chunk))
         assert sizes == [100_000] * 600
         grown = [peak_bytes(pid) - before for pid, before in zip(pids, idle, strict=True)]
         assert max(grown) < ROOM_BYTES

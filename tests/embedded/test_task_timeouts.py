@@ -5,17 +5,18 @@ import pytest
 from balancer import Cluster
 from balancer.errors import Poisoned, Unavailable
 from tests.embedded import jobs
-from tests.support.waiting import NEVER_S, PATIENCE_S
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
 LONG = {"timeout": PATIENCE_S, "try_timeout": NEVER_S, "deadline": "1h", "deadline_max": "1h"}
 
 
-def test_the_limit_of_a_function_is_named():
+def test_the_limit_of_a_function_is_named(caplog):
     with Cluster(jobs.hang, workers=1) as cluster:
         for once in (False, True):
             with pytest.raises(Unavailable, match=r"hang-1 longer than @task\(try_timeout=0.1\)"):
                 cluster.call.hang(1, once=once)
+        wait_until(lambda: "need this long, raise @task(try_timeout=0.1)" in caplog.text)
 
 
 def test_the_limit_of_a_method_is_named_but_not_for_a_crash():

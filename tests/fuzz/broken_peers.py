@@ -97,10 +97,10 @@ class BrokenPeers:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.settimeout(PAUSE_S)
         ending = self._dice.choice(("close", "reset", "read", "stay"))
-        pieces = cut(self._dice, data)
+        chunks = cut(self._dice, data)
         with suppress(OSError):  # the server may disconnect at any time
-            for piece in pieces:
-                connection.sendall(piece)
+            for chunk in chunks:
+                connection.sendall(chunk)
             if ending == "reset":
                 connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             elif ending == "read":

@@ -17,7 +17,7 @@ FRAME_BYTES_MAX = 2 * LARGE_BYTES
 
 
 def zmtp(dice):
-    """Check that a client's messages do not depend on how its bytes are cut into pieces."""
+    """Check that a client's messages do not depend on how its bytes are cut into chunks."""
     data, framing = dice.choice(samples.CLIENT_OPENINGS)
     for _ in range(dice.randint(1, 3)):
         frames = damage_message(dice, samples.request(dice))
@@ -28,17 +28,17 @@ def zmtp(dice):
             if framing is FRAMING and dice.random() < 0.05:
                 data += samples.PING
     data = damage_bytes(dice, data)
-    whole, pieces = _read_messages([data], 100), _read_messages(cut(dice, data), dice.randint(1, 3))
-    if len(data) <= FRAME_BYTES_MAX:  # a larger frame is discarded only if it comes in pieces
-        assert whole == pieces, f"{whole!r:.600} in one piece, else {pieces!r:.600}"
+    whole, chunks = _read_messages([data], 100), _read_messages(cut(dice, data), dice.randint(1, 3))
+    if len(data) <= FRAME_BYTES_MAX:  # a larger frame is discarded only if it comes in chunks
+        assert whole == chunks, f"{whole!r:.600} in one chunk, else {chunks!r:.600}"
     return bool(whole) and whole[-1] is not WireError
 
 
-def _read_messages(pieces, most):
+def _read_messages(chunks, most):
     peer, found = Peer(FRAME_BYTES_MAX, FRAMES_MAX + 1), []
     try:
-        for piece in pieces:
-            peer.feed(piece)
+        for chunk in chunks:
+            peer.feed(chunk)
             found += peer.take(most)
             while peer.has_more:
                 found += peer.take(most)

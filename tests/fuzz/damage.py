@@ -89,6 +89,6 @@ def damage_message(dice, frames):
 
 
 def cut(dice, data):
-    """Return the data in pieces, as a socket might."""
+    """Return the data in chunks, as a socket might."""
     ends = {dice.randint(0, len(data)) for _ in range(dice.choice((1, 3, 30)))}
     return [data[start:end] for start, end in pairwise(sorted({0, len(data), *ends}))]

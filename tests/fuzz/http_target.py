@@ -5,7 +5,7 @@ from starlette.requests import Request
 from balancer.web.gateway.application import _pack
 from balancer.web.gateway.http_request import BodyMemory, read_options, read_payload
 from balancer.web.gateway.http_response import Refusal
-from balancer.web.gateway.piece_response import accepted_format
+from balancer.web.gateway.streamed_response import accepted_format
 from balancer.web.guards import Guard, _read_token
 from tests.fuzz.damage import cut, damage_bytes
 
@@ -33,10 +33,10 @@ def http(dice):
         headers.append((name, damage_bytes(dice, value, WORDS)))
     else:
         body = damage_bytes(dice, body, WORDS)
-    pieces, sent = [*cut(dice, body), b""], []
+    chunks, sent = [*cut(dice, body), b""], []
 
     async def receive():
-        return {"type": "http.request", "body": pieces.pop(0), "more_body": bool(pieces)}
+        return {"type": "http.request", "body": chunks.pop(0), "more_body": bool(chunks)}
 
     async def send(message):
         sent.append(message)

@@ -84,7 +84,7 @@ def worker_reply(dice):
             *single,
             *[worker_messages.encode_batch_reply(dice.sample(single, 2))] * 3,
             worker_messages.encode_timed(value, 0.1),
-            [worker_messages.PIECE_HEADER, *value],
+            [worker_messages.CHUNK_HEADER, *value],
             worker_messages.PONG_EACH,
         ]
     )

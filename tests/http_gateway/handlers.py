@@ -40,7 +40,7 @@ class Api:
     def thumbnails(self, request: list[str]) -> dict[str, Any]:
         return {name: name.encode() for name in request}
 
-    def pieces(self, request: int) -> Iterator[int]:
+    def chunks(self, request: int) -> Iterator[int]:
         yield from range(request)
 
     def nothing(self, request: float) -> float:
@@ -76,7 +76,7 @@ class Api:
 
 
 class Streams:
-    """Results in pieces."""
+    """Results in chunks."""
 
     def rows(self, request: int) -> Iterator[dict[str, int]]:
         """Return so many rows."""
@@ -84,7 +84,7 @@ class Streams:
             yield {"row": number}
 
     def two(self, request: str) -> Iterator[int]:
-        """Give the second piece only when this file exists."""
+        """Give the second chunk only when this file exists."""
         yield 1
         while not Path(request).exists():
             time.sleep(0.01)
@@ -100,11 +100,11 @@ class Streams:
         raise ValueError("no more")
 
     def large(self, request: str) -> Iterator[str]:
-        """Never end. The file has a line for each piece, and a last one for the end."""
+        """Never end. The file has a line for each chunk, and a last one for the end."""
         with Path(request).open("a", buffering=1) as file:
             try:
                 while True:
-                    file.write("piece\n")
+                    file.write("chunk\n")
                     yield "x" * LARGE_BYTES
             finally:
                 file.write("closed\n")
@@ -122,5 +122,5 @@ class Streams:
         yield current().attempt
 
     def whole(self, request: Any) -> Any:
-        """Return the request, not in pieces."""
+        """Return the request, not in chunks."""
         return request

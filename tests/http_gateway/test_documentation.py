@@ -63,8 +63,8 @@ def test_the_openapi_document(api: Gateway) -> None:
     assert schema(thumbnails["requestBody"]) == {"type": "array", "items": {"type": "string"}}
     assert schema(thumbnails["responses"]["200"]) == {"type": "object", "additionalProperties": {}}
     assert [*thumbnails["responses"]["200"]["content"]] == ["application/json"]
-    pieces = document["paths"]["/pieces"]["post"]["responses"]["200"]["content"]
-    assert [*pieces] == ["application/json", "text/event-stream", "application/x-ndjson"]
+    chunks = document["paths"]["/chunks"]["post"]["responses"]["200"]["content"]
+    assert [*chunks] == ["application/json", "text/event-stream", "application/x-ndjson"]
     headers = {one["name"] for one in thumbnails["parameters"]}
     assert {"X-Timeout", "Idempotency-Key"} < headers
     wildcard = document["paths"]["/a <b>'/{text}"]["post"]["parameters"][0]

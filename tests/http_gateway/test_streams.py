@@ -1,4 +1,4 @@
-"""Results in pieces: what an HTTP client gets, and what ends with it."""
+"""Results in chunks: what an HTTP client gets, and what ends with it."""
 
 import base64
 import json
@@ -54,7 +54,7 @@ def test_the_client_chooses_the_format(api: Gateway, accept: str, expected: byte
     assert answer.headers["x-content-type-options"] == "nosniff"
 
 
-def test_each_piece_comes_before_the_next_is_made(api: Gateway, file: Path) -> None:
+def test_each_chunk_comes_before_the_next_is_made(api: Gateway, file: Path) -> None:
     with api.stream("/two", str(file)) as response:
         assert response.readline() == b"1\n"
         file.touch()
@@ -65,18 +65,18 @@ def test_a_long_list_is_whole(api: Gateway) -> None:
     assert api.post("/rows", 100_000).json[-1] == {"row": 99_999}
 
 
-def test_a_stream_without_pieces(api: Gateway) -> None:
+def test_a_stream_without_chunks(api: Gateway) -> None:
     answer = api.post("/rows", 0, Accept=LINES)
     assert (answer.status, answer.body) == (200, b"")
 
 
-def test_a_result_that_is_no_stream_is_one_piece(api: Gateway) -> None:
+def test_a_result_that_is_no_stream_is_one_chunk(api: Gateway) -> None:
     assert api.post("/whole", [1], Accept=EVENTS).body == b"data: [1]\n\n"
 
 
-def test_bytes_are_base64_and_a_piece_is_one_line(api: Gateway) -> None:
-    pieces = api.post("/values", "bytes", Accept=LINES).body.decode().split("\n")
-    assert [json.loads(piece) for piece in pieces[:-1]] == [
+def test_bytes_are_base64_and_a_chunk_is_one_line(api: Gateway) -> None:
+    chunks = api.post("/values", "bytes", Accept=LINES).body.decode().split("\n")
+    assert [json.loads(chunk) for chunk in chunks[:-1]] == [
         base64.b64encode(b"GIF89a").decode(),
         "\n\u2028",
     ]
@@ -85,16 +85,16 @@ def test_bytes_are_base64_and_a_piece_is_one_line(api: Gateway) -> None:
 # --- errors -------------------------------------------------------------------------------------
 
 
-def test_an_error_before_the_first_piece_has_a_status(api: Gateway) -> None:
+def test_an_error_before_the_first_chunk_has_a_status(api: Gateway) -> None:
     failed, not_json = api.post("/fail", 0, Accept=LINES), api.post("/values", "nan", Accept=LINES)
     assert (failed.status, failed.json["error"]) == (500, "ValueError: no more")
     assert (not_json.status, not_json.json["reason"]) == (500, "not_json")
     assert api.post("/nowhere", 0, Accept=LINES).status == 404
 
 
-def test_a_later_error_is_the_last_piece(api: Gateway) -> None:
-    *pieces, error = api.post("/fail", 2, Accept=LINES).body.splitlines()
-    assert pieces == [b"0", b"1"]
+def test_a_later_error_is_the_last_chunk(api: Gateway) -> None:
+    *chunks, error = api.post("/fail", 2, Accept=LINES).body.splitlines()
+    assert chunks == [b"0", b"1"]
     assert json.loads(error) == {
         "error": "ValueError: no more",
         "reason": "handler_error",
@@ -112,16 +112,16 @@ def test_a_killed_worker_ends_its_stream_without_a_second_run(api: Gateway, file
     with api.stream("/pids", str(file)) as response:
         pid = int(response.readline())
         os.kill(pid, signal.SIGKILL)
-        *pieces, last = response.read().splitlines()
+        *chunks, last = response.read().splitlines()
     error = json.loads(last)
-    assert error["pieces"] == 1 + len(pieces)
+    assert error["pieces"] == 1 + len(chunks)
     assert "The stream ended after " in error["error"]
     assert error["may_have_run"] is True
     assert lines_of(file) == ["run"]
     api.cluster.wait_for_workers(2)
 
 
-def test_another_worker_begins_if_the_first_dies_before_a_piece(api: Gateway) -> None:
+def test_another_worker_begins_if_the_first_dies_before_a_chunk(api: Gateway) -> None:
     answer = api.post("/crash_first", None, Accept=LINES)
     assert (answer.status, answer.body, answer.headers["x-attempts"]) == (200, b"2\n", "2")
     api.cluster.wait_for_workers(2)
@@ -131,10 +131,10 @@ def test_another_worker_begins_if_the_first_dies_before_a_piece(api: Gateway) ->
 
 
 def test_a_client_that_stops_reading_stops_the_work(api: Gateway, file: Path) -> None:
-    """Its pieces stay few while others get a hundred answers. When it leaves, the stream ends."""
+    """Its chunks stay few while others get a hundred answers. When it leaves, the stream ends."""
     with api.stream("/large", str(file)) as response:
         response.readline()
-        wait_until(lambda: len(lines_of(file)) > 1, what="a second piece")
+        wait_until(lambda: len(lines_of(file)) > 1, what="a second chunk")
         for number in range(100):
             assert api.post("/whole", number).json == number
         assert len(lines_of(file)) < 8
@@ -142,7 +142,7 @@ def test_a_client_that_stops_reading_stops_the_work(api: Gateway, file: Path) ->
     api.cluster.wait_for_workers(2)
 
 
-def test_a_client_that_leaves_before_the_first_piece(api: Gateway, file: Path) -> None:
+def test_a_client_that_leaves_before_the_first_chunk(api: Gateway, file: Path) -> None:
     """Its request leaves the queue."""
     with api.stream("/large", str(file)), api.stream("/large", str(file)):
         with api.connect() as connection:

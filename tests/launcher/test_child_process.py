@@ -155,7 +155,7 @@ def test_a_line_comes_when_it_is_printed_and_not_at_the_end(parent: Parent) -> N
     parent.wait_until(lambda: parent.lines == ["now"])
 
 
-def test_a_long_line_is_cut_into_pieces(parent: Parent) -> None:
+def test_a_long_line_is_cut_into_chunks(parent: Parent) -> None:
     parent.start(f"print('x' * {10 * OUTPUT_LINE_BYTES_MAX})\nprint('end')")
     parent.wait_until(lambda: "end" in parent.lines)
     assert sum(map(len, parent.lines[:-1])) == 10 * OUTPUT_LINE_BYTES_MAX

@@ -1,4 +1,4 @@
-"""What a worker says to its launcher, whole, in pieces, and what it should not have said."""
+"""What a worker says to its launcher, whole, in chunks, and what it should not have said."""
 
 import json
 import selectors
@@ -34,8 +34,8 @@ def reports_after_each(*chunks: bytes) -> list[list[object]]:
 
 def test_reports_are_read_however_they_arrive() -> None:
     assert reports_after_each(lines(READY, WORN, FAILED)) == [[READY, WORN, FAILED]]
-    in_pieces = reports_after_each(*(bytes((byte,)) for byte in lines(READY, FAILED)))
-    assert [report for some in in_pieces for report in some] == [READY, FAILED]
+    in_chunks = reports_after_each(*(bytes((byte,)) for byte in lines(READY, FAILED)))
+    assert [report for some in in_chunks for report in some] == [READY, FAILED]
 
 
 @pytest.mark.parametrize(

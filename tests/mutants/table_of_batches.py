@@ -136,8 +136,8 @@ BATCHES: dict[str, Slips] = {
     },
     "outcomes/workers.py": {
         "a worker killed with a batch is said to have one request": (
-            "        requests = member.held.requests if member.held is not None else ()\n",
-            "        requests = member.held.requests[:1] if member.held is not None else ()\n",
+            "        requests = held.requests if held is not None else ()\n",
+            "        requests = held.requests[:1] if held is not None else ()\n",
         ),
         "a wrong number of replies is accepted": (
             "        if len(replies) != len(held.requests):\n",

@@ -5,8 +5,8 @@ from tests.mutants.table_of_requests import Slips
 WORKERS: dict[str, Slips] = {
     "outcomes/workers.py": {
         "a killed worker is not said to be": (
-            "        self._actions.append(Kill(member.worker, requests, is_unneeded))\n",
-            "",
+            "self._actions.append(Kill(member.worker, requests, is_unneeded, exceeded_s))",
+            "pass",
         ),
         "an ejection ends without anybody hearing of it": (
             "        self._pools.move(member, Signal.READMITTED)\n"

@@ -25,7 +25,7 @@ def test_typed_and_large_values_come_back(client):
         assert client.call.echo(value) == value
 
 
-def test_a_stream_arrives_in_pieces(client):
+def test_a_stream_arrives_in_chunks(client):
     assert list(client.stream(3, route="count")) == [0, 1, 2]
 
 

@@ -49,8 +49,8 @@ class Ends:
         """What has come to the client."""
         received = b""
         while select.select([self.client], [], [], 0)[0]:
-            received += (piece := self.client.recv(most_bytes - len(received)))
-            if not piece or len(received) == most_bytes:
+            received += (chunk := self.client.recv(most_bytes - len(received)))
+            if not chunk or len(received) == most_bytes:
                 break
         return received
 
@@ -158,7 +158,7 @@ def test_no_more_is_received_than_wanted_and_the_rest_without_reading(ends: Ends
 
 
 @pytest.mark.parametrize("size_bytes", [LARGE_BYTES - 1, LARGE_BYTES, 1_000_000])
-def test_large_requests_come_in_pieces_and_what_follows_too(ends: Ends, size_bytes: int) -> None:
+def test_large_requests_come_in_chunks_and_what_follows_too(ends: Ends, size_bytes: int) -> None:
     data = request(b"x" * size_bytes) * 2 + request(b"after")
     ends.client.setblocking(False)
     messages: list[Message] = []
@@ -175,7 +175,7 @@ def test_large_requests_come_in_pieces_and_what_follows_too(ends: Ends, size_byt
     assert {envelope for _, envelope in messages} == {ENVELOPE}
 
 
-def test_what_is_read_for_nobody_comes_in_small_pieces(ends: Ends) -> None:
+def test_what_is_read_for_nobody_comes_in_small_chunks(ends: Ends) -> None:
     """Others wait for each of them."""
     ends.client.setblocking(False)
     for size_bytes, is_kept in ((FRAME_BYTES_MAX, True), (3 * FRAME_BYTES_MAX, False)):
@@ -320,7 +320,7 @@ def test_of_a_client_that_reads_slower_than_it_is_answered_more_is_kept(
 def test_of_a_client_that_reads_too_slowly_not_all_is_kept(
     ends: Ends, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ends.fill()  # of its last piece of 20,000 bytes some is left
+    ends.fill()  # of its last chunk of 20,000 bytes some is left
     monkeypatch.setattr(client_connection, "UNREAD_BYTES_MAX", 50_000)
     monkeypatch.setattr(client_connection, "READING_BYTES_MAX", 130_000)
     assert [ends.ours.queue_reply(ENVELOPE, bytes(50_000)) for _ in range(5)] == [True] * 3 + [

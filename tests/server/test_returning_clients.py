@@ -154,17 +154,17 @@ def test_it_may_leave_again_and_again(loop: Loop) -> None:
 
 
 @pytest.mark.parametrize(
-    ("size_bytes", "read_pieces"), [(100, 1), (40_000, 0), (40_000, 3), (900_000, 1)]
+    ("size_bytes", "read_chunks"), [(100, 1), (40_000, 0), (40_000, 3), (900_000, 1)]
 )
 def test_an_answer_that_was_sent_in_part_is_sent_again_and_none_twice(
-    loop: Loop, size_bytes: int, read_pieces: int
+    loop: Loop, size_bytes: int, read_chunks: int
 ) -> None:
     number = 12 if size_bytes > 1000 else 1_500
     with closing(Client(loop, b"me")) as client:
         for n in range(number):
             loop.frontend.answer(answer_to(client.ask(n), [n, bytes(size_bytes)]))
             loop.frontend.flush()
-        for _ in range(read_pieces):
+        for _ in range(read_chunks):
             client.read_some(10_000)
             assert loop.turn() == []
         while client.read_some():  # all that the kernel has

@@ -3,7 +3,7 @@
 from typing import Any
 
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Action, Event, PieceAsked
+from balancer.core.events import Action, ChunkAsked, Event
 from balancer.server.reports.monitoring import Monitoring
 from tests.simulation.streaming import play_streaming
 from tests.support.compiled import needs_plain_python
@@ -12,20 +12,20 @@ from tests.support.compiled import needs_plain_python
 class Monitored(Dispatcher):
     """Checks after each event that every request is open or has ended once, with one line."""
 
-    pieces = 0
+    chunks = 0
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._monitoring = Monitoring(str, has_access_log=True, find_worker=self.pools.find)
         self._ended: list[str] = []
         self._seen: dict[int, Action] = {}
-        self._piece_ids: set[str] = set()
+        self._chunk_ids: set[str] = set()
 
     def step(self, event: Event, now: float) -> list[Action]:
         actions = super().step(event, now)
-        if isinstance(event, PieceAsked):
-            self._piece_ids.add(str(event.arrival.request))
-        Monitored.pieces += isinstance(event, PieceAsked)
+        if isinstance(event, ChunkAsked):
+            self._chunk_ids.add(str(event.arrival.request))
+        Monitored.chunks += isinstance(event, ChunkAsked)
         self._record(now, event, actions)
         totals = self._monitoring.snapshot(self, now)["totals"]
         assert totals["answered"] + totals["clients_gone"] == len(set(self._ended))
@@ -41,7 +41,7 @@ class Monitored(Dispatcher):
     def _record(self, now: float, event: Event | None, actions: list[Action]) -> None:
         self._seen.update({id(one): one for one in actions})
         for message in self._monitoring.record(now, event, actions):
-            assert message.fields.get("request") not in self._piece_ids
+            assert message.fields.get("request") not in self._chunk_ids
             if " answered " in message.text or " dropped " in message.text:
                 self._ended.append(message.fields["request"])
 
@@ -50,4 +50,4 @@ class Monitored(Dispatcher):
 def test_every_stream_is_counted_and_logged_once():
     for seed in range(25):
         assert play_streaming(seed, Monitored).error is None, seed
-    assert Monitored.pieces > 25
+    assert Monitored.chunks > 25

@@ -426,7 +426,7 @@ def test_a_request_lies_unread_for_a_nap_if_nobody_is_free_and_nothing_is_due(
 
 
 def test_a_large_request_lies_unread_no_longer_than_a_small_one(loop: Loop, clock: Clock) -> None:
-    """It is read in many pieces: each of them is no reason to wait for the next."""
+    """It is read in many chunks: each of them is no reason to wait for the next."""
     _ask_while_nobody_is_free(loop, bytes(8_000_000))
     wait_until(clock.poll, what="the request", step=loop.wait_for_unread_request)
     assert clock.waited_s == pytest.approx(NAP_S, abs=1e-6)

@@ -30,10 +30,10 @@ from balancer.net import tcp_liveness
 from balancer.net.unix_stream import Stream
 from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.server.links.link import Link
-from balancer.server.links.stream_link import StreamLink
+from balancer.server.links.unix_stream_link import StreamLink
 from balancer.server.links.worker_socket import Target
 from balancer.wire import encoding, size_limits, worker_messages
-from balancer.wire.stream_frames import encode
+from balancer.wire.unix_stream_frames import encode
 from tests.server.old_workers import old_worker, serving
 from tests.server.peers import Peer, StreamPeer, descriptors, peer, peer_process
 from tests.support.ports import free_address
@@ -351,7 +351,7 @@ def test_tasks_go_by_the_stream_and_large_ones_by_zeromq(streaming: Streaming) -
     assert list(link.read()) == []
 
 
-def test_a_request_goes_by_the_stream_in_one_piece(streaming: Streaming) -> None:
+def test_a_request_goes_by_the_stream_in_one_chunk(streaming: Streaming) -> None:
     link, _, _, stream = streaming
     assert link.send_request("r1", Forward(WORKER, RequestId(1), 1, 2.5, 1_000.25), ANSWER)
     task = worker_messages.decode_task(stream.receive() or [])
@@ -381,7 +381,7 @@ def test_a_reply_by_the_stream_is_what_its_frames_say(
     assert read_until(link, ReplyArrived) == [ReplyArrived(WORKER, reply)]
 
 
-def test_a_piece_of_a_reply_that_looks_like_another_is_but_a_piece(streaming: Streaming) -> None:
+def test_a_chunk_of_a_reply_that_looks_like_another_is_but_a_chunk(streaming: Streaming) -> None:
     link, _, _, stream = streaming
     inner = encode([ANSWER])
     value = bytes(100) + inner

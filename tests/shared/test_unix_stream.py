@@ -35,7 +35,7 @@ def ends() -> tuple[Stream, Stream]:
 
 
 def receive(stream: Stream) -> list[bytes]:
-    """The next message, however many pieces it comes in."""
+    """The next message, however many chunks it comes in."""
     while (frames := stream.receive()) is None:
         assert not stream.has_ended
         assert select.select([stream], [], [], PATIENCE_S)[0]

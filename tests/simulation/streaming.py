@@ -1,4 +1,4 @@
-"""Clients that take results piece by piece: worlds of their own, so that other seeds keep their
+"""Clients that take results chunk by chunk: worlds of their own, so that other seeds keep their
 meaning. The books of other worlds know no streams, so these have a check of their own."""
 
 from collections.abc import Sequence
@@ -8,11 +8,13 @@ from random import Random
 
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
+    CHUNK_STATUS,
     END_STATUS,
-    PIECE_STATUS,
     Action,
     Answer,
     BatchReplied,
+    ChunkArrived,
+    ChunkAsked,
     ClientId,
     CloseStream,
     Continue,
@@ -22,8 +24,6 @@ from balancer.core.events import (
     ForwardBatch,
     Hedge,
     Outcome,
-    PieceArrived,
-    PieceAsked,
     Refuse,
     ReplyArrived,
     RequestArrived,
@@ -42,13 +42,13 @@ from tests.simulation.simulator import Result, Simulation
 from tests.simulation.tape import Lane, Tape
 
 _STREAMS_MAX = 20
-_PIECES_MAX = 4
+_CHUNKS_MAX = 4
 _FIRST_ID = 1_000_000
 """The numbers of the requests of streams begin here. Others are counted from 1."""
 
 
 def play_streaming(seed: int, core: type[Dispatcher] = Dispatcher) -> Result:
-    """Run the world of this seed with clients that take results piece by piece."""
+    """Run the world of this seed with clients that take results chunk by chunk."""
     return StreamingSimulation(Tape(dice=Random(seed)), core).play()
 
 
@@ -59,10 +59,10 @@ class Stream:
     id: bytes
     client: ClientId
     length: int
-    """How many pieces the handler yields."""
-    pieces: int = 0
+    """How many chunks the handler yields."""
+    chunks: int = 0
     worker: WorkerId | None = None
-    """The worker that sent the first piece."""
+    """The worker that sent the first chunk."""
 
 
 @dataclass(slots=True)
@@ -77,7 +77,7 @@ class StreamChecks(Checkers):
     """Check that each request gets one reply, and nothing that the other books know."""
 
     open: set[RequestId]
-    further_pieces: set[RequestId]
+    further_chunks: set[RequestId]
     """The requests that only the worker of their stream can answer."""
 
     def observe(
@@ -91,15 +91,15 @@ class StreamChecks(Checkers):
         is_drained: bool,
     ) -> None:
         """Violation if a request gets a second reply, or if the core has lost one."""
-        if isinstance(event, StreamArrived | PieceAsked):
+        if isinstance(event, StreamArrived | ChunkAsked):
             self.open.add(event.arrival.request)
-            if isinstance(event, PieceAsked):
-                self.further_pieces.add(event.arrival.request)
+            if isinstance(event, ChunkAsked):
+                self.further_chunks.add(event.arrival.request)
         elif isinstance(event, RequestUnreadable):
             self.open.add(event.request)
         self.open.update(arrival.request for arrival in arrivals_of(event))
         for action in actions:
-            if isinstance(action, Hedge) and action.forward.request in self.further_pieces:
+            if isinstance(action, Hedge) and action.forward.request in self.further_chunks:
                 raise Violation("stream", f"{action} asks a worker that does not have the stream")
             if isinstance(action, Answer | Refuse | Forget):
                 if action.request not in self.open:
@@ -120,11 +120,11 @@ class StreamingSimulation(Simulation):
     def __init__(self, tape: Tape, core: type[Dispatcher]) -> None:
         super().__init__(tape, core)
         self._checkers = checks = StreamChecks(self._scenario, self._world.executions)
-        checks.open, checks.further_pieces = set(), set()
+        checks.open, checks.further_chunks = set(), set()
         self._lane: Lane = self._world.lane("streams")
         self._sent = _FIRST_ID
         self._waiting: dict[RequestId, Stream] = {}
-        """The streams whose clients wait for a piece, by their open requests."""
+        """The streams whose clients wait for a chunk, by their open requests."""
         self._streams_begun: dict[RequestId, Stream] = {}
         """By their first requests."""
         self._asked: dict[WorkerId, RequestId | None] = {}
@@ -136,13 +136,13 @@ class StreamingSimulation(Simulation):
         lane = self._lane
         for number in lane.repeat(1, _STREAMS_MAX):
             client = ClientId(b"client-%d" % lane.below(self._scenario.clients))
-            stream = Stream(b"%d" % number, client, lane.below(_PIECES_MAX + 1))
+            stream = Stream(b"%d" % number, client, lane.below(_CHUNKS_MAX + 1))
             delay_s = lane.duration_s(0.0, self._scenario.period_s)
             self._world.later(delay_s, partial(self._ask, stream, StreamArrived))
 
     # --- clients ----------------------------------------------------------------------------------
 
-    def _ask(self, stream: Stream, kind: type[StreamArrived | PieceAsked]) -> None:
+    def _ask(self, stream: Stream, kind: type[StreamArrived | ChunkAsked]) -> None:
         self._sent += 1
         request = RequestId(self._sent)
         self._waiting[request] = stream
@@ -151,23 +151,23 @@ class StreamingSimulation(Simulation):
         self._world.mail.append(kind(RequestArrived(request, stream.client), stream.id))
 
     def _take(self, answer: Answer) -> None:
-        """A client gets a reply: the pieces come in their order, from one worker, and all do."""
+        """A client gets a reply: the chunks come in their order, from one worker, and all do."""
         stream = self._waiting.pop(answer.request)
-        if answer.reply.status == END_STATUS and stream.pieces != stream.length:
+        if answer.reply.status == END_STATUS and stream.chunks != stream.length:
             raise Violation("stream", f"{stream} ends early")
-        if answer.reply.status != PIECE_STATUS:
+        if answer.reply.status != CHUNK_STATUS:
             return
         worker = stream.worker = stream.worker or answer.worker
-        if answer.reply.value != b"%d" % stream.pieces or worker != answer.worker:
+        if answer.reply.value != b"%d" % stream.chunks or worker != answer.worker:
             raise Violation("stream", f"{stream} goes on with {answer}")
-        stream.pieces += 1
-        self._world.faults["pieces"] += 1
+        stream.chunks += 1
+        self._world.faults["chunks"] += 1
         reaction = self._lane.below(8)
         if reaction == 7:
             self._world.mail.append(StreamClosed(stream.client, stream.id))
         elif reaction < 6:  # else it does not read on
             delay_s = self._lane.duration_s(0.0, 2.0) if reaction == 5 else 0.0
-            self._world.later(delay_s, partial(self._ask, stream, PieceAsked))
+            self._world.later(delay_s, partial(self._ask, stream, ChunkAsked))
             if reaction == 4:  # it closes the stream although it has asked
                 self._world.later(0.0, partial(self._close, stream))
 
@@ -236,10 +236,10 @@ class StreamingSimulation(Simulation):
         generator = self._generators[worker]
         if request is None or generator.yielded == generator.stream.length:
             del self._generators[worker]
-            return PieceArrived(worker, WorkerReply(Outcome.ANSWER, END_STATUS, b"\xc0"))
-        piece = b"%d" % generator.yielded
+            return ChunkArrived(worker, WorkerReply(Outcome.ANSWER, END_STATUS, b"\xc0"))
+        chunk = b"%d" % generator.yielded
         generator.yielded += 1
-        return PieceArrived(worker, WorkerReply(Outcome.ANSWER, PIECE_STATUS, piece))
+        return ChunkArrived(worker, WorkerReply(Outcome.ANSWER, CHUNK_STATUS, chunk))
 
     def _check_at_rest(self) -> None:
         """After all streams their workers are free again."""

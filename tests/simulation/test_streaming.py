@@ -1,4 +1,4 @@
-"""Simulated clusters whose clients take results in pieces, and proof that the checks notice
+"""Simulated clusters whose clients take results in chunks, and proof that the checks notice
 mistakes."""
 
 from typing import Any
@@ -8,10 +8,10 @@ import pytest
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     Action,
+    ChunkArrived,
     CloseStream,
     Continue,
     Event,
-    PieceArrived,
     ReplyArrived,
     StreamIdle,
 )
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.system
 def test_no_promise_is_broken_by_streams() -> None:
     results = [play_streaming(seed) for seed in range(150)]
     assert {seed: str(r.error) for seed, r in enumerate(results) if r.error is not None} == {}
-    assert sum(result.faults["pieces"] for result in results) > 500
+    assert sum(result.faults["chunks"] for result in results) > 500
     assert count(results, Continue) > 250
     assert count(results, CloseStream) > 50
 
@@ -40,10 +40,10 @@ def count(results: list[Result], kind: type[Action]) -> int:
 
 
 class FreesTheWorker(Dispatcher):
-    """It takes a piece for the whole answer."""
+    """It takes a chunk for the whole answer."""
 
     def step(self, event: Event, now: float) -> list[Action]:
-        if isinstance(event, PieceArrived):
+        if isinstance(event, ChunkArrived):
             event = ReplyArrived(event.worker, event.reply)
         return super().step(event, now)
 
@@ -56,15 +56,15 @@ class WaitsForever(Dispatcher):
         self._handlers[StreamIdle] = lambda event, now: None
 
 
-class RepeatsPieces(Dispatcher):
-    """It sends the first piece that a worker has sent again and again."""
+class RepeatsChunks(Dispatcher):
+    """It sends the first chunk that a worker has sent again and again."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._first: dict[object, PieceArrived] = {}
+        self._first: dict[object, ChunkArrived] = {}
 
     def step(self, event: Event, now: float) -> list[Action]:
-        if isinstance(event, PieceArrived) and event.reply.status == 206:
+        if isinstance(event, ChunkArrived) and event.reply.status == 206:
             event = self._first.setdefault(event.worker, event)
         return super().step(event, now)
 
@@ -75,7 +75,7 @@ class RepeatsPieces(Dispatcher):
     [
         (FreesTheWorker, "P3 one at a time"),
         (WaitsForever, "stream"),
-        (RepeatsPieces, "stream"),
+        (RepeatsChunks, "stream"),
     ],
 )
 def test_a_core_that_makes_a_mistake_is_caught(core: type[Dispatcher], promise: str) -> None:

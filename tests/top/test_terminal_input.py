@@ -1,4 +1,4 @@
-"""Bytes become keys, in whatever pieces they arrive."""
+"""Bytes become keys, in whatever chunks they arrive."""
 
 import pytest
 
@@ -36,7 +36,7 @@ from balancer.cli.top.terminal import PENDING_MAX, KeyDecoder
         "a paste",
     ],
 )
-def test_keys_are_the_same_in_one_piece_and_byte_by_byte(data: bytes, keys: list[str]) -> None:
+def test_keys_are_the_same_in_one_chunk_and_byte_by_byte(data: bytes, keys: list[str]) -> None:
     assert KeyDecoder().feed(data) == keys
     decoder = KeyDecoder()
     assert [key for byte in data for key in decoder.feed(bytes([byte]))] == keys

@@ -5,8 +5,8 @@ from itertools import pairwise
 from hypothesis import strategies as st
 
 
-def pieces(data):
-    """The data in pieces that are not empty, as a socket might give it."""
+def chunks(data):
+    """The data in chunks that are not empty, as a socket might give it."""
     ends = st.sets(st.integers(0, len(data)), max_size=40)
     return ends.map(lambda ends: [data[a:b] for a, b in pairwise(sorted({0, len(data), *ends}))])
 

@@ -366,7 +366,7 @@ TEXTS = {
     Reason.DRAINING: f"{UNAVAILABLE} The cluster is draining.",
     Reason.DEADLINE: "Error 504: Deadline exceeded. The request's deadline has passed.",
     Reason.STREAM_OVER: f"{UNAVAILABLE} The stream is not open any more: its worker or its "
-    "connection was lost, or its client did not ask for the next piece in time.",
+    "connection was lost, or its client did not ask for the next chunk in time.",
 }
 
 

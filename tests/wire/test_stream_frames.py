@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balancer.wire.encoding import WireError
-from balancer.wire.stream_frames import (
+from balancer.wire.unix_stream_frames import (
     FRAMES_MAX,
     Assembler,
     encode,
@@ -15,7 +15,7 @@ from balancer.wire.stream_frames import (
     frame_of,
     pack_one,
 )
-from tests.wire.strategies import pieces
+from tests.wire.strategies import chunks
 
 FRAME_BYTES_MAX = 1000
 
@@ -74,8 +74,8 @@ def test_a_message_is_whole_wherever_it_is_cut(frames: list[bytes]) -> None:
 def test_a_message_is_whole_however_often_it_is_cut(frames, data):
     assembler = Assembler(FRAME_BYTES_MAX)
     for _ in range(2):
-        *before, last = data.draw(pieces(message(*frames)))
-        assert [assembler.take(piece) for piece in before] == [None] * len(before)
+        *before, last = data.draw(chunks(message(*frames)))
+        assert [assembler.take(chunk) for chunk in before] == [None] * len(before)
         assert assembler.take(last) == frames
 
 
@@ -98,7 +98,7 @@ def test_nonsense_is_no_message(data: bytes) -> None:
         Assembler(FRAME_BYTES_MAX).take(data)
 
 
-def test_what_follows_a_message_in_its_last_piece_is_nonsense() -> None:
+def test_what_follows_a_message_in_its_last_chunk_is_nonsense() -> None:
     assembler = Assembler(FRAME_BYTES_MAX)
     assert assembler.take(message(b"header", b"payload")[:-3]) is None
     with pytest.raises(WireError):

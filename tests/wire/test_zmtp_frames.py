@@ -37,10 +37,10 @@ def write(frames: list[bytes], framing: Framing = FRAMING) -> bytes:
     )
 
 
-def read(decoder: Decoder, pieces: Iterable[bytes], most: int = 64) -> list[Message]:
+def read(decoder: Decoder, chunks: Iterable[bytes], most: int = 64) -> list[Message]:
     messages = []
-    for piece in pieces:
-        decoder.feed(piece)
+    for chunk in chunks:
+        decoder.feed(chunk)
         has_more = True
         while has_more:
             taken = decoder.take(most)
@@ -108,15 +108,15 @@ MESSAGES = st.builds(
 @BOTH
 @given(
     messages=st.lists(MESSAGES, min_size=1, max_size=9),
-    piece_bytes=st.integers(200, 300_000),
+    chunk_bytes=st.integers(200, 300_000),
     most=st.sampled_from((1, 2, 64)),
 )
 def test_messages_of_all_sizes_are_whole_however_often_they_are_cut(
-    framing, messages, piece_bytes, most
+    framing, messages, chunk_bytes, most
 ):
     data = b"".join(write(frames, framing) for frames in messages)
     whole = [as_message(frames, framing) for frames in messages]
-    assert read(new(framing), cut(data, piece_bytes), most) == whole
+    assert read(new(framing), cut(data, chunk_bytes), most) == whole
 
 
 @BOTH
@@ -130,22 +130,22 @@ def test_a_large_frame_is_kept_although_the_message_before_it_was_cut(framing: F
 
 
 @BOTH
-@pytest.mark.parametrize("piece_bytes", [50_000, 700_000, 2_000_000])
+@pytest.mark.parametrize("chunk_bytes", [50_000, 700_000, 2_000_000])
 def test_large_frames_ahead_of_the_empty_one_are_not_kept(
-    framing: Framing, piece_bytes: int
+    framing: Framing, chunk_bytes: int
 ) -> None:
     cargo, payload = bytes(300_000), b"x" * 300_000
     data = write([cargo, cargo, b"", payload], framing) + write([b"", payload], framing)
-    (frames, envelope), good = read(new(framing), cut(data, piece_bytes))
+    (frames, envelope), good = read(new(framing), cut(data, chunk_bytes))
     assert [len(frame) for frame in frames] == [256, 256, 0, 300_000]
     assert envelope == b""
     assert good == as_message([b"", payload], framing)
 
 
 @BOTH
-@pytest.mark.parametrize("piece_bytes", [999, 50_000, 700_000])
+@pytest.mark.parametrize("chunk_bytes", [999, 50_000, 700_000])
 def test_a_frame_above_the_limit_is_read_to_its_end_and_not_kept(
-    framing: Framing, piece_bytes: int
+    framing: Framing, chunk_bytes: int
 ) -> None:
     large = bytes(3 * FRAME_BYTES_MAX)
     head = framing.write(1, 3) + b"tag" + framing.write(1, 0)
@@ -155,10 +155,10 @@ def test_a_frame_above_the_limit_is_read_to_its_end_and_not_kept(
     assert decoder.is_skipping
     rest = large[LARGE_BYTES:] + write([b"", b"next"], framing)
     tracemalloc.start()
-    found = read(decoder, cut(rest, piece_bytes))
+    found = read(decoder, cut(rest, chunk_bytes))
     peak_bytes = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
-    assert peak_bytes < 3 * piece_bytes + 10_000
+    assert peak_bytes < 3 * chunk_bytes + 10_000
     assert found == [
         ([b"tag", b"", b"id", TOO_LARGE, TOO_LARGE], head),
         as_message([b"", b"next"], framing),
@@ -207,7 +207,7 @@ def test_a_command_between_frames_is_no_part_of_the_message_or_its_envelope() ->
             assert read(new(), [data[:at], data[at:]]) == [as_message(frames)]
 
 
-def test_a_command_may_have_a_long_head_and_no_more_than_a_piece() -> None:
+def test_a_command_may_have_a_long_head_and_no_more_than_a_chunk() -> None:
     decoder = new()
     assert read(decoder, cut(encode_command(b"READY", bytes(3000)), 700)) == []
     assert decoder.commands == [b"\x05READY" + bytes(3000)]
@@ -283,9 +283,9 @@ def test_an_old_frame_has_flags_and_is_not_too_large(nonsense: bytes) -> None:
 
 def test_of_what_comes_by_the_byte_no_more_is_looked_at_again_than_a_frame() -> None:
     data = write([b"", *[b"0123456789"] * 10_000])
-    pieces = [data[at : at + 1] for at in range(len(data))]
+    chunks = [data[at : at + 1] for at in range(len(data))]
     tracemalloc.start()
-    found = read(new(), pieces)
+    found = read(new(), chunks)
     peak_bytes = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert [len(frames) for frames, _ in found] == [RETURNED_FRAMES_MAX]

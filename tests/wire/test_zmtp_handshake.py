@@ -13,7 +13,7 @@ from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.zmtp_frames import FRAMING, OLD_FRAMING, Message, encode_command
 from balancer.wire.zmtp.zmtp_handshake import Peer
 from tests.support.waiting import PATIENCE_S
-from tests.wire.strategies import damaged, pieces
+from tests.wire.strategies import chunks, damaged
 
 SIGNATURE = b"\xff" + bytes(7) + b"\x01\x7f"
 NULL = b"NULL" + bytes(16)
@@ -50,20 +50,20 @@ OTHER_PROTOCOLS = [
 class Talk:
     """What a peer has said, and what was said to it."""
 
-    def __init__(self, *pieces: bytes) -> None:
+    def __init__(self, *chunks: bytes) -> None:
         self.peer = Peer(100_000, 11)
         self.messages: list[Message] = []
         self.said = self.say()
-        for piece in pieces:
-            self.hear(piece)
+        for chunk in chunks:
+            self.hear(chunk)
 
     def say(self) -> bytes:
         said, self.peer.to_send = self.peer.to_send, b""
         return said
 
-    def hear(self, piece: bytes) -> bytes:
+    def hear(self, chunk: bytes) -> bytes:
         """What is said to that."""
-        self.peer.feed(piece)
+        self.peer.feed(chunk)
         has_more = True
         while has_more:
             self.messages += self.peer.take(64)
@@ -102,10 +102,10 @@ def test_libzmqs_own_peers_are_understood_and_understand(
             connection.sendall(talk.said)
             heard = b""
             while not talk.messages:
-                piece = connection.recv(1 << 16)
-                assert piece, "it has left"
-                heard += piece
-                connection.sendall(talk.hear(piece))
+                chunk = connection.recv(1 << 16)
+                assert chunk, "it has left"
+                heard += chunk
+                connection.sendall(talk.hear(chunk))
             frames, envelope = talk.messages[0]
             assert frames[-2:] == [b"", b"x" * 300]
             connection.sendall(envelope + FRAMING.write(0, 6) + b"answer")
@@ -129,9 +129,9 @@ def test_a_peer_is_understood_wherever_its_greeting_is_cut(version: str) -> None
     ]
     assert at_once.peer.framing == framing
     assert at_once.peer.is_ready
-    pieces = [[greeting[:at], greeting[at:]] for at in range(1, len(greeting))]
+    chunks = [[greeting[:at], greeting[at:]] for at in range(1, len(greeting))]
     by_byte = [greeting[at : at + 1] for at in range(len(greeting))]
-    for talk in (Talk(*pieces) for pieces in [*pieces, by_byte]):
+    for talk in (Talk(*chunks) for chunks in [*chunks, by_byte]):
         assert (talk.messages, talk.said) == (at_once.messages, at_once.said)
 
 
@@ -242,7 +242,7 @@ def test_what_else_a_peer_says_of_itself_does_not_matter(kind: bytes) -> None:
 )
 def test_noise_never_raises_anything_but_a_wire_error(start, rest, data):
     with suppress(WireError):
-        Talk(*data.draw(pieces(start + rest)))
+        Talk(*data.draw(chunks(start + rest)))
 
 
 # --- signs of life ------------------------------------------------------------------------------

@@ -45,14 +45,14 @@ class Methods:
     def count(self, request: str) -> int:
         """Count."""
 
-async def pieces(request: int) -> "AsyncGenerator[str, None]":
+async def chunks(request: int) -> "AsyncGenerator[str, None]":
     while request:
-        yield "piece"
+        yield "chunk"
 
-def list_of_pieces(request: int) -> list[str]:
-    def pieces():
-        yield "piece"
-    return [*pieces()]
+def list_of_chunks(request: int) -> list[str]:
+    def chunks():
+        yield "chunk"
+    return [*chunks()]
 
 class Options(TypedDict, total=False):
     mode: Literal["fast", "exact"]
@@ -104,8 +104,8 @@ def described(attribute, method=""):
         ("model", Description("A model.", TEXT, BOOLEAN)),
         ("Callable", Description("", BOOLEAN, {})),
         ("Methods", Description("Several routes.")),
-        ("pieces", Description("", INTEGER, LIST_OF_TEXT, has_pieces=True)),
-        ("list_of_pieces", Description("", INTEGER, LIST_OF_TEXT)),
+        ("chunks", Description("", INTEGER, LIST_OF_TEXT, has_chunks=True)),
+        ("list_of_chunks", Description("", INTEGER, LIST_OF_TEXT)),
         ("doubled", Description("Scale.", INTEGER, TEXT)),
     ],
 )

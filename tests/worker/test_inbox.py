@@ -19,7 +19,7 @@ from balancer.core.events import Outcome, WorkerReply
 from balancer.net.unix_stream import Stream, connect
 from balancer.wire import encoding, worker_messages
 from balancer.wire.encoding import Blob
-from balancer.wire.stream_frames import encode
+from balancer.wire.unix_stream_frames import encode
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
 from balancer.worker.handler import Handler
 from balancer.worker.request_loop import answer_single
@@ -204,7 +204,7 @@ def test_a_stream_that_always_has_something_keeps_nobody_else_waiting(tmp_path: 
     assert b"rep" in served[:4], served
 
 
-def test_a_piece_of_a_task_that_looks_like_another_is_but_a_piece(tmp_path: Path) -> None:
+def test_a_chunk_of_a_task_that_looks_like_another_is_but_a_chunk(tmp_path: Path) -> None:
     path = str(tmp_path / "stream")
     with opened(path) as (_, inbox), stream_to(path) as stream:
         stream.offer(task("first"))
@@ -212,9 +212,9 @@ def test_a_piece_of_a_task_that_looks_like_another_is_but_a_piece(tmp_path: Path
         inner = encode(task("inner"))
         outer = [task("outer")[0], msgpack.packb(bytes(100) + inner)]
         stream.send_message(encode(outer)[: -len(inner)])
-        piece = inbox.receive()
-        assert isinstance(piece, bytes)
-        assert inbox.assemble(piece) is None
+        chunk = inbox.receive()
+        assert isinstance(chunk, bytes)
+        assert inbox.assemble(chunk) is None
         stream.send_message(inner)
         assert inbox.receive() == outer
         stream.offer(task("last"))

@@ -10,7 +10,7 @@ import workers
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import pack_message, task_of
 from balancer.wire.encoding import LARGE_BYTES
-from balancer.wire.stream_frames import Assembler, encode
+from balancer.wire.unix_stream_frames import Assembler, encode
 from balancer.worker.handler import Handler, load
 from balancer.worker.handler_calls import answer
 from balancer.worker.request_loop import answer_single
@@ -134,7 +134,7 @@ def test_whatever_is_no_lone_task_for_a_worker_of_ours_is_left_alone() -> None:
         assert is_left_alone(encode(frames))
 
 
-def test_pieces_and_what_is_too_long_are_left_alone() -> None:
+def test_chunks_and_what_is_too_long_are_left_alone() -> None:
     message = encode(task("x"))
     for end in range(len(message)):
         assert is_left_alone(message[:end])

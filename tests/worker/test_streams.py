@@ -36,7 +36,7 @@ def ask(req: zmq.SyncSocket, payload: Any = None, **header: Any) -> list[Any]:
     return [msgpack.unpackb(frame) for frame in req.recv_multipart()]
 
 
-def test_a_worker_sends_one_piece_for_each_question(req):
+def test_a_worker_sends_one_chunk_for_each_question(req):
     assert ask(req, 2, id="1", route="count", stream="begin") == [{"stream": "piece"}, 0]
     assert ask(req, stream="next") == [{"stream": "piece"}, 1]
     assert ask(req, stream="next") == END

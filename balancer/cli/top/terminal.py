@@ -197,6 +197,6 @@ class KeyDecoder:
     def _skip_pasted(self) -> str | None:
         before, end, after = self._pending.partition(_PASTE_ENDS)
         self._is_pasting = not end
-        # The end marker may arrive in pieces: keep what could be its beginning.
+        # The end marker may arrive in chunks: keep what could be its beginning.
         self._pending = after if end else before[-len(_PASTE_ENDS) + 1 :]
         return "" if end else None

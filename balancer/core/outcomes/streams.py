@@ -1,18 +1,18 @@
-"""Streams: results that a worker yields in pieces, each when its client asks for it.
+"""Streams: results that a worker yields in chunks, each when its client asks for it.
 
-The first request of a stream is like any other, until a worker answers it with a piece. That worker
-then keeps its assignment and is busy until the stream has ended. Each further piece is a request of
+The first request of a stream is like any other, until a worker answers it with a chunk. That worker
+then keeps its assignment and is busy until the stream has ended. Each further chunk is a request of
 its own. It has a deadline and a timeout like others, but only this worker can answer it.
 """
 
 from balancer.core.events import (
     END_STATUS,
+    ChunkArrived,
+    ChunkAsked,
     ClientGone,
     ClientId,
     CloseStream,
     Outcome,
-    PieceArrived,
-    PieceAsked,
     Reason,
     Refuse,
     ReplyArrived,
@@ -39,7 +39,7 @@ ENDED_KEPT_MAX = 64
 
 
 class Stream:
-    """A stream with at least one piece, and the worker that has it."""
+    """A stream with at least one chunk, and the worker that has it."""
 
     __slots__ = ("alarm", "held", "member")
 
@@ -48,7 +48,7 @@ class Stream:
         self.held = held
         """What the worker holds, as long as the stream is open."""
         self.alarm: Alarm | None = None
-        """When the stream ends if the client asks for nothing; None while it waits for a piece."""
+        """When the stream ends if the client asks for nothing; None while it waits for a chunk."""
 
     @property
     def is_open(self) -> bool:
@@ -56,7 +56,7 @@ class Stream:
 
 
 class Streams:
-    """Handles the events of streams: their pieces, their ends and their idle timeouts."""
+    """Handles the events of streams: their chunks, their ends and their idle timeouts."""
 
     def __init__(
         self, requests: Requests, scheduler: Scheduler, attempts: Attempts, workers: Workers
@@ -75,7 +75,7 @@ class Streams:
 
     @property
     def are_open(self) -> bool:
-        """Return True if a client may still ask for a piece."""
+        """Return True if a client may still ask for a chunk."""
         return any(stream.is_open for stream in self._streams.values())
 
     # --- clients ----------------------------------------------------------------------------------
@@ -88,8 +88,8 @@ class Streams:
             request.must_run_alone = True
             self._scheduler.schedule(request, now, is_joining=True)
 
-    def on_piece_asked(self, event: PieceAsked, now: float) -> None:
-        """Ask the worker of the stream for its next piece. Refuse if there is none to ask."""
+    def on_chunk_asked(self, event: ChunkAsked, now: float) -> None:
+        """Ask the worker of the stream for its next chunk. Refuse if there is none to ask."""
         arrival = event.arrival
         stream = self._streams.get((arrival.client, event.stream))
         if stream is None or not stream.is_open or stream.alarm is None:
@@ -104,7 +104,7 @@ class Streams:
         stream.held = stream.member.held
 
     def on_closed(self, event: StreamClosed, now: float) -> None:
-        """End a stream whose client needs no more of it. If the worker is busy with a piece, it
+        """End a stream whose client needs no more of it. If the worker is busy with a chunk, it
         ends the stream after that."""
         for request in self._requests.of(event.client):
             if stream_of(request) == event.stream:
@@ -117,7 +117,7 @@ class Streams:
             self._end(key, now)
 
     def on_idle(self, event: StreamIdle, now: float) -> None:
-        """End a stream whose client holds the worker for too long without asking for a piece."""
+        """End a stream whose client holds the worker for too long without asking for a chunk."""
         self._end((event.client, event.stream), now)
 
     def _end(self, key: tuple[ClientId, StreamId], now: float) -> None:
@@ -134,7 +134,7 @@ class Streams:
         self._requests.must_read_clients = self._requests.is_draining or self._alarms > 0
 
     def keep_to_workers(self) -> None:
-        """Keep the requests for further pieces out of all pools after a change of routes. Only the
+        """Keep the requests for further chunks out of all pools after a change of routes. Only the
         worker of their stream can answer them."""
         for stream in self._streams.values():
             for request in self._requests.open_of(stream.held):
@@ -146,8 +146,8 @@ class Streams:
 
     # --- workers ----------------------------------------------------------------------------------
 
-    def on_piece(self, event: PieceArrived, now: float) -> None:
-        """Answer the request with this piece, and keep the worker for the next one. If no client
+    def on_chunk(self, event: ChunkArrived, now: float) -> None:
+        """Answer the request with this chunk, and keep the worker for the next one. If no client
         waits for it, have the worker end the stream."""
         member = self._pools.find(event.worker)
         if member is None or member.held is None:
@@ -161,7 +161,7 @@ class Streams:
             self._on_ended(member, request, event, now)
         else:
             enters_rotation = member.state in (State.OVERDUE, State.LAST_RESORT)
-            if request is None or request.pools:  # the first piece, which a request waits for
+            if request is None or request.pools:  # the first chunk, which a request waits for
                 member.pool.load.record(now - held.started_at, member.route)
             self._keep_worker(member, held, now)
             if request is None or stream is None:
@@ -173,7 +173,7 @@ class Streams:
                 self._scheduler.reschedule_all(now)
 
     def _on_ended(
-        self, member: Member, request: Request | None, event: PieceArrived, now: float
+        self, member: Member, request: Request | None, event: ChunkArrived, now: float
     ) -> None:
         if request is None:
             self._workers.free(member, now)

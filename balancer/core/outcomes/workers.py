@@ -143,8 +143,10 @@ class Workers:
 
     def kill(self, member: Member, why: Why, now: float, *, is_unneeded: bool) -> None:
         """Have the worker killed, and treat it as dead from now on."""
-        requests = member.held.requests if member.held is not None else ()
-        self._actions.append(Kill(member.worker, requests, is_unneeded))
+        held = member.held
+        requests = held.requests if held is not None else ()
+        exceeded_s = held.task_timeout_s if held is not None and now >= held.task_ends_at else None
+        self._actions.append(Kill(member.worker, requests, is_unneeded, exceeded_s))
         self.lose(member, why, now)
         self.promote_successor(member.slot)
 

@@ -39,7 +39,7 @@ WORKER_TRANSITIONS: dict[tuple[State, Signal], State] = {
     (State.CONNECTING, Signal.READY): State.IDLE,
     (State.IDLE, Signal.FORWARDED): State.BUSY,
     (State.BUSY, Signal.REPLIED): State.IDLE,
-    (State.BUSY, Signal.YIELDED): State.BUSY,  # a piece of a stream, which stays open
+    (State.BUSY, Signal.YIELDED): State.BUSY,  # a chunk of a stream, which stays open
     (State.OVERDUE, Signal.YIELDED): State.BUSY,
     (State.LAST_RESORT, Signal.YIELDED): State.BUSY,
     (State.DRAINING, Signal.YIELDED): State.DRAINING,

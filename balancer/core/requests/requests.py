@@ -55,7 +55,7 @@ class Requests:
         self.is_draining = False
         """True if new requests are refused."""
         self.must_read_clients = False
-        """True if a message of a client may need no idle worker: it asks for the next piece of a
+        """True if a message of a client may need no idle worker: it asks for the next chunk of a
         stream, or is refused because the balancer drains."""
         self.pools = pools
         self.routes = Routes(pools.order)
@@ -140,7 +140,7 @@ class Requests:
         return request
 
     def admit_next(self, event: RequestArrived, now: float) -> Request:
-        """Accept a request for the next piece of a stream, even while the balancer drains. No pool
+        """Accept a request for the next chunk of a stream, even while the balancer drains. No pool
         serves it, because only the worker of the stream can answer."""
         limits = self.limits
         timeout_s = limits.deadline_s if event.timeout_s is None else event.timeout_s

@@ -71,7 +71,7 @@ class Attempts:
         self._actions.append(Hedge(forward, slow.worker, slow_s, request.arrived_at))
 
     def ask_next(self, request: Request, member: Member, now: float) -> None:
-        """Ask the worker for the next piece of its stream."""
+        """Ask the worker for the next chunk of its stream."""
         assert member.held is not None
         [forward] = self._begin_tries((request,), member, now)
         member.held = held = replace(

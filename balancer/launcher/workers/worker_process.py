@@ -186,15 +186,16 @@ class WorkerProcess:
         self.is_linked = False
         self._observer.on_link_lost(self)
 
-    def on_hung(self, request: str | None) -> None:
+    def on_hung(self, request: str | None, task_timeout_s: float | None = None) -> None:
         """Handle the balancer's report that the worker hangs: log its stack, then kill it."""
         if not self.is_alive:
             return
         doing = f"request {request}" if request else "an earlier balancer's request"
-        text = (
-            f"hangs in {doing}: its stack follows, then it is killed; if requests need this long, "
-            "set a longer --deadline and --try-timeout"
-        )
+        fix = "set a longer --deadline and --try-timeout"
+        if task_timeout_s is not None:
+            fix = f"raise @task(try_timeout={task_timeout_s:g})"
+        text = f"hangs in {doing}: its stack follows, then it is killed; "
+        text += f"if requests need this long, {fix}"
         self._context.console.write(
             self._name, text, "warning", event="hung", worker=self._name, request=request
         )

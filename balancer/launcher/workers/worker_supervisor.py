@@ -192,7 +192,7 @@ class WorkerSupervisor:
             case {"op": "lost", "cause": cause, "request": request}:
                 slot.on_lost(process, cause, request)
             case {"op": "hung", "request": request}:
-                process.on_hung(request)
+                process.on_hung(request, message.get("task_timeout_s"))
             case {"op": "unneeded", "request": request}:
                 process.on_unneeded(request)
             case {"op": "recycle", "why": why}:

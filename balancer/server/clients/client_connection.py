@@ -18,7 +18,7 @@ from balancer.wire.zmtp.zmtp_handshake import Peer
 READ_BYTES = 64 * 1024
 READ_LARGE_BYTES = 1024 * 1024
 """Most bytes of one read, in general and within a large frame."""
-PIECES_AT_ONCE = 64
+CHUNKS_AT_ONCE = 64
 UNREAD_BYTES_MAX = 128 * 1024 * 1024
 """Most reply bytes kept for a client that does not read. Small replies are kept in any case."""
 READING_BYTES_MAX = 1024 * 1024 * 1024
@@ -33,9 +33,9 @@ _NOSIGNAL = getattr(socket, "MSG_NOSIGNAL", 0)
 _HEAD_BYTES_MAX = 4096
 """Upper bound for an envelope together with the frame head of the body."""
 
-Piece = bytes | bytearray | memoryview
+Chunk = bytes | bytearray | memoryview
 """A part of the write buffer: a whole reply, or the body of a large reply. The envelope and frame
-head of a large reply are the piece before it. A memoryview is the rest of a partly sent piece. A
+head of a large reply are the chunk before it. A memoryview is the rest of a partly sent chunk. A
 bytearray holds protocol data, such as the greeting or a PONG, and no reply."""
 
 
@@ -79,10 +79,10 @@ class ClientConnection:
         self._receive, self._send = accepted.recv, accepted.send
         self._peer = peer
         self._unread_max = unread_max
-        self._unsent: list[Piece] = []
+        self._unsent: list[Chunk] = []
         self._unsent_bytes = 0
         self._last_sent = b""
-        """The piece sent just before the unsent ones, if it may be the frame head of an unsent
+        """The chunk sent just before the unsent ones, if it may be the frame head of an unsent
         body."""
         self._last_read_at = 0.0
         """When the client last read from a full send buffer, or when the buffer became full."""
@@ -120,7 +120,7 @@ class ClientConnection:
         try:
             if not peer.has_more:
                 missing_bytes = peer.missing_bytes
-                data = self._read(self._piece_bytes(missing_bytes) if missing_bytes else READ_BYTES)
+                data = self._read(self._chunk_bytes(missing_bytes) if missing_bytes else READ_BYTES)
                 if data is None:
                     if self.has_ended:
                         peer.end()
@@ -138,7 +138,7 @@ class ClientConnection:
             self._send_protocol_bytes()
         return messages
 
-    def _piece_bytes(self, missing_bytes: int) -> int:
+    def _chunk_bytes(self, missing_bytes: int) -> int:
         """Return how many bytes of a large frame to read at once. Of a frame that is discarded,
         read little at a time, so that other clients do not wait for it."""
         return min(missing_bytes, READ_BYTES if self._peer.is_skipping else READ_LARGE_BYTES)
@@ -164,14 +164,14 @@ class ClientConnection:
             return False
         size_bytes, framing = len(body), self._peer.framing
         if size_bytes < SMALL_BYTES:
-            piece = envelope + framing.last_heads[size_bytes] + body
+            chunk = envelope + framing.last_heads[size_bytes] + body
         elif size_bytes < LARGE_BYTES:
-            piece = b"".join((envelope, framing.write(0, size_bytes), body))
+            chunk = b"".join((envelope, framing.write(0, size_bytes), body))
         else:
             self._append(envelope + framing.write(0, size_bytes))
-            piece = body
-        self._unsent.append(piece)
-        self._unsent_bytes += len(piece)
+            chunk = body
+        self._unsent.append(chunk)
+        self._unsent_bytes += len(chunk)
         return True
 
     def has_room_for(self, body: bytes) -> bool:
@@ -197,73 +197,73 @@ class ClientConnection:
             self.flush()
         self._peer.to_send = b""
 
-    def _append(self, piece: Piece) -> None:
-        self._unsent.append(piece)
-        self._unsent_bytes += len(piece)
+    def _append(self, chunk: Chunk) -> None:
+        self._unsent.append(chunk)
+        self._unsent_bytes += len(chunk)
 
     def flush(self) -> None:
         """Send the queued replies. If some are left, call ``flush`` again when the socket is
         writable."""
-        pieces, size_bytes = self._unsent, self._unsent_bytes
+        chunks, size_bytes = self._unsent, self._unsent_bytes
         try:
             if size_bytes >= LARGE_BYTES or self.is_write_blocked:
-                self._send_pieces()
-            elif pieces:
-                data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
+                self._send_chunks()
+            elif chunks:
+                data = chunks[0] if len(chunks) == 1 else b"".join(chunks)
                 sent_bytes = self._send(data, _NOSIGNAL)
                 if sent_bytes == size_bytes:
-                    pieces.clear()
+                    chunks.clear()
                     self._unsent_bytes = 0
                     return
-                del pieces[: self._remove_sent(0, sent_bytes)]
+                del chunks[: self._remove_sent(0, sent_bytes)]
         except BlockingIOError:
             pass
         except OSError:
             self.has_ended, self.is_write_blocked = True, False
             return
-        if pieces and (not self.is_write_blocked or self._unsent_bytes < size_bytes):
+        if chunks and (not self.is_write_blocked or self._unsent_bytes < size_bytes):
             self._last_read_at = time.monotonic()
-        self.is_write_blocked = bool(pieces)
+        self.is_write_blocked = bool(chunks)
 
-    def _send_pieces(self) -> None:
+    def _send_chunks(self) -> None:
         """Send until nothing is left. Raise BlockingIOError if the socket's send buffer is full."""
-        pieces, at = self._unsent, 0
+        chunks, at = self._unsent, 0
         try:
-            while at < len(pieces):
-                sent_bytes = self._socket.sendmsg(pieces[at : at + PIECES_AT_ONCE], (), _NOSIGNAL)
+            while at < len(chunks):
+                sent_bytes = self._socket.sendmsg(chunks[at : at + CHUNKS_AT_ONCE], (), _NOSIGNAL)
                 at = self._remove_sent(at, sent_bytes)
         finally:
-            del pieces[:at]
+            del chunks[:at]
 
     def _remove_sent(self, at: int, sent_bytes: int) -> int:
-        """Account for ``sent_bytes``, sent from the piece at index ``at`` on. Return the index of
-        the first piece that is not completely sent."""
-        pieces = self._unsent
+        """Account for ``sent_bytes``, sent from the chunk at index ``at`` on. Return the index of
+        the first chunk that is not completely sent."""
+        chunks = self._unsent
         self._unsent_bytes -= sent_bytes
         begin = at
-        while at < len(pieces) and sent_bytes >= len(pieces[at]):
-            sent_bytes -= len(pieces[at])
+        while at < len(chunks) and sent_bytes >= len(chunks[at]):
+            sent_bytes -= len(chunks[at])
             at += 1
         if at > begin:
-            last = _complete_piece(pieces[at - 1])
+            last = _complete_chunk(chunks[at - 1])
             self._last_sent = last if len(last) < _HEAD_BYTES_MAX else b""
         if sent_bytes:
-            pieces[at] = memoryview(pieces[at])[sent_bytes:]
+            chunks[at] = memoryview(chunks[at])[sent_bytes:]
         return at
 
     def take_unsent(self) -> list[tuple[bytes, bytes]]:
         """Return the replies that were not sent completely, each with its envelope. Call this only
         after the connection has ended."""
-        pieces, framing = list(map(_complete_piece, self._unsent)), self._peer.framing
+        chunks, framing = list(map(_complete_chunk, self._unsent)), self._peer.framing
         last = self._last_sent
         if last and _find_last_head(last, framing)[1].start == len(last):
-            pieces.insert(0, last)
+            chunks.insert(0, last)
         self._unsent, self._last_sent = [], b""
-        answers, rest = [], iter(pieces)
-        for piece in filter(None, rest):
-            at, head = _find_last_head(piece, framing)
-            body = piece[head.start :] or next(rest)  # a large body is a piece of its own
-            answers.append((piece[:at], body))
+        answers, rest = [], iter(chunks)
+        for chunk in filter(None, rest):
+            at, head = _find_last_head(chunk, framing)
+            body = chunk[head.start :] or next(rest)  # a large body is a chunk of its own
+            answers.append((chunk[:at], body))
         return answers
 
     # --- closing ----------------------------------------------------------------------------------
@@ -282,18 +282,18 @@ class ClientConnection:
         self._unsent, self._last_sent = [], b""  # other objects may refer to this one for longer
 
 
-def _complete_piece(piece: Piece) -> bytes:
-    """Return a piece of the write buffer as it was queued, even if a part of it was sent. For
+def _complete_chunk(chunk: Chunk) -> bytes:
+    """Return a chunk of the write buffer as it was queued, even if a part of it was sent. For
     protocol data, return empty bytes."""
-    whole = piece.obj if isinstance(piece, memoryview) else piece
+    whole = chunk.obj if isinstance(chunk, memoryview) else chunk
     return whole if type(whole) is bytes else b""
 
 
-def _find_last_head(piece: bytes, framing: Framing) -> tuple[int, Head]:
+def _find_last_head(chunk: bytes, framing: Framing) -> tuple[int, Head]:
     """Return the position and the head of a reply's last frame."""
     at = 0
     while True:
-        head = framing.read(piece, at)
+        head = framing.read(chunk, at)
         assert head is not None, "what was said is whole"
         if not head.flags:
             return at, head

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from balancer.core.events import (
+    ChunkAsked,
     Event,
-    PieceAsked,
     Reason,
     Refuse,
     RequestArrived,
@@ -63,7 +63,7 @@ class ControlMessages:
             return StreamArrived(_to_arrival(request, hello, frames[0]), begun), None
         if continued is not None:
             self._open_requests[request] = hello
-            return PieceAsked(_to_arrival(request, hello, frames[0]), continued), None
+            return ChunkAsked(_to_arrival(request, hello, frames[0]), continued), None
         closed = _stream_id(fields, "close")
         if closed is not None:
             self.cancelled.append(StreamClosed(hello.connection.id, closed))

@@ -19,7 +19,7 @@ from balancer.core.events import (
 from balancer.server.links.endpoints import Endpoints
 from balancer.server.links.keyed_link import KEY_REMOVED, KeyedLink
 from balancer.server.links.link import ASKED_FOR_REPLACEMENT, Link
-from balancer.server.links.stream_link import StreamLink
+from balancer.server.links.unix_stream_link import StreamLink
 from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
 

@@ -1,6 +1,6 @@
 """Connect to one worker process: a strict REQ socket, with a monitor that reports its death.
 
-``stream_link`` adds a Unix stream for our own workers, which carries all tasks except large ones.
+``unix_stream_link`` adds a Unix stream for our own workers, which carries all but large tasks.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -10,12 +10,12 @@ from typing import Any
 import zmq
 
 from balancer.core.events import (
+    CHUNK_STATUS,
     END_STATUS,
-    PIECE_STATUS,
     BatchReplied,
+    ChunkArrived,
     Event,
     Forward,
-    PieceArrived,
     ReplyArrived,
     WorkerConnected,
     WorkerLost,
@@ -193,8 +193,8 @@ class Link:
         if len(frames) == 1:
             return ReplyArrived(self.worker, reply)
         took_s = decode_took_s(frames)
-        if took_s is None and reply.status in (PIECE_STATUS, END_STATUS):
-            return PieceArrived(self.worker, reply)
+        if took_s is None and reply.status in (CHUNK_STATUS, END_STATUS):
+            return ChunkArrived(self.worker, reply)
         return ReplyArrived(self.worker, reply, took_s)
 
     def _lose(self, cause: str) -> None:

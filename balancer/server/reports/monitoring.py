@@ -14,14 +14,14 @@ from balancer.core.events import (
     STATUS,
     Action,
     Answer,
+    ChunkArrived,
+    ChunkAsked,
     Ejected,
     Event,
     Forget,
     Forward,
     ForwardBatch,
     Hedge,
-    PieceArrived,
-    PieceAsked,
     Readmitted,
     Refuse,
     Replace,
@@ -95,7 +95,7 @@ class Monitoring:
             self._counters.requests += 1
         elif type(event) is not ReplyArrived:
             self._count_event(event)
-        if self._open_streams or type(event) is PieceArrived or type(event) is PieceAsked:
+        if self._open_streams or type(event) is ChunkArrived or type(event) is ChunkAsked:
             actions = self._streams.join(now, event, actions)
         messages: list[LogMessage] = []
         uncounted = self._uncounted
@@ -341,10 +341,10 @@ class Monitoring:
         for stream in self._open_streams.values():
             first = stream.first
             if self._request_name(first.request) == name:
-                piece = AttemptTrace(
+                chunk = AttemptTrace(
                     first.worker.slot, first.attempts, first.started_at, None, "running"
                 )
-                attempts = (*self._failed.get(first.request, ()), piece)
+                attempts = (*self._failed.get(first.request, ()), chunk)
                 yield RequestTrace(first.request, "open", first.arrived_at, None, attempts)
         for request in dispatcher.requests():
             if self._request_name(request.id) == name:

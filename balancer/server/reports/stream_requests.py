@@ -1,6 +1,6 @@
 """Report each stream as one request in logs, traces and metrics.
 
-For the core each piece is a request of its own. For users a stream is one request: it has the id of
+For the core each chunk is a request of its own. For users a stream is one request: it has the id of
 the first one, and it ends when the stream does.
 """
 
@@ -8,17 +8,17 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from balancer.core.events import (
+    CHUNK_STATUS,
     END_STATUS,
-    PIECE_STATUS,
     Action,
     Answer,
+    ChunkAsked,
     ClientGone,
     CloseStream,
     Continue,
     Event,
     Forget,
     Outcome,
-    PieceAsked,
     Reason,
     Refuse,
     RequestId,
@@ -36,15 +36,15 @@ _COMPLETE = WorkerReply(Outcome.ANSWER, 200)
 
 
 class OpenStream:
-    """What the reports keep about a stream between its first piece and its end."""
+    """What the reports keep about a stream between its first chunk and its end."""
 
     def __init__(self, first: Answer) -> None:
         self.first = first
-        """The first piece. It has the id, the times and the attempts of the whole stream."""
+        """The first chunk. It has the id, the times and the attempts of the whole stream."""
         self.latest = first.request
-        """The core's request for the latest piece."""
+        """The core's request for the latest chunk."""
         self.awaits_client = True
-        """False while the worker is busy with a piece."""
+        """False while the worker is busy with a chunk."""
         self.tried = first.tried
 
     def failure(self, why: Why, now: float, *, is_overdue: bool = False) -> TryFailed:
@@ -77,11 +77,11 @@ class StreamRequests:
         return request if stream is None else stream.first.request
 
     def count_awaiting_clients(self) -> int:
-        """Return how many open streams wait for their client to ask for the next piece."""
+        """Return how many open streams wait for their client to ask for the next chunk."""
         return sum(stream.awaits_client for stream in self.by_worker.values())
 
     def join(self, now: float, event: Event | None, actions: Sequence[Action]) -> list[Action]:
-        """Return the actions without those for single pieces, and with one end for each stream."""
+        """Return the actions without those for single chunks, and with one end for each stream."""
         joined: list[Action] = []
         if isinstance(event, WorkerLost | WorkerConnected | SlotRemoved):
             joined += self._end_lost(now, event)
@@ -103,9 +103,9 @@ class StreamRequests:
             return action
         stream = self._by_latest.get(action.request)
         if stream is None:
-            # A piece is refused if its stream has ended, and that end has been counted.
-            is_piece = isinstance(event, PieceAsked) and event.arrival.request == action.request
-            return None if is_piece else action
+            # A chunk is refused if its stream has ended, and that end has been counted.
+            is_chunk = isinstance(event, ChunkAsked) and event.arrival.request == action.request
+            return None if is_chunk else action
         if isinstance(action, TryFailed):
             return stream.failure(action.why, now, is_overdue=action.is_overdue)
         self._remove(stream)
@@ -118,13 +118,13 @@ class StreamRequests:
         stream, status = self._by_latest.get(answer.request), answer.reply.status
         reply = _COMPLETE if status == END_STATUS else answer.reply
         if stream is None:
-            if status != PIECE_STATUS:
+            if status != CHUNK_STATUS:
                 return answer if reply is answer.reply else replace(answer, reply=reply)
-            stream = OpenStream(replace(answer, reply=_COMPLETE))  # the piece may be large
+            stream = OpenStream(replace(answer, reply=_COMPLETE))  # the chunk may be large
             self.by_worker[answer.worker] = self._by_latest[answer.request] = stream
             return None
         stream.tried += answer.tried
-        if status == PIECE_STATUS:
+        if status == CHUNK_STATUS:
             stream.awaits_client = True
             return None
         self._remove(stream)
@@ -148,7 +148,7 @@ class StreamRequests:
         return Forget(stream.first.request, stream.first.arrived_at, is_cancelled)
 
     def _end_lost(self, now: float, event: Event) -> Iterator[Action]:
-        """End the streams whose workers are lost between two pieces. The core has no action for
+        """End the streams whose workers are lost between two chunks. The core has no action for
         that, because it has no open request of them."""
         for worker, stream in list(self.by_worker.items()):
             is_reported = isinstance(event, WorkerLost) and event.worker == worker

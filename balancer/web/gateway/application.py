@@ -17,7 +17,7 @@ from balancer.web.gateway.http_request import (
     while_connected,
 )
 from balancer.web.gateway.http_response import Refusal, to_response
-from balancer.web.gateway.piece_response import PieceResponse, accepted_format
+from balancer.web.gateway.streamed_response import StreamedResponse, accepted_format
 from balancer.wire.reply import Reply
 
 
@@ -69,13 +69,13 @@ class Application:
             raise _draining()  # the balancer had refused it, and no other one has started
         return to_response(answer)
 
-    async def _ask(self, request: HttpRequest, packed: Request) -> Reply | PieceResponse:
+    async def _ask(self, request: HttpRequest, packed: Request) -> Reply | StreamedResponse:
         """Send the request to the cluster and return its reply. If the client accepts a stream,
         return a streaming response as soon as the first chunk has arrived."""
         format = accepted_format(request.headers.getlist("accept"))
         if format is None:
             return await self._clients.send(packed)
-        response = PieceResponse(self._clients.stream(packed), format)
+        response = StreamedResponse(self._clients.stream(packed), format)
         return await response.begin() or response
 
 

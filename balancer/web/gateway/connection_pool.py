@@ -10,7 +10,7 @@ from contextlib import aclosing, contextmanager
 
 from balancer.client.calls import Request
 from balancer.client.connection.asyncio_connection import LoopConnection
-from balancer.client.streams import END, StreamSteps, async_pieces_of
+from balancer.client.streams import END, StreamSteps, async_chunks_of
 from balancer.errors import ClusterError
 from balancer.wire.reply import Reply
 
@@ -44,9 +44,9 @@ class ConnectionPool:
         steps = _RecordedSteps(request)
         del request  # it may be large, and the stream long
         with self._connection() as connection:
-            async with aclosing(async_pieces_of(connection, steps, self)) as pieces:
+            async with aclosing(async_chunks_of(connection, steps, self)) as chunks:
                 try:
-                    async for _ in pieces:
+                    async for _ in chunks:
                         yield steps.latest
                 except ClusterError as error:
                     yield error.reply

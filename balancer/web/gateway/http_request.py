@@ -182,9 +182,9 @@ async def _unpacked(packed: bytearray, share: BodyShare) -> bytearray:
     """Unpack gzip in steps, so that the limits hold, and in a thread, so that others are served."""
     body, file = bytearray(), gzip.GzipFile(fileobj=io.BytesIO(packed))
     try:
-        while piece := await asyncio.to_thread(file.read, UNPACK_STEP_BYTES):
-            share.grow_to(len(body) + len(piece))
-            body += piece
+        while chunk := await asyncio.to_thread(file.read, UNPACK_STEP_BYTES):
+            share.grow_to(len(body) + len(chunk))
+            body += chunk
     except (OSError, EOFError, zlib.error) as error:
         fix = "compress it with gzip, or send no Content-Encoding"
         raise Refusal(400, f"the body is not valid gzip ({error}): {fix}") from None

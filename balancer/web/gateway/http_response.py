@@ -115,7 +115,7 @@ def encode_json(value: Any) -> bytes:
     if it has something else that JSON lacks."""
     text = _ENCODER.encode(value)
     if not text.isascii():
-        for line_end in "\x85\u2028\u2029":  # clients that use str.splitlines end a piece there
+        for line_end in "\x85\u2028\u2029":  # clients that use str.splitlines end a chunk there
             text = text.replace(line_end, f"\\u{ord(line_end):04x}")
     try:
         return text.encode()

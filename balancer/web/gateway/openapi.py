@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.http_request import HEADERS
-from balancer.web.gateway.piece_response import PIECE_FORMATS
+from balancer.web.gateway.streamed_response import CHUNK_FORMATS
 
 ANY_TEXT = "text"
 """The name of the parameter that stands for the ``*`` of a route."""
@@ -36,7 +36,7 @@ class Description(NamedTuple):
     """The docstring; empty if there is none."""
     request: Schema = ANY_VALUE
     answer: Schema = ANY_VALUE
-    has_pieces: bool = False
+    has_chunks: bool = False
     """True if the handler uses ``yield``. The answer is then a list."""
 
 
@@ -76,11 +76,11 @@ def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dic
     return document
 
 
-_PIECES = {
+_CHUNKS = {
     one.media_type: {
-        "schema": {"type": "string", "description": "Each piece as JSON, as soon as it is there."}
+        "schema": {"type": "string", "description": "Each chunk as JSON, as soon as it is there."}
     }
-    for one in PIECE_FORMATS
+    for one in CHUNK_FORMATS
 }
 
 _ERROR_SCHEMA = {
@@ -98,8 +98,8 @@ _ERROR_SCHEMA = {
 
 
 def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]:
-    text, request, answer, has_pieces = operation.handler
-    pieces = _PIECES if has_pieces else {}
+    text, request, answer, has_chunks = operation.handler
+    chunks = _CHUNKS if has_chunks else {}
     errors = {
         status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
         for status, meaning in sorted(meanings.items())
@@ -114,7 +114,7 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
         "parameters": parameters,
         "requestBody": {"required": True, "content": _json(request)},
         "responses": {
-            "200": {"description": "The handler's answer.", "content": _json(answer) | pieces},
+            "200": {"description": "The handler's answer.", "content": _json(answer) | chunks},
             **errors,
         },
     }

@@ -154,6 +154,7 @@ class Decoder:
     __slots__ = (
         "_announced_bytes_max",
         "_at",
+        "_chunks",
         "_data",
         "_done",
         "_frame_bytes_max",
@@ -161,7 +162,6 @@ class Decoder:
         "_frames_max",
         "_is_kept",
         "_is_last",
-        "_pieces",
         "_placeholders",
         "commands",
         "framing",
@@ -171,7 +171,7 @@ class Decoder:
 
     def __init__(self, framing: Framing, frame_bytes_max: int, frames_max: int) -> None:
         """Create a decoder that keeps at most ``frames_max`` frames of a message, or its whole
-        envelope. It discards frames above ``frame_bytes_max`` if they arrive in pieces."""
+        envelope. It discards frames above ``frame_bytes_max`` if they arrive in chunks."""
         self.framing = framing
         self.commands: list[bytes] = []
         """Commands received between messages. The caller removes them."""
@@ -186,8 +186,8 @@ class Decoder:
         """Received bytes, and the position up to which they were taken."""
         self._frames: list[bytes] = []
         """Frames of the incomplete message."""
-        self._pieces: list[bytes] = []
-        """Pieces of the incomplete large frame."""
+        self._chunks: list[bytes] = []
+        """Chunks of the incomplete large frame."""
         self._is_last = self._is_kept = False
         """Whether the large frame is the last of its message, and whether its content is kept."""
         self._placeholders: list[bytes] = []
@@ -276,7 +276,7 @@ class Decoder:
         return head
 
     def _envelope(self, frames: list[bytes]) -> bytes:
-        """Encode the envelope again, for a message that arrived in pieces or has no body."""
+        """Encode the envelope again, for a message that arrived in chunks or has no body."""
         if any(frame is DISCARDED for frame in frames):
             return b""
         write = self.framing.write
@@ -292,7 +292,7 @@ class Decoder:
         """Return True if the missing bytes of a large frame will be discarded."""
         return self.missing_bytes > 0 and not self._is_kept
 
-    # --- large frames that arrive in pieces: joining the pieces each time would cost too much -----
+    # --- large frames that arrive in chunks: joining the chunks each time would cost too much -----
 
     def _begin_large(self, data: bytes, size_bytes: int, flags: int) -> None:
         self.missing_bytes = size_bytes - len(data)
@@ -304,7 +304,7 @@ class Decoder:
             self._placeholders = [TOO_LARGE, TOO_LARGE]
         self._is_kept = len(self._frames) < self._frames_max and not self._placeholders
         if self._is_kept:
-            self._pieces.append(data)
+            self._chunks.append(data)
 
     def _is_large_envelope_frame(self, flags: int) -> bool:
         return flags == MORE and b"" not in self._frames
@@ -315,21 +315,21 @@ class Decoder:
 
     def _feed_large(self, data: bytes) -> bytes:
         """Add data to the large frame. Return what follows that frame."""
-        piece = data[: self.missing_bytes]
-        self.missing_bytes -= len(piece)
-        if self._is_kept and len(piece) < _TINY_BYTES and len(self._pieces[-1]) < _TINY_BYTES:
-            # Join tiny pieces: objects of a few bytes would take 20 times the size of the frame.
-            self._pieces[-1] += piece
+        chunk = data[: self.missing_bytes]
+        self.missing_bytes -= len(chunk)
+        if self._is_kept and len(chunk) < _TINY_BYTES and len(self._chunks[-1]) < _TINY_BYTES:
+            # Join tiny chunks: objects of a few bytes would take 20 times the size of the frame.
+            self._chunks[-1] += chunk
         elif self._is_kept:
-            self._pieces.append(piece)
+            self._chunks.append(chunk)
         if not self.missing_bytes:
             self._end_large()
-        return data[len(piece) :]
+        return data[len(chunk) :]
 
     def _end_large(self) -> None:
         if self._is_kept:
-            self._frames.append(b"".join(self._pieces))
-            self._pieces.clear()
+            self._frames.append(b"".join(self._chunks))
+            self._chunks.clear()
         elif len(self._frames) < self._frames_max:
             self._frames += self._placeholders
         if self._is_last:

@@ -84,12 +84,12 @@ def _describe_call(call: Any) -> Json:
             request = _resolve(parameter.annotation, names)
         answer = _resolve(signature.return_annotation, names)
     text = inspect.getdoc(function if isinstance(call, partial) else call) or ""
-    has_pieces = yields(call)
+    has_chunks = yields(call)
     return {
         "text": "" if text == type.__call__.__doc__ else text,
         "request": _schema(request),
-        "answer": _array_of(get_args(answer)) if has_pieces else _schema(answer),
-        "has_pieces": has_pieces,
+        "answer": _array_of(get_args(answer)) if has_chunks else _schema(answer),
+        "has_chunks": has_chunks,
     }
 
 

@@ -76,10 +76,10 @@ class Inbox:
             stream = self._stream
             is_only_stream = events == self._only_stream_ready and not self._must_check_rep
             if is_only_stream and stream is not None and not stream.has_begun:
-                piece = stream.receive_piece()
-                if piece is not None:
+                chunk = stream.receive_chunk()
+                if chunk is not None:
                     self._sender = stream
-                    return piece
+                    return chunk
             ready = dict(events)
             frames = self._receive_from_ready(ready)
             if frames is not None:
@@ -102,10 +102,10 @@ class Inbox:
         else:
             sender.send(reply)
 
-    def assemble(self, piece: bytes) -> Sequence[Blob] | None:
+    def assemble(self, chunk: bytes) -> Sequence[Blob] | None:
         """Return the frames of a message that begins with these bytes, or None if it is
         incomplete."""
-        return self._stream.assemble(piece) if self._stream is not None else None
+        return self._stream.assemble(chunk) if self._stream is not None else None
 
     def _receive_from_ready(self, ready: dict[int, int]) -> Sequence[Blob] | None:
         """Return the next message, or None. The socket that was not served last comes first, so

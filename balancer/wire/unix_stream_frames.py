@@ -53,35 +53,35 @@ def frame_of(message: bytes) -> bytes | None:
 class Assembler:
     """Assembles the messages of a byte stream from partial reads."""
 
-    __slots__ = ("_frame_bytes_max", "_lengths", "_missing_bytes", "_pieces")
+    __slots__ = ("_chunks", "_frame_bytes_max", "_lengths", "_missing_bytes")
 
     def __init__(self, frame_bytes_max: int) -> None:
         self._frame_bytes_max = frame_bytes_max
         self._lengths: Sequence[int] = ()
         """Frame lengths of the incomplete message, once its head is complete."""
-        self._pieces: list[bytes] = []
-        """Received pieces of its frames or, before that, of its head."""
+        self._chunks: list[bytes] = []
+        """Received chunks of its frames or, before that, of its head."""
         self._missing_bytes = 0
 
-    def take(self, piece: bytes) -> list[bytes] | None:
-        """Return the frames if this piece completes a message, else None. Raise WireError if the
+    def take(self, chunk: bytes) -> list[bytes] | None:
+        """Return the frames if this chunk completes a message, else None. Raise WireError if the
         message is invalid or a frame is too long. The stream cannot be used after that."""
-        if not self._pieces:
-            size_bytes = len(piece)
+        if not self._chunks:
+            size_bytes = len(chunk)
             if size_bytes >= _TWO_AT:
-                # Most pieces are a complete reply or task. This takes a third of the time.
-                count, first_bytes, second_bytes = _unpack_two(piece)
+                # Most chunks are a complete reply or task. This takes a third of the time.
+                count, first_bytes, second_bytes = _unpack_two(chunk)
                 end = _TWO_AT + first_bytes
                 if count == 2 and end + second_bytes == size_bytes:
-                    return [piece[_TWO_AT:end], piece[end:]]
+                    return [chunk[_TWO_AT:end], chunk[end:]]
                 if count == 1 and _ONE_AT + first_bytes == size_bytes:
-                    return [piece[_ONE_AT:]]
-            frames = _read_whole(piece)
+                    return [chunk[_ONE_AT:]]
+            frames = _read_whole(chunk)
             if frames is not None:
                 return frames
-        self._pieces.append(piece)
+        self._chunks.append(chunk)
         if self._lengths:
-            self._missing_bytes -= len(piece)
+            self._missing_bytes -= len(chunk)
         elif not self._begin():
             return None
         if self._missing_bytes > 0:
@@ -97,16 +97,16 @@ class Assembler:
         data = self._take_all()
         self._lengths = lengths = _read_head(data)
         start = _head(len(lengths)).size if lengths else 0
-        self._pieces.append(data[start:])
+        self._chunks.append(data[start:])
         if lengths and max(lengths) > self._frame_bytes_max:
             raise WireError(f"a frame of {max(lengths)} bytes")
         self._missing_bytes = start + sum(lengths) - len(data)
         return bool(lengths)
 
     def _take_all(self) -> bytes:
-        # Join the pieces only once, because copying a large reply is expensive.
-        data = self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)
-        self._pieces.clear()
+        # Join the chunks only once, because copying a large reply is expensive.
+        data = self._chunks[0] if len(self._chunks) == 1 else b"".join(self._chunks)
+        self._chunks.clear()
         return data
 
 

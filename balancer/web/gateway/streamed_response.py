@@ -8,7 +8,7 @@ from starlette.datastructures import Headers
 from starlette.requests import ClientDisconnect
 from starlette.types import Receive, Scope, Send
 
-from balancer.client.streams import END, ONE, PIECE
+from balancer.client.streams import CHUNK, END, ONE
 from balancer.web.gateway.http_request import while_connected
 from balancer.web.gateway.http_response import (
     NOT_JSON,
@@ -20,37 +20,37 @@ from balancer.web.gateway.http_response import (
 from balancer.wire.reply import Reply
 
 
-class PieceFormat(NamedTuple):
+class ChunkFormat(NamedTuple):
     """A format for streamed responses."""
 
     media_type: str
-    piece: bytes
+    chunk: bytes
     """The template of a chunk; one line of JSON replaces ``%b``."""
     error: bytes
     """The template of the error that ends a stream."""
 
 
-EVENTS = PieceFormat("text/event-stream", b"data: %b\n\n", b"event: error\ndata: %b\n\n")
-LINES = PieceFormat("application/x-ndjson", b"%b\n", b"%b\n")
-PIECE_FORMATS = (EVENTS, LINES)
+EVENTS = ChunkFormat("text/event-stream", b"data: %b\n\n", b"event: error\ndata: %b\n\n")
+LINES = ChunkFormat("application/x-ndjson", b"%b\n", b"%b\n")
+CHUNK_FORMATS = (EVENTS, LINES)
 
 
-def accepted_format(accept_headers: Iterable[str]) -> PieceFormat | None:
+def accepted_format(accept_headers: Iterable[str]) -> ChunkFormat | None:
     """Return the streaming format that the Accept headers name, or None."""
     accepted = ",".join(accept_headers).lower()
-    return next((one for one in PIECE_FORMATS if one.media_type in accepted), None)
+    return next((one for one in CHUNK_FORMATS if one.media_type in accepted), None)
 
 
-class PieceResponse:
+class StreamedResponse:
     """The response for one stream. It has the status 200, because the status is sent before it is
     known how the stream ends. An error after that is the last chunk."""
 
-    def __init__(self, replies: AsyncGenerator[Reply, None], format: PieceFormat) -> None:
+    def __init__(self, replies: AsyncGenerator[Reply, None], format: ChunkFormat) -> None:
         """Take over the ``replies`` of ``ConnectionPool.stream``, and close them in the end."""
         self._replies = replies
         self._format = format
         self._headers: dict[str, str] = {}
-        self._pieces = 0
+        self._chunks = 0
         self._unsent = b""
 
     async def begin(self) -> Reply | None:
@@ -74,8 +74,8 @@ class PieceResponse:
             async for reply in self._replies:
                 error = self._encode(reply)
                 if error is not None:
-                    # The error may be only that of the next piece, but others have come before.
-                    fields = {**error_fields(error), "may_have_run": True, "pieces": self._pieces}
+                    # The error may be only that of the next chunk, but others have come before.
+                    fields = {**error_fields(error), "may_have_run": True, "pieces": self._chunks}
                     self._unsent = self._format.error % encode_json(fields)
                 await self._send_unsent(send)
                 if error is not None:
@@ -86,7 +86,7 @@ class PieceResponse:
         headers = {
             **self._headers,
             "Content-Type": self._format.media_type,
-            "X-Accel-Buffering": "no",  # NGINX would collect the pieces
+            "X-Accel-Buffering": "no",  # NGINX would collect the chunks
         }
         return {"type": "http.response.start", "status": 200, "headers": Headers(headers).raw}
 
@@ -99,11 +99,11 @@ class PieceResponse:
         """Encode the reply's chunk for sending. Return an error reply if the stream has failed."""
         if reply.status == END:
             return None
-        if reply.status not in (ONE, PIECE):
+        if reply.status not in (ONE, CHUNK):
             return reply
         try:
-            self._unsent = self._format.piece % encode_json(reply.body)
+            self._unsent = self._format.chunk % encode_json(reply.body)
         except NOT_JSON as error:
             return not_json_reply(reply, error)
-        self._pieces += 1
+        self._chunks += 1
         return None

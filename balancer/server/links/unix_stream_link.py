@@ -16,7 +16,7 @@ from balancer.server.links.link import Link
 from balancer.server.links.worker_socket import Target
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_message
 from balancer.wire.encoding import LARGE_BYTES, Blob
-from balancer.wire.stream_frames import frame_of
+from balancer.wire.unix_stream_frames import frame_of
 
 STREAMED_BYTES_MAX = LARGE_BYTES - 4096
 """A payload below this size fits into a message on the stream, together with its header."""
@@ -98,16 +98,16 @@ class StreamLink(Link):
             if event is None or stream is None:
                 self._check_unused_stream()
             return event
-        piece = stream.receive_piece()
+        chunk = stream.receive_chunk()
         frames: Sequence[bytes] | None = None
-        if piece is not None:
+        if chunk is not None:
             if self._expected_replies == 1 and not stream.has_begun and not self._is_pinging:
                 # The usual case: a successful reply, complete and in one frame.
-                value = frame_of(piece)
+                value = frame_of(chunk)
                 if value and len(value) <= self._max_body_bytes:
                     self._expected_replies = 0
                     return ReplyArrived(self.worker, WorkerReply(_ANSWER, 200, value))
-            frames = stream.assemble(piece)
+            frames = stream.assemble(chunk)
         if frames is not None:
             return self._to_event(frames)
         has_message(self._socket)  # else its descriptor stays readable after the handshake
