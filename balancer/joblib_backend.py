@@ -1,4 +1,4 @@
-"""A backend for joblib, and so for scikit-learn: loky with workers that may crash or hang.
+"""A backend for joblib, and so for scikit-learn, that survives workers that crash or hang.
 
 ``import balancer.joblib_backend`` registers it for ``joblib.parallel_config(backend="balancer")``.
 """
@@ -50,7 +50,7 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
         self._executor: Executor
 
     def configure(self, n_jobs: int | None = 1, parallel: object = None, **options: Any) -> int:
-        """Prepare for calls with these options, and return the number of workers."""
+        """Take the options of a ``joblib.Parallel``, and return the number of workers."""
         workers: int = self.effective_n_jobs(n_jobs)
         if workers == 1:
             raise FallbackToBackend(SequentialBackend(nesting_level=self.nesting_level))
@@ -74,7 +74,7 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
             reducers.update({kind: partial(_reduce_view, one) for kind, one in reducers.items()})
 
     def start_call(self) -> None:
-        """Have all arrays and globals sent again, because the program may have changed them."""
+        """Begin a ``joblib.Parallel`` run: resend arrays and globals, which may have changed."""
         if sender := getattr(self._executor._manager, "sender", None):
             sender.epoch += 1
         self._old_folders += filter(None, [self._folder])

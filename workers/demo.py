@@ -22,7 +22,7 @@ def server3(request: Any) -> str:
 
 
 def _known(request: Any, word: str, reply: str) -> str:
-    """The reply to ``word``; of anything else the balancer is told to ask the next server."""
+    """Return the reply if the request is ``word``; otherwise leave it to the next worker."""
     if isinstance(request, str) and request.strip().lower() == word:
         return reply
     raise Decline
@@ -33,14 +33,14 @@ def echo(request: Any) -> Any:
 
 
 def slow(request: Any) -> dict[str, float]:
-    """Sleep for so many seconds: ``0.5``, ``"0.5"`` or ``{"sleep_s": 0.5, …}``."""
+    """Sleep for the seconds in the request: ``0.5``, ``"0.5"`` or ``{"sleep_s": 0.5, …}``."""
     sleep_s = float(request["sleep_s"] if isinstance(request, dict) else request)
     time.sleep(sleep_s)
     return {"slept_s": sleep_s, "pid": os.getpid()}
 
 
 def crash(request: Any) -> Any:
-    """Die as asked: of a signal, ``"SIGSEGV"``, or by ``"exit 3"``. The rest is echoed."""
+    """Crash on a request such as ``"SIGSEGV"`` or ``"exit 3"``. Echo any other request."""
     words = request.split() if isinstance(request, str) else []
     match words:
         case [name] if name.upper() in signal.Signals.__members__:
@@ -51,7 +51,7 @@ def crash(request: Any) -> Any:
 
 
 def hang(request: Any) -> Any:
-    """Never come back from ``"hang"``, holding the GIL: nothing in Python can help any more.
+    """Hang forever, holding the GIL, if the request is ``"hang"``.
 
     The rest is echoed.
     """

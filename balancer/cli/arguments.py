@@ -88,13 +88,13 @@ def fail(text: str, code: int) -> int:
 
 
 def ways_to_install(packages: str) -> str:
-    """Return the commands that install missing packages, for an error message."""
+    """Return the shell commands that install missing packages, for an error message."""
     return f"{how_to_install(packages)} (or: pipx inject, uvx --with)"
 
 
 def select_cluster(flags: Mapping[str, str], environ: Mapping[str, str]) -> str:
-    """Return the name of the cluster that a command talks to. Later connections look for it in its
-    ``runtime_dir`` first."""
+    """Return the name of the cluster that a command is meant for. If a ``runtime_dir`` is set, make
+    this process look for the cluster there first."""
     settings = read_settings(flags, environ)
     look_first_in(settings.get("runtime_dir"))
     return str(settings.get("name", "default"))
@@ -196,7 +196,7 @@ def _refuse_stray_word(word: str) -> None:
 
 
 def _equivalent(word: str) -> str:
-    """Suggest our form of a word that other tools accept. Return "" if there is none."""
+    """Return a hint for an unknown argument that other tools accept, such as ``reload``, or ""."""
     module, _, attribute = word.rpartition(".")
     is_dotted_name = module and all(part.isidentifier() for part in word.split("."))
     if is_dotted_name and attribute not in ("py", "toml"):

@@ -48,7 +48,7 @@ def _line(result: "CheckResult") -> str:
 
 
 def print_key(argv: list[str]) -> int:
-    """Print one line of a key file. If the output is a file, first close it to other users."""
+    """Print a new secret key for a key file. If stdout is a file, first make it private."""
     from balancer.net.keys.curve import new_secret  # It loads zmq.
 
     parse_command(argv, "key")

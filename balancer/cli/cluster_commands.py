@@ -43,7 +43,8 @@ TRACES_MAX = 100
 
 
 def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Run the command with its arguments. Raise ConfigError if those are wrong."""
+    """Run a command such as ``status`` or ``stop`` against a running cluster, and return the exit
+    code. Raise ConfigError if its arguments are wrong."""
     words = parse_command(argv, word, partial(_add_options, word))
     name = select_cluster({key: words.pop(key) for key in CLUSTER_FLAGS if key in words}, environ)
     as_json = words.pop("json", False)
@@ -140,7 +141,7 @@ def _print_reply(reply: Mapping[str, Any], as_json: bool) -> int:
 
 
 def _add_options(word: str, parser: argparse.ArgumentParser) -> None:
-    """Add the operands and options of one command, under the names that the cluster takes."""
+    """Add one command's arguments to the parser, named like the fields of its control message."""
     add = parser.add_argument
     if word in ("scale", "endpoints"):
         add("pool", metavar="POOL", help="its name, as in status --json")

@@ -1,4 +1,4 @@
-"""Check that compiled modules match their sources.
+"""Check that modules compiled with mypyc are not out of date with their Python sources.
 
 Python prefers a compiled module, however old it is. pyproject.toml says what can be compiled, and
 with which tool.
@@ -18,7 +18,7 @@ _SHARED = "__mypyc"
 
 
 def is_used() -> bool:
-    """Return True if this Python loads the compiled modules."""
+    """Return True if this Python loads the package's modules as C extensions built by mypyc."""
     spec = find_spec("balancer.core.requests.queue")
     return spec is not None and (spec.origin or "").endswith(tuple(EXTENSION_SUFFIXES))
 

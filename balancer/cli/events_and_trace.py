@@ -50,8 +50,7 @@ def show_traces(name: str, words: Mapping[str, Any], as_json: bool) -> int:
 
 
 def format_trace(trace: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the lines of a request trace: the result, then each attempt with its start and
-    duration."""
+    """Yield the lines that show one request's history: its result, then each attempt's times."""
     arrived_at, request = time_of_day(trace["arrived_at"]), printable_line(trace["request"])
     yield f"{arrived_at} request {request}  {_end(trace)}"
     if trace["queued_ms"] is not None:

@@ -28,7 +28,7 @@ def with_operands(command: str) -> str:
 
 
 def describe(command: str) -> str:
-    """Return what the command does, as a sentence."""
+    """Return the sentence that describes a command in its ``--help``."""
     text = COMMANDS[command][1]
     return f"{text[0].upper()}{text[1:]}."
 

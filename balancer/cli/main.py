@@ -129,7 +129,7 @@ def _refuse_outdated_modules() -> None:
 
 
 def _missing(names: dict[str, str]) -> list[str]:
-    """Return the packages that are not installed. None is imported, which would delay the start."""
+    """Return those of the packages that are not installed, without the delay of importing any."""
     import importlib.util
 
     return [name for name, module in names.items() if not importlib.util.find_spec(module)]

@@ -22,7 +22,7 @@ _VARIABLES = (*VARIABLES, "PYTHONPATH")
 
 
 def print_unit(argv: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Print the unit. Raise ConfigError if the arguments would not start a cluster."""
+    """Print a systemd unit file. Raise ConfigError if the arguments would not start a cluster."""
     is_for_user = "--user" in argv
     argv = [word for word in argv if word != "--user"]
     arguments = parse_cluster(argv, "systemd")

@@ -183,7 +183,7 @@ class AsyncClient(BaseClient):
 
 
 class _Source:
-    """The payloads of a map, read without blocking. A task fetches each asynchronous one."""
+    """Reads the payloads that were given to ``AsyncClient.map``, without blocking the loop."""
 
     def __init__(
         self, payloads: Iterable[Any] | AsyncIterable[Any], on_fetched: Callable[[], None]
@@ -198,7 +198,7 @@ class _Source:
         self._on_fetched = on_fetched
 
     def take(self) -> list[Any] | None:
-        """Return a list with the next payload, or an empty list at the end.
+        """Return a list with the map's next payload, or an empty list if there are no more.
 
         Return None if the payload is not there yet. ``on_fetched`` is then called when it is.
         """
@@ -225,7 +225,7 @@ class _Source:
 
 
 class _Map:
-    """One running ``AsyncClient.map``. The caller iterates over ``answers()``."""
+    """One running ``AsyncClient.map``: it sends the payloads, and yields their results."""
 
     def __init__(
         self,
@@ -245,8 +245,8 @@ class _Map:
     async def answers(
         self, return_exceptions: bool, payloads: dict[int, Any] | None = None
     ) -> AsyncIterator[Any]:
-        """Yield the map's results, each in a pair with its payload if ``payloads`` is given. At the
-        end, drop the requests still in flight."""
+        """Yield the map's results, each in a pair with its payload if ``payloads`` is given. When
+        the iteration ends, stop waiting for the requests still in flight."""
         try:
             while not self._plan.is_done:
                 self._wake_up.clear()
@@ -264,7 +264,8 @@ class _Map:
             await self._source.close()
 
     def _send_next(self) -> bool:
-        """Send the items that the window allows. Return True if the next payload is missing."""
+        """Send as many of the map's requests as may be in flight. Return True if the caller's
+        asynchronous iterator has not produced the next payload yet."""
         plan, now, is_payload_missing = self._plan, monotonic(), False
         if plan.wants_item(now):
             payloads = self._source.take()

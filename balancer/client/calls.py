@@ -100,7 +100,7 @@ class Request:
         key: str | None = None,
         **unknown: Any,
     ) -> "Request":
-        """Check the options and pack the payload.
+        """Check the options of a call, and return a request with the payload as msgpack.
 
         Raises TypeError or ValueError if an option is invalid, and one of these or OverflowError if
         msgpack cannot carry the payload.
@@ -140,12 +140,12 @@ class Request:
 
     @property
     def needs_welcome(self) -> bool:
-        """Return True if the request must not be sent before the balancer has answered a hello."""
+        """Return True if the request must wait for the balancer to tell its limits and run id."""
         return self.once or len(self.payload) > WELCOME_BYTES
 
     @property
     def losses_max(self) -> int:
-        """Return the number of lost connections after which the call ends."""
+        """Return how many connections may be lost before the request fails and is not resent."""
         return LARGE_LOSSES_MAX if len(self.payload) > LARGE_BYTES else LOSSES_MAX
 
 
@@ -158,7 +158,7 @@ class PlainRequest(Request):
 
 @dataclass(slots=True, eq=False)
 class Call(Generic[Owner]):
-    """The state of one request on a connection. The call has ended when ``answer`` is set."""
+    """One request that a client has to get answered: its deadline, its socket and its reply."""
 
     id: bytes
     request: Request
@@ -199,7 +199,7 @@ class Call(Generic[Owner]):
         return self.deadline + GRACE_S
 
     def frames(self, now: float) -> list[bytes]:
-        """Return the call's message. Its header has the time that is left at ``now``."""
+        """Return the ZeroMQ frames of the request, with the timeout that is left at ``now``."""
         request, try_timeout_s = self.request, self.request.try_timeout_s
         is_unique = request.request_id is not None or request.extra is not None
         header = (client_request.encode_header if is_unique else _repeated_header)(
@@ -215,8 +215,8 @@ class Call(Generic[Owner]):
         return [self.id, b"", header, request.payload]
 
     def was_refused(self, answer: bytes) -> bool:
-        """Check if ``answer`` is a stopping cluster's refusal that allows sending the call again.
-        If so, mark the call as unsent and return True."""
+        """Return True if ``answer`` says that the cluster is stopping, and the request may be sent
+        again. In that case, also mark the call as unsent."""
         reply = read_drain_refusal(answer)
         if reply is None:
             return False
@@ -229,8 +229,8 @@ class Call(Generic[Owner]):
         return True
 
     def cancel_frames(self) -> list[bytes]:
-        """Return the message that asks the balancer to stop the call. It is a hello, too: an older
-        balancer only answers that, and the client ignores the answer."""
+        """Return the message that asks the balancer to cancel the call. A balancer too old for that
+        takes it as a query for its limits, and the client ignores that answer."""
         id = self.request.request_id
         return [self.id, b"", *client_request.encode_request(None, hello=True, cancel=True, id=id)]
 
@@ -269,7 +269,8 @@ def read_drain_refusal(answer: bytes) -> Reply | None:
 
 
 def hello_frames() -> list[bytes]:
-    """Return the message that asks a balancer for its cluster's run id and its limits."""
+    """Return the hello: a message that asks a balancer for its limits and its run id, which changes
+    when the cluster is started again."""
     return [HELLO_ID, b"", *client_request.encode_request(None, hello=True)]
 
 
@@ -309,12 +310,12 @@ def timed_out_reply(call: Call[Any]) -> Reply:
 
 
 def describe_refusals(refusals: Mapping[str, str]) -> str:
-    """Return an error text that tells, for each address, why it refused the handshake."""
+    """Return an error text that tells, for each address, why the client's key did not fit."""
     return " ".join(f"The cluster at {at} {_REFUSALS[reason]}." for at, reason in refusals.items())
 
 
 def refused_reply(call: Call[Any], refusals: Mapping[str, str]) -> Reply:
-    """Return the reply to a call after all addresses have refused the handshake."""
+    """Return the error reply for a call when every address has refused the key handshake."""
     text = describe_refusals(refusals)
     if call.may_have_run:
         return lost_reply(call, f"The connection was lost. {text}")
@@ -340,7 +341,7 @@ def unreachable_reply(
 
 
 def _is_forbidden(address: str) -> bool:
-    """Return True for a Unix socket to which this user must not connect."""
+    """Return True if the address is a Unix socket that this user has no permission to use."""
     path = address.removeprefix("ipc://")
     return path != address and os.path.exists(path) and not os.access(path, os.W_OK)
 

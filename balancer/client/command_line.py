@@ -40,7 +40,7 @@ SLOW_S = 2.0
 
 @dataclass(frozen=True)
 class Style:
-    """How requests are read and replies are printed."""
+    """The command line's choices for parsing request texts and printing replies."""
 
     is_json: bool
     is_verbose: bool
@@ -107,7 +107,7 @@ def _run(client: Client, style: Style, requests: Sequence[str]) -> int:
 
 
 def _send_lines(client: Client, style: Style) -> int:
-    """Send each line of the standard input that is not empty."""
+    """Send each non-empty line of the standard input as a request."""
     exit_code = 0
     chunks = iter(lambda: os.read(sys.stdin.fileno(), _READ_BYTES), b"")
     try:
@@ -140,7 +140,7 @@ def _send_all(client: Client, style: Style, texts: Iterable[str]) -> int:
 
 
 def _run_prompt(client: Client, style: Style) -> int:
-    """Show the prompt until the user leaves it. Return 0, because leaving it is no failure."""
+    """Read requests at an interactive prompt until the user quits. Return exit status 0."""
     with contextlib.suppress(ImportError):
         import readline  # noqa: F401  (lets input() edit its line)
     try:
@@ -164,7 +164,7 @@ def _send_text(client: Client, style: Style, text: str) -> tuple[bool, str]:
 
 @contextlib.contextmanager
 def _message_if_slow() -> Iterator[None]:
-    """Print a message if the answer takes longer than SLOW_S and standard error is a terminal."""
+    """Tell a user at a terminal that the answer is still awaited, after SLOW_S seconds."""
     if not sys.stderr.isatty():
         yield
         return
@@ -245,7 +245,7 @@ def _accept_any_text() -> None:
 
 
 def _add_key_options(parser: argparse.ArgumentParser, environ: Mapping[str, str]) -> None:
-    """Add the options that set ``key_file`` and ``session_key``."""
+    """Add the options for both kinds of key: the secret file, and the key that picks a worker."""
     parser.add_argument(
         "--key-file",
         metavar="FILE",

@@ -8,7 +8,7 @@ Result = TypeVar("Result")
 
 
 class InterruptibleLock:
-    """A lock for functions: only one thread at a time runs a function under it.
+    """A lock that runs one function at a time, and is released even after Ctrl-C.
 
     Python runs signal handlers in the main thread, at three places: after a call, at the start of a
     loop iteration and at the start of a function. ``with lock`` may be interrupted after the call

@@ -60,8 +60,8 @@ class _Item(Generic[Payload]):
 
 
 class Plan(Generic[Payload]):
-    """Decides which items of one ``map`` are sent when. It has no clock and no socket: the caller
-    passes the time, sends the items, waits, and reports the replies."""
+    """The flow control of one ``Client.map``: decides when each payload (an item) is sent. It does
+    no I/O: the caller passes the time, sends the items, and reports the replies."""
 
     def __init__(
         self,
@@ -72,8 +72,8 @@ class Plan(Generic[Payload]):
         keep_going: bool = False,
         ordered: bool = True,
     ) -> None:
-        """Start an empty plan. With ``keep_going`` the map continues after a failed item. Without
-        ``ordered``, answers can be taken in the order of their arrival."""
+        """Prepare a ``map`` with at most ``window`` requests in flight. With ``keep_going`` it
+        continues after a failed request. Without ``ordered``, it yields answers as they arrive."""
         if window < 1:
             raise ValueError(f"window must be 1 or more, not {window}")
         self._keep_going = keep_going
@@ -102,14 +102,14 @@ class Plan(Generic[Payload]):
 
     @property
     def is_done(self) -> bool:
-        """Return True if every item's answer has been taken."""
+        """Return True if the map has no more payloads and has handed out every answer."""
         return self._is_complete and self._taken == self._added
 
     # --- decisions ------------------------------------------------------------------------------
 
     def wants_item(self, now: float) -> bool:
-        """Return True if a new item could be sent immediately. The caller then calls ``add``, or
-        ``complete`` if there is none."""
+        """Return True if the map has room to send another payload now. The caller then passes one
+        to ``add``, or calls ``complete`` if there is none."""
         return (
             not self._is_complete
             and not self._to_send
@@ -118,16 +118,17 @@ class Plan(Generic[Payload]):
         )
 
     def must_wait(self, now: float) -> bool:
-        """Return True if nothing can be done before an item ends or ``wakes_at`` is reached."""
+        """Return True if the map is blocked until a reply arrives or a pause in sending ends."""
         can_go_on = self.wants_item(now) or self._can_send(now) or self._has_answer()
         return not can_go_on and not self.is_done
 
     def wakes_at(self, now: float) -> float:
-        """Return the time at which sending resumes, or infinity if it is not paused."""
+        """Return when the pause that an overloaded balancer asked for ends; infinity if none."""
         return self._resumes_at if now < self._resumes_at else math.inf
 
     def add(self, payload: Payload | Exception) -> None:
-        """Add the next item. An exception is an item that cannot be sent; it becomes the answer."""
+        """Queue the map's next payload for sending. For a payload that could not be encoded, pass
+        the exception instead: it becomes that payload's result."""
         if isinstance(payload, Exception):
             self._answers[self._added] = payload
         else:
@@ -136,11 +137,11 @@ class Plan(Generic[Payload]):
         self._added += 1
 
     def complete(self) -> None:
-        """Record that there are no more items."""
+        """Record that the map's input has no more payloads."""
         self._is_complete = True
 
     def next_to_send(self, now: float) -> tuple[int, Payload] | None:
-        """Return the next item to send and its number, for ``ended``; None if there is none."""
+        """Return the index and the payload of the map's next request; None if none may go now."""
         if not self._to_send or not self._can_send(now):
             return None
         number = heappop(self._to_send)
@@ -157,8 +158,8 @@ class Plan(Generic[Payload]):
         return number, item.payload
 
     def answers(self) -> Iterator[tuple[int, Reply | Exception]]:
-        """Yield the replies that can be taken now, each with the number of its item. The error of
-        an item that could not be sent takes the place of its reply."""
+        """Yield the replies that the map may hand out now, each with the index of its payload. A
+        payload that could not be encoded has its exception in place of a reply."""
         while self._has_answer():
             number = self._taken if self._ordered else next(iter(self._answers))
             self._taken += 1
@@ -179,7 +180,7 @@ class Plan(Generic[Payload]):
     # --- results --------------------------------------------------------------------------------
 
     def ended(self, number: int, reply: Reply, now: float) -> None:
-        """Record the reply to an item. Queue the item again if too many in flight made it fail."""
+        """Record the reply to one request of the map. After an overload, queue it again."""
         item = self._in_flight.pop(number)
         if number == self._running_alone:
             self._running_alone = None
@@ -228,8 +229,9 @@ class Plan(Generic[Payload]):
 def prepare_map(
     timeout: float, *, window: int, once: bool, keep_going: bool, ordered: bool, **options: Any
 ) -> tuple[Plan[Request], Callable[[Any], Request | Exception], dict[int, Any] | None]:
-    """Check the arguments of a ``map``. Return its plan and the function that packs its payloads.
-    Unless it is ``ordered``, also return the dict in which that function stores them by number."""
+    """Check the arguments of a ``map``. Return its flow control and a function that encodes its
+    payloads. Unless ``ordered``, also return the dict in which that function keeps them by
+    index."""
     timeout_s = checked_seconds("timeout", timeout)  # before the plan multiplies it
     plan: Plan[Request] = Plan(
         window=window, timeout_s=timeout_s, once=once, keep_going=keep_going, ordered=ordered

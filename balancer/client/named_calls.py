@@ -24,7 +24,8 @@ def _wrong_arguments(name: str, arguments: tuple[Any, ...]) -> TypeError:
 
 
 class _NamedCall(partial[R]):
-    """A client's method with a fixed route. ``inspect`` can see if a ``partial`` is async."""
+    """A client's method bound to one function of the cluster, such as ``client.call.resize``. It is
+    a ``partial``, so that ``inspect`` can see whether it is async."""
 
     def __call__(self, /, *arguments: Any, **options: Any) -> R:
         if len(arguments) != 1 and (arguments or not options.keys() & {"payload", "payloads"}):
@@ -57,7 +58,7 @@ class BoundCall(Generic[P, R]):
 
 
 class CallableByName(Generic[Owner, P, R]):
-    """Decorates a client's method, so that ``client.call.resize(…)`` calls with that route."""
+    """A decorator for a client's method: ``client.call.resize(…)`` then calls ``resize``."""
 
     def __init__(
         self,

@@ -28,7 +28,7 @@ _NIL = encode_payload(None)
 
 
 class StreamSteps:
-    """The requests that open, continue and close one stream, and the reader of their replies."""
+    """Builds the requests that open, continue and close one stream, and checks their replies."""
 
     def __init__(self, request: Request) -> None:
         """Build the messages for a stream that ``request`` opens."""

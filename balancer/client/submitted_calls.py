@@ -21,7 +21,7 @@ from balancer.wire.reply import Reply
 
 
 class CallFuture(GuardedFuture[Any]):
-    """The future of a submitted call."""
+    """The future that ``Client.submit`` returns."""
 
     def __init__(self, stop: Callable[[], None] = lambda: None) -> None:
         """Create the future. ``stop`` is called when it is cancelled."""
@@ -51,7 +51,7 @@ class CallFuture(GuardedFuture[Any]):
 
 
 class SubmittedCalls:
-    """The submitted calls of one client. Any thread may use this at any time."""
+    """Sends the calls of ``Client.submit`` and completes their futures. It is thread-safe."""
 
     def __init__(self, connection: SharedConnection) -> None:
         self._connection = connection
@@ -102,7 +102,7 @@ class SubmittedCalls:
             self._connection.cancel(waiter)  # this ends the call, and the thread learns it
 
     def _set(self, waiter: Waiter, reply: Reply) -> None:
-        """Set the future of a call, unless it was set before."""
+        """Give a call's future its result or exception, unless it already has one."""
         submitted = self._open.get(waiter)
         if submitted is not None:
             submitted[0].set_reply(reply)
@@ -125,7 +125,7 @@ class SubmittedCalls:
             self._waiter.inbox.put(None)
 
     def _send_next(self) -> None:
-        """Send as many calls as may be in flight."""
+        """Send waiting calls, by priority, until the limit of calls in flight is reached."""
         for calls in self._unsent:
             while calls and len(self._in_flight) < IN_FLIGHT_MAX:
                 waiter = next(iter(calls))
@@ -138,7 +138,7 @@ class SubmittedCalls:
         return any(calls.pop(waiter, None) is not None for calls in self._unsent)
 
     def _on_ended(self, waiter: Waiter) -> list[Waiter]:
-        """Send the next calls after one has ended. If the client is closed, return the unsent."""
+        """Send waiting calls after one has ended. If the client is closed, return them instead."""
         self._in_flight.discard(waiter)
         try:
             self._send_next()
@@ -148,7 +148,8 @@ class SubmittedCalls:
         return []
 
     def _may_end(self) -> bool:
-        """Return True if no call is in flight, so that the thread ends. A call starts another."""
+        """Return True if the thread that completes the futures may exit, because no call is in
+        flight. The next call then starts a new thread."""
         self._has_thread = bool(self._in_flight)
         return not self._has_thread
 

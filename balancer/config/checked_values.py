@@ -1,4 +1,4 @@
-"""``ConfigError``, and functions that parse an option's value or check its name and raise it."""
+"""``ConfigError``, and the checks of an option's name and value that raise it."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any

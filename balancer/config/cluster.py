@@ -40,11 +40,11 @@ class Config(Settings):
         return self.drain_timeout_s + max(0.0, self.stop_grace_s - Config().stop_grace_s)
 
     def pools_keeping_empty(self) -> set[str]:
-        """Return the names of the pools for which None and empty texts are results."""
+        """Return the names of the pools where returning None or "" answers and does not decline."""
         return {pool.name for pool in self.pools if (pool.on_empty or self.on_empty) == "answer"}
 
     def worker_slots(self) -> list[tuple[str, str, str]]:
-        """Return the name, pool and handler of every slot for a worker process on this machine."""
+        """Return the name, pool and handler of every worker that runs on this machine."""
         return [
             (slot, pool.name, pool.handler)
             for pool in self.pools
@@ -211,7 +211,7 @@ def _check_times(limits: Limits) -> None:
 
 
 def check_workers(config: Config) -> None:
-    """Raise ConfigError if the pools cannot work, or if an address needs a key that is missing."""
+    """Raise ConfigError if the pools are misconfigured, or an address needs a missing key file."""
     _check_pools(config)
     _check_key(config)
     if config.on is not None and not all(pool.handler for pool in config.pools):

@@ -27,7 +27,7 @@ class File(NamedTuple):
 
 
 def read_settings(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, Any]:
-    """Return the options that any source sets. Flags override variables, and both the file."""
+    """Return the options that are set. Flags override the environment, which overrides the file."""
     return {**read_file(flags, environ).settings, **read_texts(flags, environ)}
 
 

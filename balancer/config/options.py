@@ -34,7 +34,7 @@ ON_EMPTY = choice({word: word for word in ("next_worker", "next_pool", "answer")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """The values of all options, with their defaults. Those for the core are in ``limits``."""
+    """The values of all options, with their defaults. The balancer's limits are in ``limits``."""
 
     name: str = "default"
     bind: str = "tcp://127.0.0.1:5555"
@@ -89,12 +89,12 @@ class Option(NamedTuple):
 
     @property
     def variable(self) -> str:
-        """The name of the environment variable."""
+        """The name of the environment variable that sets this option."""
         return VARIABLE_PREFIX + self.name.upper()
 
     @property
     def field(self) -> str:
-        """The option's field in ``Settings`` or ``Limits``: its name with the unit, if any."""
+        """The attribute that stores this option: its name plus any unit, such as ``_s``."""
         name = "ipc_mode" if self.name == "ipc_access" else self.name
         return next((one for one in (name, f"{name}_s", f"{name}_bytes") if one in _FIELDS), "")
 

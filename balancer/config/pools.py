@@ -74,26 +74,26 @@ class Pool:
     """The additional variables of each worker, in order. The list repeats for further workers."""
 
     def variables_of(self, number: int) -> dict[str, str]:
-        """Return the configured variables of the worker with this number, counted from 1."""
+        """Return the environment variables set for the worker with this number, counted from 1."""
         own = self.worker[(number - 1) % len(self.worker)] if self.worker else ()
         return dict(self.env + own)
 
     @property
     def slots(self) -> tuple[str, ...]:
-        """The names of the pool's worker slots."""
+        """The names of the pool's workers. A worker keeps its name when its process is replaced."""
         places = len(self.endpoints) if self.handler is None else self.workers
         numbers = self.slot_numbers or range(1, places + 1)
         return tuple(f"{self.name}-{number}" for number in numbers)
 
     @property
     def awaits_endpoints(self) -> bool:
-        """True if the pool gets its addresses later, from a command or from DNS."""
+        """True if the pool learns its workers' addresses later, from a command or from DNS."""
         is_incomplete = not self.endpoints or any(map(is_dns_name, self.endpoints))
         return self.handler is None and is_incomplete
 
     @property
     def settings(self) -> PoolSettings:
-        """The pool's routing settings, in the form that the core takes."""
+        """The pool's routing options, as the object that the balancer's routing code takes."""
         return PoolSettings(
             routes=self.routes,
             weight=self.weight,
@@ -129,14 +129,14 @@ def _read_key(key: str, value: object, source: str) -> Any:
 
 
 def read_env(table: object, source: str) -> Variables:
-    """Parse an ``env`` table. Error messages leave out the values, which may be secrets."""
+    """Parse a TOML table of environment variables. Errors omit the values, which may be secrets."""
     if not isinstance(table, Mapping):
         raise ConfigError(f'{source}: write a table, like {{ CUDA_VISIBLE_DEVICES = "0" }}')
     return tuple(_read_variable(name, value, source) for name, value in table.items())
 
 
 def read_workers(tables: object, source: str) -> tuple[Variables, ...]:
-    """Return the variables of each ``[[pool.worker]]`` table."""
+    """Return the environment variables of each ``[[pool.worker]]`` table in the TOML file."""
     if not isinstance(tables, list | tuple) or not all(isinstance(t, Mapping) for t in tables):
         raise ConfigError(
             f"{source}: write a list of tables, each below a line [[pool.worker]]; "
@@ -240,8 +240,8 @@ def check_weights(pools: Sequence[Pool]) -> None:
 
 
 def standby_notes(pools: Sequence[Pool]) -> Iterator[str]:
-    """Yield a warning for each pool that only stands by for an earlier one with the same handler
-    but other variables. The user may expect both to work, for example on two GPUs."""
+    """Yield a warning for each pool that is only a fallback for an earlier one with the same
+    handler but another environment. The user may expect both to work, for example on two GPUs."""
     first_pools: dict[tuple[str | None, tuple[str, ...]], Pool] = {}
     for pool in pools:
         first = first_pools.setdefault((pool.handler, pool.routes), pool)
@@ -254,7 +254,7 @@ def standby_notes(pools: Sequence[Pool]) -> Iterator[str]:
 
 
 def _names(drafts: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """Yield the name of each pool: its own, or a unique one made from its handler's attribute."""
+    """Yield the name of each pool: the configured one, or a unique one from its function's name."""
     taken = {draft["name"] for draft in drafts if "name" in draft}
     for draft in drafts:
         name = draft.get("name") or _free_name(draft.get("handler", ":static"), taken)
@@ -282,8 +282,8 @@ def with_reported_routes(
 
 
 def with_any_route(pools: Sequence[Pool], loading: Container[str]) -> tuple[Pool, ...]:
-    """Let pools that are still ``loading`` and have no ``routes`` match every route. A request that
-    no other pool serves then waits instead of getting a 404."""
+    """Let pools whose workers are still starting, and that have no ``routes``, accept every route.
+    A request that no other pool serves then waits instead of getting a 404."""
     return tuple(
         replace(pool, routes=pool.routes or ("*", NO_ROUTE)) if pool.name in loading else pool
         for pool in pools

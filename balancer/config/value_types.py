@@ -57,17 +57,17 @@ def duration(minimum_s: float = DURATION_MIN_S) -> ValueType:
 
 
 def or_off(some: ValueType) -> ValueType:
-    """Return a type that accepts the values of ``some``, and ``off`` for None."""
+    """Extend the option type ``some`` to also accept the word ``off``, which is read as None."""
     return or_none("off", some)
 
 
 def or_none(word: str, some: ValueType) -> ValueType:
-    """Return a type that accepts the values of ``some``, and ``word`` for None."""
+    """Extend the option type ``some`` to also accept ``word``, which is read as None."""
     return _or_special(some, word, None, some.metavar)
 
 
 def or_word(some: ValueType, word: str) -> ValueType:
-    """Return a type that accepts the values of ``some``, and this word."""
+    """Extend the option type ``some`` to also accept ``word``, which is read as itself."""
     return _or_special(some, word, word, f"{some.metavar}|{word}")
 
 

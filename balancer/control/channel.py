@@ -72,7 +72,7 @@ class Channel:
         return self.is_open and not self._stream.unsent and not self._stream.has_dropped_data
 
     def read_rest(self) -> None:
-        """Read what a peer sent before it ended, then close."""
+        """Read the last messages of a process that has ended, then close the channel."""
         self._stream.read_rest()
         self.close()
 
@@ -119,7 +119,7 @@ def decode_message(line: bytes | bytearray) -> Message | None:
 
 
 def read_first_message(connection: socket.socket) -> Message:
-    """Wait for the launcher's first message, the settings. Leave every byte after it unread."""
+    """Wait for the settings that the launcher sends to its child process, and read no further."""
     line = b""
     while not line.endswith(b"\n"):
         peeked = connection.recv(1 << 16, socket.MSG_PEEK)

@@ -17,7 +17,7 @@ def look_first_in(runtime_dir: str | None) -> None:
 
 
 def control_paths(name: str) -> Iterator[Path]:
-    """Yield the paths at which our user's cluster of this name may listen, the likeliest first."""
+    """Yield the possible control socket paths of this user's named cluster, the likeliest first."""
     if _runtime_dir is not None:
         yield from _socket_if_ours(path_of(name, _runtime_dir))
     yield control_path(name)

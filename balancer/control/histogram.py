@@ -1,4 +1,4 @@
-"""A histogram of durations with fixed buckets, whose limits follow the series R10 of ISO 3."""
+"""A histogram of durations with fixed logarithmic buckets, ten per decade (ISO 3, series R10)."""
 
 from bisect import bisect_left, bisect_right
 from collections import Counter
@@ -33,7 +33,7 @@ class Histogram:
         """
 
     def settle(self) -> None:
-        """Count the durations added since the last call. Call this regularly to bound the list."""
+        """Sort the newly added durations into buckets. Call this regularly to bound memory."""
         durations_s = self._durations_s
         durations_s.sort()
         self._sum_s += sum(durations_s)

@@ -94,8 +94,8 @@ def ask(name: str, op: str, timeout_s: float = 5.0, **fields: Any) -> Message:
 
 
 def follow(name: str, question: Message) -> Iterator[Message]:
-    """Yield the records of ``events`` as they arrive, until the cluster has sent all or has ended.
-    Raise NotRunning if there is none."""
+    """Yield a running cluster's events as they arrive, until it has sent all or has ended. Raise
+    NotRunning if there is no such cluster."""
     with connect(name) as connection:
         connection.sendall(encode_message({"op": "events", **question}))
         connection.settimeout(None)

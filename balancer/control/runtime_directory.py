@@ -26,8 +26,8 @@ class NameTaken(Exception):
 
 
 def usual_parents() -> list[str]:
-    """Return /tmp and the directories that XDG_RUNTIME_DIR and TMPDIR name. /tmp is first, because
-    the others may be removed when a login or a batch job ends."""
+    """Return where a cluster's socket directory may be: in /tmp, XDG_RUNTIME_DIR or TMPDIR. /tmp is
+    first, because the others may be removed when a login or a batch job ends."""
     named = (os.environ.get(variable, "") for variable in ("XDG_RUNTIME_DIR", "TMPDIR"))
     return [_TMP, *filter(os.path.isabs, named)]
 
@@ -67,7 +67,8 @@ class RuntimeDirectory:
             self._link_from_usual_place(name)
 
     def _link_from_usual_place(self, name: str) -> None:
-        """Reserve the name in the default directory, too, and link the control socket there."""
+        """Reserve the cluster's name in the default directory, too, and link the control socket
+        there, so that commands find a cluster with its own ``runtime_dir``."""
         try:
             with contextlib.suppress(OSError):
                 self._usual = RuntimeDirectory(name)
@@ -106,8 +107,7 @@ class RuntimeDirectory:
         return f"ipc://{self.path}/w{place}.{incarnation}"
 
     def stream_path(self, endpoint: str) -> str:
-        """Return the path at which the worker of this endpoint listens for the balancer's Unix
-        stream."""
+        """Return the path of the plain Unix socket that a worker has beside its ZeroMQ address."""
         return endpoint.removeprefix("ipc://") + ".stream"
 
     def write_secret(self, name: str, text: str) -> Path:

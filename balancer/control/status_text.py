@@ -31,7 +31,7 @@ _NO_FAILURES = {"answer", "empty", "hedged"}
 
 
 def render(status: Mapping[str, Any]) -> str:
-    """Return the reply to ``status`` as aligned lines that end with a newline."""
+    """Format a cluster's status as the text that the command ``status`` prints."""
     pools = pool_lines(status["pools"])
     blocks = (
         _cluster_lines(status["cluster"]),

@@ -34,7 +34,7 @@ _numbers = count(1)
 
 
 class Cluster(Client):
-    """A cluster that belongs to this process, and a client of it.
+    """Starts a balancer and workers that end with this program, and sends requests to them.
 
     It has an address of its own, so any number can run side by side. It ends with ``close()``, with
     the ``with`` block or with this process, however that ends.
@@ -122,7 +122,7 @@ class Cluster(Client):
             raise
 
     def status(self) -> dict[str, Any]:
-        """Return what ``status --json`` prints."""
+        """Return the state of the cluster and its workers, as ``status --json`` prints it."""
         reply = self._ask("status")
         del reply["op"]
         return reply

@@ -23,7 +23,8 @@ KILL_GRACE_S = 5.0
 
 
 class LauncherProcess:
-    """The launcher process of a ``Cluster``. It ends if this process closes its socket or dies."""
+    """The child process that starts and supervises the balancer and workers of a ``Cluster``. It
+    ends if this process closes its socket or dies."""
 
     def __init__(self, config: Config) -> None:
         """Start the launcher, which waits for ``start_cluster``."""
@@ -62,7 +63,7 @@ class LauncherProcess:
 
     def wait_until_ready(self, timeout_s: float | None = None) -> None:
         """Wait until clients can connect, all workers have started, and each pool with a handler
-        has one. Raise ClusterFailed if the cluster ends before, or the time is over."""
+        has a worker. Raise ClusterFailed if the cluster ends first or the wait times out."""
         if not self._is_settled.wait(timeout_s):
             raise ClusterFailed(
                 f"no worker was reached within {timeout_s:g} s: check that one runs at an "

@@ -67,7 +67,7 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
         return make, args, state, None, None, worker_globals.fill_function
 
     def _is_imported(self, value: Any) -> bool:
-        """Return True for a class of the script that is pickled by name, without attributes."""
+        """Return True for a class of the user's script that the other process imports by name."""
         is_of_main = isinstance(value, type) and value.__module__ in MAIN_NAMES
         return is_of_main and self._sender.is_known(value) and not issubclass(value, Enum)
 

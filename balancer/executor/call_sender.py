@@ -1,4 +1,4 @@
-"""Pickle the calls of an ``Executor``, knowing what its workers have of the main module."""
+"""Pickle the calls of an ``Executor``, with those parts of ``__main__`` that its workers lack."""
 
 import ast
 import sys
@@ -21,8 +21,8 @@ class CallSender(Sender):
     epoch = 1
 
     def __init__(self, start_method: str, joblib: tuple[Reducers, Reducers] | None) -> None:
-        """Record the state of the main module, and find out whether workers import it. As with
-        loky, those of the joblib backend do not."""
+        """Record the globals of ``__main__``, and find out whether workers import that module. The
+        workers of the joblib backend do not, like joblib's own."""
         super().__init__(joblib[0] if joblib else None)
         main = vars(sys.modules["__main__"]).copy()
         self._at_start = {name: fingerprint(value) for name, value in main.items()}
@@ -81,8 +81,8 @@ class CallSender(Sender):
             return to_message(by_name, after_import)
 
     def dumps_initializer(self, value: Any) -> Message:
-        """Pickle the initializer and its arguments. There is no second attempt, because each one
-        passes descriptors to the new process."""
+        """Pickle the workers' initializer and its arguments. This is tried only once, because
+        pickling them passes file descriptors to the new process."""
         if locks := sys.modules.get("multiprocessing.synchronize"):
             self.reducers.update(dict.fromkeys(locks.SemLock.__subclasses__(), _reduce_lock))
         if value is None or not has_cloudpickle():
@@ -126,8 +126,8 @@ def _asks_for_name(tree: ast.AST) -> bool:
 
 
 def _bindings(node: ast.AST, is_below: bool) -> Iterator[tuple[str, bool, bool]]:
-    """Yield each top-level name of a script, whether it is bound under a ``__main__`` guard, and
-    whether by ``def`` or ``class``."""
+    """Yield each top-level name of a script with two flags: whether it is defined under ``if
+    __name__ == "__main__"``, and whether it is a function or class."""
     if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
         yield node.name, is_below, True
     elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):

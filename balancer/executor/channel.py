@@ -27,17 +27,17 @@ NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
 
 
 class SharedFile:
-    """A large message in an unnamed temporary file: the sizes of its parts, then the parts."""
+    """A temporary file that carries a large pickle and its buffers to another process."""
 
     def __init__(self, descriptor: int | None) -> None:
-        """Own the descriptor. It is None if too many files were open to receive it."""
+        """Take over the file's descriptor. It is None if too many files were open to receive it."""
         self.descriptor = descriptor
         if descriptor is not None:
             weakref.finalize(self, os.close, descriptor).atexit = False
 
     @classmethod
     def of(cls, parts: Sequence[Sequence[memoryview]]) -> "SharedFile":
-        """Write the parts, each a list of buffers, to a new file. Raise OSError if that fails."""
+        """Write a pickle and its large buffers to a new temporary file, or raise OSError."""
         sizes = [sum(chunk.nbytes for chunk in part) for part in parts]
         with tempfile.TemporaryFile() as file:
             file.write(struct.pack(f"{1 + len(sizes)}q", len(sizes), *sizes))
@@ -48,7 +48,7 @@ class SharedFile:
             return cls(os.dup(file.fileno()))
 
     def parts(self) -> list[memoryview]:
-        """Map the file copy-on-write, and return its parts."""
+        """Memory-map the file copy-on-write, and return the pickle and the buffers in it."""
         if self.descriptor is None:
             raise OSError(errno.EMFILE, "Too many open files for a large value: raise ulimit -n")
         mapped = _map(self.descriptor)

@@ -53,7 +53,7 @@ class Executor(futures.Executor):
         timeout: float | None = None,
         **unknown: Never,
     ) -> None:
-        """Take the arguments of ``ProcessPoolExecutor``, and two more.
+        """Take the arguments of ``ProcessPoolExecutor``, plus a time limit and retries for calls.
 
         - ``mp_context``: by default that of ``spawn``, on every system.
         - ``retries``: how often a call is run again after its worker died or hung. Set it only for

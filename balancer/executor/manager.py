@@ -1,4 +1,4 @@
-"""The thread of an ``Executor``: it starts workers, sends them calls and settles the futures."""
+"""The thread of an ``Executor``: it starts workers, sends them calls and completes the futures."""
 
 import logging
 import os
@@ -67,8 +67,8 @@ class Manager(threading.Thread):
         return os.getpid() != self._pid
 
     def submit(self, job: Any, timeout_s: float) -> CallFuture[Any]:
-        """Queue a call and return its future. A missing worker is started in the caller's thread,
-        so that it gets the current directory and environment."""
+        """Queue a call and return its future. If another worker is needed, start it from the
+        caller's thread, so that it gets the current directory and environment."""
         self._check()
         if next(self._submissions) == 0:
             self._begin()
@@ -85,8 +85,8 @@ class Manager(threading.Thread):
         return future
 
     def _begin(self) -> None:
-        """Start the first worker, then the thread. With ``fork``, start all workers first, because
-        a fork copies no thread."""
+        """Start the first worker, then the manager's thread. With ``fork``, start all workers
+        first, because a fork copies no thread."""
         try:
             self.sender = CallSender(self._start.method, self._start.joblib)
             self._add_workers(inf if self._start.method == "fork" else 1)
@@ -167,7 +167,7 @@ class Manager(threading.Thread):
 
     def wait(self) -> None:
         """Wait until all workers have ended. Return at once where that would deadlock: in a
-        callback, or under the lock."""
+        future's callback, or while this thread holds the manager's lock."""
         is_needed = threading.current_thread() is self or self._lock.is_interrupted()
         if self.ident is not None and not self.is_foreign and not is_needed:
             self._has_ended.wait()  # an interrupted ``join`` would end all later ones
@@ -242,7 +242,8 @@ class Manager(threading.Thread):
                 _mark_running(self._lock.run(self._send, worker, calls))
 
     def _take(self, most: int) -> list[Call]:
-        """Take up to ``most`` waiting calls and pickle them. Stop after a large one."""
+        """Remove up to ``most`` calls from the queue and pickle them, to send to one worker. A
+        large call ends the batch."""
         calls: list[Call] = []
         while len(calls) < most and self._pool.waiting:
             call = self._pool.waiting.popleft()
@@ -301,7 +302,8 @@ class Manager(threading.Thread):
     # --- workers --------------------------------------------------------------------------------
 
     def _end_workers(self, now: float) -> None:
-        """Apply deadlines: withdraw waiting calls, retire workers, and kill overdue ones."""
+        """Apply the time limits: take back calls that wait behind a slow one, tell unneeded workers
+        to exit, and kill those whose call or exit takes too long."""
         pool, is_done = self._pool, self._is_done()
         for worker, process in list(self.processes.items()):
             is_retired = is_done or now >= pool.retire_at(worker)

@@ -1,4 +1,4 @@
-"""Pickle the calls of an ``Executor`` and their outcomes.
+"""Pickle the calls of an ``Executor``, and their results and exceptions.
 
 Pickled data can have the process that reads it run any code. So only an Executor and its own
 workers use this module, over sockets that have no address.
@@ -33,7 +33,7 @@ class NamePickler(ForkingPickler):
     sender: Any
 
     def reducer_override(self, value: Any) -> Any:
-        """Refuse a function or class that cannot be imported, and reduce exceptions."""
+        """Refuse a function or class that cannot be imported, and pickle exceptions safely."""
         if not issubclass(type(value), DEFINITIONS):
             return reduce_exception(value, self.dispatch_table)
         name = value.__qualname__
@@ -125,7 +125,7 @@ def has_cloudpickle() -> bool:
 
 
 def reduce_exception(error: Any, reducers: Reducers) -> Any:
-    """Reduce an exception so that loading calls neither its ``__init__`` nor its ``__setattr__``.
+    """Tell pickle how to rebuild an exception without calling its ``__init__`` or ``__setattr__``.
 
     Pickle would call ``__init__`` with ``args``, which are often not its arguments. Return
     NotImplemented for other values, and for exceptions that say how to pickle them.

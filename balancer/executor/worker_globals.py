@@ -40,8 +40,9 @@ class _Variables:
         self.changed: set[str] = set()
 
     def takes(self, name: str, version: int, epoch: int) -> bool:
-        """Return True if the caller's value replaces the worker's. The initializer has epoch 0, and
-        precedes each change by the caller, also in a worker that starts late."""
+        """Return True if the caller's value of a variable should replace the worker's: the worker
+        has not changed it, or the caller's ``version`` or ``epoch`` counter has grown since. The
+        initializer has epoch 0: it precedes each change by the caller, also in a late worker."""
         if (self, name) in _taken:
             return False
         is_changed = self.is_changed(name)
@@ -52,8 +53,8 @@ class _Variables:
         return not is_changed or (epoch > 0 and (version > seen[0] or epoch > seen[1]))
 
     def offer(self, name: str, value: Any, *, is_lent: bool = False) -> None:
-        """Set a variable to the caller's value. If the worker has imported it, or with ``is_lent``,
-        it is restored after the call."""
+        """Set a worker's variable to the value sent with a call. The old value is restored after
+        the call if it came from an import, or if ``is_lent`` is set."""
         own = self.values.get(name, _MISSING)
         is_imported = name in self.imported and name not in self.received
         is_imported = is_imported and not self.is_changed(name)
@@ -92,7 +93,7 @@ _taken: dict[tuple[_Variables, str], tuple[Any, ...]] = {}
 
 
 def before_call() -> None:
-    """Take snapshots of new modules and of the caller's values, to detect changes by the call."""
+    """Record a worker's globals before a call runs, to detect later which ones it has changed."""
     if len(sys.modules) != len(_seen_modules):
         _record_new_modules()
     for variables, name in _taken:

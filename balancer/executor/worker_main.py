@@ -66,7 +66,8 @@ def prepare(descriptors: list[int], variables: dict[str, str], skipped: dict[str
 
 
 def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None) -> None:
-    """Run the initializer, then the calls, until the Executor retires this worker.
+    """Run the initializer, then the calls that arrive, until the Executor tells this worker to
+    exit.
 
     ``forked`` has the descriptors, variables and initializer of a forked worker. Any other has
     called ``prepare`` already, and its first message is the initializer.

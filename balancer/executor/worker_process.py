@@ -32,7 +32,7 @@ class Start(NamedTuple):
 
 
 class ExecutorWorker:
-    """A ``multiprocessing.Process`` with its channel, its tickets and the pipe for its stack."""
+    """The Executor's handle on one worker process: sends it calls, reads results, and kills it."""
 
     def __init__(self, start: Start, sender: CallSender, slot: int) -> None:
         """Start the process, and return before it is ready."""
@@ -56,7 +56,7 @@ class ExecutorWorker:
         self.pid: int = self.process.pid
 
     def _start(self, start: Start, sender: CallSender, ends: list[int], variables: Any) -> Any:
-        """Start a process that first calls ``worker_main.prepare``."""
+        """Start the worker's process, which sets itself up before it imports user code."""
 
         def setup() -> Any:
             # Only now do locks and queues let themselves be pickled. They go over the channel,
@@ -83,7 +83,8 @@ class ExecutorWorker:
         return process
 
     def send(self, calls: list[Message]) -> None:
-        """Send pickled calls, each with a ticket: the permission to begin it."""
+        """Send pickled calls to the worker, and for each a ticket: a token that the worker must
+        take before it begins the call, and that the Executor can take back until then."""
         self.channel.send(calls)
         numbers = range(self._tickets_sent, self._tickets_sent + len(calls))
         self._tickets.sendall(b"".join(map(TICKET.pack, numbers)), NO_SIGPIPE)
@@ -130,7 +131,7 @@ class ExecutorWorker:
                     os.kill(pid, signal.SIGKILL)
 
     def kill_if_still_frozen(self) -> None:
-        """Kill the process if it is frozen now, and was at the previous call of this method."""
+        """Kill the worker if it is suspended, as by SIGSTOP, and was at the previous check, too."""
         was_frozen, self._was_frozen = self._was_frozen, is_frozen(self.pid)
         if was_frozen and self._was_frozen:
             self.kill()
@@ -161,7 +162,7 @@ class ExecutorWorker:
         return "has died" if code is None else "was " * (code < 0) + exit_cause(code)
 
     def stack(self) -> str:
-        """Return the frames of the call, as faulthandler has written them at the worker's death."""
+        """Return the running call's traceback, which faulthandler wrote as the worker died."""
         dump = b""
         with suppress(BlockingIOError):
             dump = os.read(self._stack.fileno(), SMALL_BYTES)

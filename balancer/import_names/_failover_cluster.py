@@ -26,7 +26,7 @@ def run() -> int:
 
 
 def install() -> None:
-    """Add the finders that this kind of install needs to Python's import system."""
+    """Add import hooks for the names ``workers`` and ``run_cluster`` to ``sys.meta_path``."""
     if any(isinstance(finder, _OlderNames) for finder in sys.meta_path):
         return  # In a virtual environment, Python reads each .pth file twice.
     sys.meta_path.append(_OlderNames())  # type: ignore[arg-type]
@@ -65,7 +65,7 @@ def _find(name: str, places: list[str]) -> object:
 
 
 def _has_package(place: str) -> bool:
-    """Return True if the directory has the whole package, not just an editable install's copies."""
+    """Return True if the directory has all of ``balancer``, unlike in an editable install."""
     return os.path.exists(os.path.join(place, "balancer", "import_names", "__init__.py"))
 
 

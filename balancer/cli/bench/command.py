@@ -53,8 +53,8 @@ def bench(argv: Sequence[str], environ: Mapping[str, str]) -> int:
 
 
 def _find(arguments: BenchArguments, name: str) -> tuple[str, str | None]:
-    """Return the address to load, and the name of the cluster if that is known. Raise NotRunning if
-    a cluster is needed and there is none."""
+    """Return the address to benchmark, and the name of its cluster if that is known. Raise
+    NotRunning if a cluster is needed and there is none."""
     if arguments.address and arguments.plan.kill_every_s is None:
         return arguments.address, None
     bind = str(ask(name, "status")["cluster"]["bind"])
@@ -67,8 +67,8 @@ def _find(arguments: BenchArguments, name: str) -> tuple[str, str | None]:
 
 
 def _key_file(arguments: BenchArguments, environ: Mapping[str, str]) -> str | None:
-    """Return the key file, from the same sources as for a cluster. Raise ConfigError if it cannot
-    be used."""
+    """Return the path of the secret key file from the flags, the environment or the TOML file.
+    Raise ConfigError if it cannot be used."""
     key: str | None = read_settings(arguments.cluster, environ).get("key")
     try:
         return key and KeyFile(key).path

@@ -17,7 +17,7 @@ TICK_S = 0.1
 
 
 class LoadGenerator:
-    """Sends requests to one cluster as the plan says, and records the results in ``stats``."""
+    """Sends a benchmark's requests to one cluster, and records the results in ``stats``."""
 
     def __init__(self, address: str, plan: Plan, started_at: float, key: str | None = None) -> None:
         self.schedule = schedule_of(plan)
@@ -35,11 +35,11 @@ class LoadGenerator:
         """The error text if the cluster has refused the key from the start."""
 
     def interrupt(self, *_signal: object) -> None:
-        """End the run soon, without waiting for open requests. This may be a signal handler."""
+        """End the benchmark soon, without waiting for answers. Safe to call in a signal handler."""
         self.is_interrupted = True
 
     def run(self, on_tick: Callable[[float], None]) -> float:
-        """Run until all requests have ended or the run is cut short. Return its seconds.
+        """Send the load until it is done or interrupted. Return the duration in seconds.
 
         ``on_tick`` is called about ten times a second.
         """

@@ -46,7 +46,7 @@ class Latencies:
         return self._sum_s / self.count if self.count else 0.0
 
     def percentiles_s(self, shares: Sequence[float]) -> list[float]:
-        """Return the latency percentiles for these shares, such as 0.5 and 0.99.
+        """Return the latency in seconds at each of these quantiles, such as 0.5 and 0.99.
 
         ``shares`` must be in rising order.
         """
@@ -78,7 +78,7 @@ SLOTS_S = (0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0, 300.0, 6
 
 
 class Timeline:
-    """Counts answers, failures and kills, and keeps the longest latency, in equal time slots.
+    """A benchmark's answers, failures, killed workers and longest latency, per time interval.
 
     Times are seconds since the start. Answers after the planned end get further slots.
     """
@@ -125,7 +125,7 @@ StatusAndReason = tuple[int, str]
 
 
 class RunStats:
-    """The results of a run.
+    """The outcomes and latencies of the requests of one benchmark run.
 
     Each request that has ended is counted in ``answers`` or in ``unanswered``, and also in ``ok``
     or in ``failed``.
@@ -194,7 +194,7 @@ Result = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """The target, the start and the duration of a run."""
+    """The cluster, the start time and the duration of one benchmark run."""
 
     cluster: str | None
     """The name of the cluster, or None if only its address is known."""

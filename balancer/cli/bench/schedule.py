@@ -87,7 +87,7 @@ class OpenLoop:
         return self.sent >= self.planned or now_s >= self._ends_at_s
 
     def unsent_by(self, now_s: float) -> int:
-        """Return the number of requests that are more than LATE_S overdue and still not sent."""
+        """Return how many requests are still unsent more than LATE_S after their planned time."""
         expected = math.ceil((now_s - LATE_S) * self._rate_per_s)
         return max(0, min(expected, self.planned) - self.sent)
 

@@ -1,4 +1,4 @@
-"""Kill the workers in turn, at fixed intervals.
+"""Kill a cluster's workers one after another during a benchmark, to measure failover.
 
 This runs on a thread of its own, so that the load is not delayed while the cluster is queried.
 """
@@ -71,7 +71,7 @@ class WorkerKiller(threading.Thread):
 
 
 def next_victim(workers: Sequence[Worker], last: str) -> Worker | None:
-    """Return the next worker in rotation after ``last``, in the order of the cluster's status."""
+    """Return the worker to kill next: the first idle or busy one after ``last`` in the status."""
     names = [worker["name"] for worker in workers]
     start = names.index(last) + 1 if last in names else 0
     in_turn = [*workers[start:], *workers[:start]]

@@ -38,7 +38,7 @@ def run(name: str, interval_s: float) -> int:
 
 
 class App:
-    """Passes the cluster's messages and the user's keys to the model, and draws the model."""
+    """The event loop of ``top``: handles cluster messages and key presses, and draws the screen."""
 
     def __init__(self, model: Model, terminal: Terminal, loop: Loop) -> None:
         self._model, self._terminal, self._loop = model, terminal, loop
@@ -71,7 +71,7 @@ class App:
     # --- the cluster ----------------------------------------------------------------------------
 
     def _poll(self) -> None:
-        """Request the status, unless the last request is still open. Connect first if needed."""
+        """Ask the cluster for its status, unless an answer is still awaited. Connect if needed."""
         self._loop.after(self._model.interval_s, self._poll)
         if self._channel is None:
             self._connect()

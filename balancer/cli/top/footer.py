@@ -1,4 +1,4 @@
-"""Draw the lower part of the screen: recent events, notices and keys; and the help."""
+"""Draw the help screen of ``top`` and its bottom lines: recent events, messages and shortcuts."""
 
 from collections.abc import Sequence
 
@@ -65,7 +65,7 @@ def _lines_of_event(event: Message, source_width: int, width: int, lines_max: in
 
 
 def footer(model: Model, width: int, now: float) -> list[Text]:
-    """Return the bottom lines: a question to confirm, the current notice, or the available keys."""
+    """Return the screen's bottom lines: a question to confirm, a message, or the shortcuts."""
     if model.unconfirmed is not None:
         command = model.unconfirmed
         asked = f"{command.op} {escaped(command.worker)}? y: yes, any other key: no"
@@ -79,7 +79,7 @@ def footer(model: Model, width: int, now: float) -> list[Text]:
 
 
 def _keys(width: int, known: Sequence[tuple[str, str]]) -> Text:
-    """Return the line that lists the keys. A narrow terminal shows only the most important ones."""
+    """Return the line of keyboard shortcuts; only the main ones if the terminal is narrow."""
     for gap, names in ((GAP, known), (2, known), (2, known[1:]), (2, known[-2:])):
         named = (Text.assemble((key, STRONG), (f" {name}", QUIET)) for key, name in names)
         line = Text(" " * MARGIN) + Text(" " * gap).join(named)

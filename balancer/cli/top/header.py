@@ -50,7 +50,7 @@ def _state(model: Model, now: float) -> Text:
 
 
 def processes(model: Model, width: int) -> list[Text]:
-    """Return the number of workers in rotation and the pids of the launcher and the balancer."""
+    """Return the lines that show how many workers can serve, and the launcher and balancer pids."""
     if model.status is None:
         return []
     cluster, workers = model.status["cluster"], model.workers
@@ -70,7 +70,7 @@ def processes(model: Model, width: int) -> list[Text]:
 
 
 def figures(model: Model, width: int) -> list[Text]:
-    """Return the queue length, the rate, the latency, the failovers and the answers by status."""
+    """Return the lines with queue length, request rate, latency, failovers and status codes."""
     if model.status is None:
         return []
     queue, totals = model.status["queue"], model.status["totals"]

@@ -1,4 +1,4 @@
-"""Divide the screen among its parts and compose them. On small terminals, parts are left out."""
+"""Compose the screen of ``top``: header, graphs, workers and events, as far as they fit."""
 
 from dataclasses import dataclass
 
@@ -22,7 +22,7 @@ GAPS = 5
 
 @dataclass(slots=True)
 class Plan:
-    """The number of lines for each part of the screen."""
+    """How many terminal lines each section of ``top`` gets, such as the graphs or the workers."""
 
     title: int = 0
     processes: int = 0
@@ -43,7 +43,7 @@ class Plan:
 def divide_lines(
     height: int, *, workers: int, figures: int, processes: int, details: int, pools: int
 ) -> Plan:
-    """Divide the lines among the parts, in order of importance.
+    """Divide the terminal's lines among the sections of the screen, in order of importance.
 
     First each part gets its minimum if there is room for all of it. Then the parts grow while lines
     are left.

@@ -27,7 +27,7 @@ STEPS |= {"home": -_FAR, "end": _FAR}
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """An action for one worker, chosen by the user."""
+    """An action such as a restart, which the user has chosen for one worker in ``top``."""
 
     op: str
     worker: str
@@ -39,7 +39,7 @@ class Command:
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """A message to the user, shown for NOTICE_S."""
+    """A message to the user, shown at the bottom of the screen for a few seconds."""
 
     text: str
     at: float
@@ -79,16 +79,16 @@ class Model:
 
     @property
     def is_waiting(self) -> bool:
-        """True if a status was requested and has not arrived. No other one is requested then."""
+        """True while the cluster has not answered the latest query for its status."""
         return self._requested_at is not None
 
     def silent_s(self, now: float) -> float | None:
-        """Return how long the launcher has not answered, or None if that is at most SILENCE_S."""
+        """Return for how many seconds the cluster has not answered, or None if only briefly."""
         silence_s = 0.0 if self._requested_at is None else now - self._requested_at
         return silence_s if silence_s > SILENCE_S else None
 
     def notice(self, now: float) -> Notice | None:
-        """Return the notice to show now, if any."""
+        """Return the temporary message to show at the bottom of the screen now, if any."""
         fresh = self._notice is not None and now - self._notice.at < NOTICE_S
         return self._notice if fresh or self._running else None
 
@@ -143,7 +143,7 @@ class Model:
     # --- keys -------------------------------------------------------------------------------------
 
     def on_key(self, now: float, key: str) -> Command | None:
-        """Handle a key. Return the command to send, if any."""
+        """Handle a key press. Return the command to send to the cluster, if any."""
         self._notice = self._notice if self._running else None
         if self.unconfirmed is not None:
             return self._confirm(now, key)

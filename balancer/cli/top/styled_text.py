@@ -25,7 +25,7 @@ def pair(label: str, value: str, style: str = "") -> Text:
 
 
 def flow(parts: Iterable[Text], width: int) -> list[Text]:
-    """Place the parts side by side, as many as fit into each line."""
+    """Lay out the texts side by side, and start a new line whenever ``width`` is reached."""
     lines: list[Text] = []
     for part in parts:
         if lines and lines[-1].cell_len + GAP + part.cell_len <= width - RIGHT_MARGIN:
@@ -57,7 +57,7 @@ def wrapped(text: Text, width: int, lines_max: int) -> list[Text]:
 
 
 def fitted(lines: Sequence[Text], width: int, number: int) -> list[Text]:
-    """Return exactly ``number`` lines of exactly ``width`` columns."""
+    """Cut or pad the lines to exactly ``number`` lines of exactly ``width`` columns."""
     result = [line.copy() for line in lines[:number]]
     result += [Text() for _ in range(number - len(result))]
     for line in result:

@@ -38,7 +38,7 @@ class Terminal:
         return columns or 80, lines or 24
 
     def enter(self) -> None:
-        """Deliver each key immediately and without echo, and switch to the alternate screen."""
+        """Switch the terminal to full-screen mode, with key presses unbuffered and not echoed."""
         attributes = termios.tcgetattr(self.input_fd)
         # ISIG stays set: Ctrl-C and Ctrl-Z send signals, as usual.
         attributes[3] &= ~(termios.ICANON | termios.ECHO)
@@ -159,7 +159,7 @@ class KeyDecoder:
         return bool(self._pending) and not self._is_pasting
 
     def feed(self, data: bytes) -> list[str]:
-        """Add input and return the keys that are complete."""
+        """Add bytes read from the terminal, and return the key presses that they complete."""
         self._pending += self._characters.decode(data)
         keys: list[str] = []
         while self._pending and (key := self._next()) is not None:
@@ -167,7 +167,7 @@ class KeyDecoder:
         return keys
 
     def flush(self) -> list[str]:
-        """Drop the unfinished input. A lone escape character was the escape key."""
+        """Drop an incomplete escape sequence. A lone escape character counts as the escape key."""
         was_escape, self._pending = self._pending == _ESCAPE, ""
         return ["escape"] if was_escape else []
 

@@ -50,7 +50,7 @@ def number(value: float, style: str = "") -> Text:
 
 
 def reason(worker: Worker) -> str:
-    """Return why the worker is not in rotation, and how its last process died.
+    """Return why the worker gets no requests, and how its last process died.
 
     The death is left out if the first part mentions it already.
     """

@@ -1,4 +1,4 @@
-"""One connection on an asyncio event loop. The loop watches its sockets; there is no task."""
+"""A client's connection to a balancer, driven by the callbacks of an asyncio event loop."""
 
 import asyncio
 import contextlib
@@ -34,11 +34,11 @@ class _ClosesWhenCollected:
         weakref.finalize(self, connection.close)
 
     def drop_reference(self) -> None:
-        """Serve as a callback that keeps this object alive until the event loop drops it."""
+        """Do nothing. While scheduled on an event loop, this method keeps its object alive."""
 
 
 class _Places:
-    """A semaphore that lets tasks pass by the priority of their requests."""
+    """A semaphore that limits the requests in flight. Tasks wait in order of priority."""
 
     def __init__(self, count: int) -> None:
         self._free = count
@@ -47,7 +47,7 @@ class _Places:
         """The waiting tasks, as a heap. The numbers keep the order within a priority."""
 
     async def take(self, priority: int | None) -> None:
-        """Acquire the semaphore. The caller must ``give_back`` its place."""
+        """Wait until one more request may be in flight. Call ``give_back`` when it has ended."""
         if self._free:
             self._free -= 1
             return
@@ -76,8 +76,8 @@ class LoopConnection:
     def __init__(
         self, address: str | Sequence[str], key: KeyPath = None, *, may_be_plain: bool = False
     ) -> None:
-        """Start to connect. Raise TypeError or ValueError if an address is invalid. Only a loop
-        that is never blocked for long may set ``may_be_plain``: see ``Connection``."""
+        """Start to connect. Raise TypeError or ValueError if an address is invalid.
+        ``may_be_plain`` allows a socket without libzmq; the loop must then never block for long."""
         self._connection: Connection[Any] = Connection(
             address, monotonic(), key, may_be_plain=may_be_plain
         )
@@ -111,8 +111,9 @@ class LoopConnection:
         *,
         is_burst: bool = False,
     ) -> AsyncCall:
-        """Send a request. Await the call's ``owner``, unless ``on_end`` is given. The caller must
-        ``forget`` a call that it no longer waits for. ``is_burst`` says that more requests follow.
+        """Send a request and return its call, whose ``owner`` is a future to await unless the
+        callback ``on_end`` is given. With ``is_burst``, writing may wait for further requests. The
+        caller must ``forget`` a call that it no longer waits for.
 
         Raises RuntimeError if the connection is closed or belongs to another loop or process.
         """
@@ -132,15 +133,15 @@ class LoopConnection:
     # --- submitted calls ------------------------------------------------------------------------
 
     def start(self, work: Coroutine[Any, Any, Any]) -> CallTask:
-        """Start the task of a submitted call, and track it until it ends."""
+        """Run the coroutine of an ``AsyncClient.submit`` as a task, and track it until it ends."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
     async def exchange(self, request: Request) -> Reply:
-        """Send a request when fewer than IN_FLIGHT_MAX of these are in flight, and return its
-        reply. If the task is cancelled, ask the balancer to stop the work."""
+        """Send a request and return its reply; first wait if IN_FLIGHT_MAX are in flight. If the
+        asyncio task is cancelled, ask the balancer to cancel the request."""
         await self._places.take(request.priority)
         try:
             if self._connection.is_closed:

@@ -26,7 +26,7 @@ cluster's deadline. They do not wait for the answer."""
 
 
 class CallQueue(Generic[Owner]):
-    """A queue of unsent calls.
+    """The calls that a client has yet to send. Some wait until the balancer has told its limits.
 
     Calls with ``once`` and large calls are held back until the balancer has answered a hello. That
     answer contains the id of the cluster's run (``life``) and its ``max_body``. It also contains
@@ -76,13 +76,13 @@ class CallQueue(Generic[Owner]):
         self._welcome, self._is_hello_sent = None, False
 
     def set_welcome(self, welcome: Welcome | None) -> None:
-        """Store the balancer's answer to the hello. None means that the answer was lost; the hello
-        is then sent again."""
+        """Store the limits and the run id that the balancer has told. None means that its answer
+        was lost, so the client asks again."""
         self._welcome = welcome or self._welcome
         self._is_hello_sent = welcome is not None
 
     def release(self, dealer: Dealer, now: float) -> Iterator[tuple[Call[Owner], Reply]]:
-        """Release the held calls once the balancer has answered the hello. Send it if necessary.
+        """Ask the balancer for its limits; once known, queue the calls that waited for them.
 
         Yield each call that this balancer must not get, with the reply that ends it.
         """
@@ -132,8 +132,8 @@ class CallQueue(Generic[Owner]):
             self._send_hello(dealer, now)
 
     def send_cancelled(self, dealer: Dealer) -> None:
-        """Tell the balancer which calls were cancelled, until the socket has no more room. The
-        balancer of an earlier connection cannot be told."""
+        """Tell the balancer which calls were cancelled, until the socket has no more room. Calls
+        that were sent on an earlier connection are left out."""
         while self.cancelled:
             call = self.cancelled[0]
             if call.dealer is dealer and not dealer.send(call.cancel_frames()):
@@ -147,8 +147,8 @@ class CallQueue(Generic[Owner]):
 
 
 def _needs_only_deadline(request: Request) -> bool:
-    """Return True if the call waits for the hello only because it has no timeout. A call that waits
-    for another reason may be overtaken."""
+    """Return True if the request waits only to learn the cluster's ``deadline``, its default
+    timeout. Later requests may overtake one that waits for another reason."""
     return type(request.timeout_s) is DefaultTimeout and not request.needs_welcome
 
 
@@ -156,7 +156,7 @@ _STALE_DEADLINES_MAX = 64
 
 
 class CallDeadlines(Generic[Owner]):
-    """The deadlines of open calls, as a heap. It skips calls that have left ``calls``."""
+    """A heap of the deadlines of a client's unanswered calls, to find those that time out."""
 
     def __init__(self, calls: Mapping[bytes, Call[Owner]]) -> None:
         self._calls = calls

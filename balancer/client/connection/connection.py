@@ -97,7 +97,7 @@ class Connection(Generic[Owner]):
     # --- questions of the event loop ------------------------------------------------------------
 
     def filenos(self) -> tuple[int, ...]:
-        """Return the descriptors to poll for input."""
+        """Return the file descriptors of the connection's sockets, to poll for input."""
         return tuple(fileno for dealer in self._dealers() for fileno in dealer.filenos())
 
     def _dealers(self) -> list[Dealer]:
@@ -109,7 +109,7 @@ class Connection(Generic[Owner]):
         return bool(self._calls or self.blocked) or self.has_news()
 
     def has_news(self) -> bool:
-        """Return True if ``advance`` has work to do although no descriptor is readable."""
+        """Return True if there is I/O to do now, which polling the sockets would not show."""
         if self._retired and any(d.has_news(wants_to_send=False) for d in self._retired):
             return True
         if self._dealer is None:
@@ -119,7 +119,7 @@ class Connection(Generic[Owner]):
         return self._dealer.has_news(wants_to_send=self._queue.wants_to_send())
 
     def next_deadline(self) -> float:
-        """Return when ``advance`` must be called even if nothing arrives; it may be infinite."""
+        """Return the time of the next timeout, reconnect or heartbeat, or infinity if none."""
         end_at = self._deadlines.next_at()
         if self._calls and self._check_silence_at < end_at:
             end_at = self._check_silence_at
@@ -144,7 +144,7 @@ class Connection(Generic[Owner]):
     # --- calls and progress ---------------------------------------------------------------------
 
     def submit(self, request: Request, owner: Owner, now: float) -> Call[Owner]:
-        """Queue a request. Call ``advance`` next to send it."""
+        """Queue a request and return its call. The next ``advance`` sends it."""
         id = next(self._ids).to_bytes(8, "big")
         call = Call(id, request, now + request.timeout_s, owner)
         self._calls[id] = call
@@ -159,7 +159,7 @@ class Connection(Generic[Owner]):
         self._queue.held.pop(call.id, None)
 
     def calls_of(self, owner: Owner) -> list[Call[Owner]]:
-        """Return the open calls of this owner."""
+        """Return the unanswered calls that ``owner``, such as a thread's mailbox, waits for."""
         return [call for call in self._calls.values() if call.owner is owner]
 
     def cancel(self, call: Call[Owner]) -> None:
@@ -170,7 +170,8 @@ class Connection(Generic[Owner]):
             self._end(call, cancelled_reply(call))
 
     def advance(self, now: float) -> None:
-        """Read, reconnect, send and expire calls, without blocking. Ended calls go to ``ended``."""
+        """Do all pending work without blocking: read replies, reconnect, send requests and apply
+        timeouts. Finished calls are added to ``ended``."""
         if self.is_closed:
             return
         if now >= self._check_silence_at:
@@ -219,7 +220,8 @@ class Connection(Generic[Owner]):
     # --- replies --------------------------------------------------------------------------------
 
     def _read_current(self, dealer: Dealer, now: float) -> None:
-        """Read from the current socket. Replace it if it is lost, refuses calls or is half sent."""
+        """Read replies from the socket in use. Replace the socket if its connection is lost, the
+        cluster is stopping, or a signal interrupted the sending of a message."""
         drains = self._receive(dealer)
         if dealer.is_broken or (not dealer.is_ready and now >= self._reconnect.times_out_at):
             # A reply may have arrived just before the connection ended.
@@ -245,7 +247,7 @@ class Connection(Generic[Owner]):
         return bool(self.streams - {id(call.request) for call in queued})
 
     def _read_retired(self, dealer: Dealer) -> None:
-        """Read from a socket that gets no more calls. Close it when all its calls have ended."""
+        """Read replies from a replaced socket, and close it when its last call has ended."""
         self._receive(dealer)
         dealer.flush()
         if dealer.is_broken:
@@ -281,7 +283,7 @@ class Connection(Generic[Owner]):
         self.forget(call)
 
     def _expired(self, call: Call[Owner]) -> bytes | Reply:
-        """Return the reply that best explains why the call got no answer in time."""
+        """Return the error reply for a call that has timed out, with the likeliest cause."""
         if call.refusal is not None and not call.is_sent:
             return call.refusal
         if call.is_sent or (self._dealer is not None and self._dealer.is_ready):

@@ -1,4 +1,4 @@
-"""The socket of one connection to a balancer: its interface, and the plain socket.
+"""A client's ZeroMQ DEALER socket: the interface, and an implementation without libzmq.
 
 A plain socket speaks ZMTP itself. It is faster than libzmq, which passes each message through a
 thread of its own. But it reads and writes only while its methods are called.
@@ -53,11 +53,11 @@ class Dealer(ABC):
 
     @abstractmethod
     def filenos(self) -> tuple[int, ...]:
-        """Return the descriptors to poll for input."""
+        """Return the file descriptors to poll for this socket's input."""
 
     @abstractmethod
     def has_news(self, *, wants_to_send: bool) -> bool:
-        """Return True if there is work to do although the descriptors may not become readable."""
+        """Return True if the socket has I/O to do now, which polling would not show."""
 
     @abstractmethod
     def messages(self, *, wants_to_send: bool = False) -> Iterator[Sequence[bytes]]:
@@ -66,8 +66,9 @@ class Dealer(ABC):
 
     @abstractmethod
     def send(self, frames: Sequence[bytes]) -> bool:
-        """Queue a message for ``flush``, and clear ``is_half_sent``. Return False if the socket has
-        no room; the caller then clears ``is_half_sent`` after it has recorded that."""
+        """Queue a message for ``flush`` to write, or return False if the socket has no room. The
+        flag ``is_half_sent``, which reveals a send that a signal interrupted, is cleared on
+        success; otherwise the caller clears it after it has recorded the failure."""
 
     @abstractmethod
     def flush(self) -> None:
@@ -75,7 +76,7 @@ class Dealer(ABC):
 
     @abstractmethod
     def check_silence(self) -> None:
-        """Set ``is_broken`` if the balancer has been silent during too many of these checks."""
+        """Check the heartbeat: set ``is_broken`` if the balancer has sent nothing for too long."""
 
     @abstractmethod
     def close(self) -> None:
@@ -83,7 +84,7 @@ class Dealer(ABC):
 
 
 class PlainDealer(Dealer):
-    """A DEALER without libzmq, for a balancer on this machine that needs no key.
+    """A ZeroMQ DEALER socket in plain Python, for a local balancer that needs no key.
 
     A signal handler may raise an exception after any call, and the result would be lost. So each
     system call is made by unpacking a ``map``: Python runs no handler before the result is used.
@@ -144,8 +145,8 @@ class PlainDealer(Dealer):
         self._has_new_input = False
 
     def _read(self, *, to_the_end: bool) -> None:
-        """Read what has arrived. The end of the connection may follow the last reply, and only one
-        more read shows it. That is needed before a request is sent."""
+        """Read the available bytes into the input buffer. With ``to_the_end``, read once more to
+        notice a closed connection, which is needed before a request is sent."""
         for _ in range(_READS_PER_TURN):
             try:
                 [data] = map(self._socket.recv, (_READ_BYTES,))

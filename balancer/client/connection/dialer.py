@@ -1,4 +1,4 @@
-"""Open the connections of a client: to which address, when, with which secret and socket."""
+"""Connect and reconnect a client: the choice of address, the backoff, the key and the socket."""
 
 import contextlib
 import os
@@ -48,7 +48,7 @@ class ReconnectPolicy:
         return self._last_at + TIMEOUT_S
 
     def next_address(self, now: float) -> str:
-        """Return the address to connect to now, and move on to the next one."""
+        """Return the balancer address to try now. Successive calls cycle through all addresses."""
         self._count += 1
         self._last_at = now
         return self.addresses[(self._count - 1) % len(self.addresses)]
@@ -132,7 +132,7 @@ class Dialer:
         self._check_key_at = now
 
     def open_first(self, now: float) -> Dealer:
-        """Start to connect. Raise ValueError if one of the addresses is invalid."""
+        """Open the client's first connection. Raise ValueError if an address is invalid."""
         try:
             for other in self.policy.addresses[1:]:
                 self.close(self._open(other))
@@ -144,7 +144,7 @@ class Dialer:
             raise ValueError(f"cannot connect to {names} ({why}): {HINT}") from error
 
     def open_next(self, now: float) -> Dealer | None:
-        """Start to connect again. Return None if that must be tried later."""
+        """Open a socket to reconnect to a balancer. Return None if that must be tried later."""
         if now >= self.policy.times_out_at:
             self._forget_refusals()
         self._is_first = False
@@ -182,8 +182,8 @@ class Dialer:
         return True
 
     def has_newer_key(self, dealer: Dealer, now: float) -> bool:
-        """Return True if the connection should be replaced by one with the last key of the file.
-        The cluster would end it later, with the calls that it has then."""
+        """Return True if the key file has a newer key than this connection uses. The client should
+        then reconnect, before the cluster drops the old key and the calls in flight."""
         if now < self._check_key_at or not dealer.is_ready:
             return False
         self._forget_refusals()

@@ -46,15 +46,15 @@ _OTHER_MECHANISM = zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL, zmq.PROTOCOL_ERROR_ZMTP_
 
 class _Monitor(Monitor):
     def has_news(self) -> bool:
-        """Return True if there is an event to read."""
+        """Return True if libzmq has reported a socket event, such as a disconnect, not yet read."""
         return has_message(self._pair)
 
 
 class LibzmqDealer(Dealer):
-    """A DEALER of libzmq, with the monitor that reports its handshake and its end."""
+    """A client's DEALER socket of libzmq, which also tracks its handshake and its disconnect."""
 
     def __init__(self, context: zmq.SyncContext, address: str, secret: bytes | None) -> None:
-        """Start to connect, with CURVE if there is a secret. Raise ZMQError if the address is
+        """Start to connect, encrypted if there is a secret key. Raise ZMQError if the address is
         invalid."""
         self.address, self.secret = address, secret
         self._is_silent: Callable[[], bool] | None = None
@@ -135,7 +135,7 @@ class LibzmqDealer(Dealer):
         return bool(int(self._socket.getsockopt(zmq.EVENTS)) & wanted)
 
     def _read_events(self) -> None:
-        """Read the monitor's events and update ``is_ready`` and ``is_broken``."""
+        """Read libzmq's handshake and disconnect events; update ``is_ready`` and ``is_broken``."""
         if self._has_lost_message or not self._monitor.has_news():
             return
         self._has_lost_message = True
@@ -176,8 +176,8 @@ class LibzmqDealer(Dealer):
         self.is_broken |= self._has_lost_message
 
     def _read_messages(self) -> Iterator[Sequence[bytes]]:
-        """Yield up to _MESSAGES_PER_TURN messages. If an interrupted message has lost its end, only
-        its first frame is yielded."""
+        """Yield a limited number of received messages. Of a message whose reading a signal
+        interrupted, only the first frame may be left."""
         if self._is_reading:
             self._finish_interrupted_read()
         if not self._frames and not self._has_event(_CAN_READ):

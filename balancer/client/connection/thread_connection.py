@@ -1,4 +1,4 @@
-"""One connection shared by many threads.
+"""A client's connection to a balancer that threads share: one of them polls for all.
 
 One of the waiting threads, the leader, polls the sockets for all of them and passes the others
 their answers. When the leader has its own answer, it wakes another thread, which takes over. A
@@ -43,7 +43,7 @@ class Waiter:
         """The thread's ended calls; a call may appear twice. None means that there is no leader."""
 
     def take(self) -> "Call[Waiter] | None":
-        """Return the next ended call, or None."""
+        """Return the next finished call from this thread's mailbox, or None if there is none."""
         while not self.inbox.empty():  # only this thread removes messages
             call = self.inbox.get_nowait()
             if call is not None:
@@ -51,7 +51,7 @@ class Waiter:
         return None
 
     def sleep(self, until: float) -> "Call[Waiter] | None":
-        """Wait for a message until ``until``, or for SLEEP_MAX_S if that is shorter."""
+        """Block until the mailbox gets an entry, at most until ``until`` and for SLEEP_MAX_S."""
         with contextlib.suppress(Empty):
             return self.inbox.get(timeout=_pause_s(until))
         return None
@@ -90,7 +90,7 @@ class SharedConnection:
         self._has_background = False
 
     def exchange(self, request: Request) -> Call[Waiter]:
-        """Send a request, and return its call when that has ended. Raise as ``submit`` does."""
+        """Send a request, block until it is answered or fails, and return the finished call."""
         waiter = Waiter()
         try:
             call = self.submit(request, waiter, stays=True)
@@ -104,8 +104,9 @@ class SharedConnection:
         return call
 
     def submit(self, request: Request, waiter: Waiter, *, stays: bool = False) -> Call[Waiter]:
-        """Send a request. Then call ``wait``, at once if the caller ``stays``. Call ``forget`` if
-        the thread stops waiting before its calls have ended.
+        """Send a request whose finished call goes to the mailbox ``waiter``. ``stays`` promises
+        that the thread calls ``wait`` at once, so no background thread is needed. Call ``forget``
+        if the thread stops waiting before its calls have ended.
 
         Raises RuntimeError if the connection is closed, or belongs to another process.
         """
@@ -118,7 +119,7 @@ class SharedConnection:
         return call
 
     def wait(self, waiter: Waiter, until: float = math.inf) -> Call[Waiter] | None:
-        """Return one of the waiter's calls as soon as one has ended, or None at ``until``."""
+        """Block until a call of the mailbox ``waiter`` ends and return it; None at ``until``."""
         try:
             while (call := waiter.take()) is None and monotonic() < until:
                 # Register before trying to lead: a leader that leaves after this wakes this thread.
@@ -136,14 +137,14 @@ class SharedConnection:
                     self._wake_follower()
 
     def forget(self, waiter: Waiter) -> None:
-        """Drop all calls of this waiter."""
+        """Drop all calls of the mailbox ``waiter``. Their answers, if any arrive, are ignored."""
         if self._connection.is_foreign:
             return  # a thread that does not exist here may hold the lock
         if self._state_lock.run(self._forget, waiter):
             self._start_background()
 
     def cancel(self, waiter: Waiter) -> None:
-        """End all calls of this waiter, and ask the balancer to stop their work."""
+        """End all calls of the mailbox ``waiter``, and ask the balancer to cancel them."""
         self._state_lock.run(self._cancel, waiter)
 
     @property
@@ -181,7 +182,7 @@ class SharedConnection:
         return call
 
     def _forget(self, waiter: Waiter) -> bool:
-        """Drop the waiter's calls. Return True if the sockets still have work to do."""
+        """Drop the calls of the mailbox ``waiter``. Return True if the sockets still have work."""
         for call in self._connection.calls_of(waiter):
             self._connection.forget(call)
         return bool(self._connection.blocked) or self._connection.has_news()
