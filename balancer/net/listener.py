@@ -9,13 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 from time import monotonic
 
-from balancer.net.admission import LogThrottle
-from balancer.process.descriptor_limit import DESCRIPTORS_PER_WORKER, OTHER_DESCRIPTORS
+from balancer.net.log_throttle import LogThrottle
 
 ACCEPTED_PER_TURN = 16
 NO_DESCRIPTORS_PAUSE_S = 0.1
-WORKERS_MIN = 256
-"""Reserve descriptors for at least this many workers, because a reload may add some."""
 _BACKLOG = 1024
 _KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
 """With these settings the kernel detects a vanished host within half a minute (tcp(7)).
@@ -201,11 +198,3 @@ def _is_taken(path: str) -> bool:
         except OSError:
             return False
         return True
-
-
-def descriptors_for_clients(descriptors: int, workers: int) -> int:
-    """Return how many descriptors clients may use. Twice what the workers need is reserved, because
-    a reload links old and new workers at the same time. Without this reserve, a restarted worker
-    could not be linked until a client disconnects. Clients get at least half of all descriptors."""
-    for_workers = 2 * DESCRIPTORS_PER_WORKER * max(workers, WORKERS_MIN)
-    return max(descriptors - for_workers - OTHER_DESCRIPTORS, descriptors // 2)

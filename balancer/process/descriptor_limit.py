@@ -1,4 +1,4 @@
-"""Raise the limit of open files. Shells and systemd start a program with 256 or 1,024."""
+"""Raise the limit of open files, often 256 or 1,024, and divide it among clients and workers."""
 
 import resource
 
@@ -8,6 +8,10 @@ would then take minutes."""
 DESCRIPTORS_PER_WORKER = 9
 """In the balancer, which needs the most."""
 OTHER_DESCRIPTORS = 64
+
+WORKERS_MIN = 256
+"""Reserve descriptors for at least this many workers, because a reload may add some."""
+
 _MACOS_OPEN_MAX = 10_240
 
 
@@ -38,3 +42,11 @@ def shortage_warning(limit: int, workers: int) -> str:
         f"the cluster may need {needed} open files, but the hard limit is {limit}: lower "
         "--workers, or raise it (ulimit -Hn, LimitNOFILE= in systemd, docker run --ulimit nofile=)"
     )
+
+
+def descriptors_for_clients(descriptors: int, workers: int) -> int:
+    """Return how many descriptors clients may use. Twice what the workers need is reserved, because
+    a reload links old and new workers at the same time. Without this reserve, a restarted worker
+    could not be linked until a client disconnects. Clients get at least half of all descriptors."""
+    for_workers = 2 * DESCRIPTORS_PER_WORKER * max(workers, WORKERS_MIN)
+    return max(descriptors - for_workers - OTHER_DESCRIPTORS, descriptors // 2)

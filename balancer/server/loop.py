@@ -28,8 +28,8 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from balancer.net.listener import CannotBind, descriptors_for_clients
-from balancer.process.descriptor_limit import raise_descriptor_limit
+from balancer.net.listener import CannotBind
+from balancer.process.descriptor_limit import descriptors_for_clients, raise_descriptor_limit
 from balancer.server.links.endpoint_slots import EndpointSlots
 from balancer.server.links.link import ASKED_FOR_REPLACEMENT
 from balancer.server.links.worker_socket import Target

@@ -9,9 +9,9 @@ from hashlib import sha256
 from time import monotonic
 
 from balancer.control.channel import Message, encode_message
-from balancer.net.admission import LogThrottle
 from balancer.net.keys.certificate import Certificate
 from balancer.net.keys.token_file import read_tokens
+from balancer.net.log_throttle import LogThrottle
 
 REREAD_INTERVAL_S = 0.25
 KNOWN_TOKENS_MAX = 16

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
-from balancer.net.admission import HandshakeLimit
+from balancer.net.handshake_limit import HandshakeLimit
 from balancer.net.keys.certificate import Certificate
 from balancer.web.access import WarningLog
 

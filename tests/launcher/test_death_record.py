@@ -5,7 +5,7 @@ from typing import Any, cast
 
 import pytest
 
-from balancer.launcher.workers.slot_history import DeathRecord
+from balancer.launcher.workers.deaths_and_log_lines import DeathRecord
 from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.process.restart_policy import FAILED_STARTS_MAX, RestartCause
 

@@ -6,8 +6,8 @@ import threading
 
 import pytest
 
-from balancer.server.links import endpoints
-from balancer.server.links.endpoints import HostNames
+from balancer.server.links import host_names
+from balancer.server.links.host_names import HostNames
 from tests.remote_worker.running import Worker, cluster_for, wait_for_links
 from tests.support.waiting import PATIENCE_S
 
@@ -30,14 +30,14 @@ def test_a_slow_lookup_runs_once_and_blocks_no_other_address(monkeypatch):
         return [(0, 0, 0, "", (one, 0)) for one in ("::1", "127.0.0.2")]
 
     monkeypatch.setattr(socket, "getaddrinfo", name_server)
-    monkeypatch.setattr(endpoints, "LOOKUP_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(host_names, "LOOKUP_TIMEOUT_S", 0.05)
     names = HostNames(lambda delay_s, call: timers.enter(delay_s, 0, call))
     for address in ("tcp://slow.test:1", "tcp://slow.test:2", "tcp://127.0.0.1:3"):
         names.resolve(address, results.append)
     timers.run()
     assert results == [["tcp://127.0.0.1:3"], [], []]
 
-    monkeypatch.setattr(endpoints, "LOOKUP_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(host_names, "LOOKUP_TIMEOUT_S", PATIENCE_S)
     names.resolve("tcp://slow.test:1", results.append)
     may_answer.set()
     timers.run()

@@ -30,7 +30,7 @@ from balancer.core.events import (
 )
 from balancer.core.limits import Limits
 from balancer.net.listener import NO_DESCRIPTORS_PAUSE_S, CannotBind
-from balancer.server.clients import client_connection, connections, frontend
+from balancer.server.clients import client_connection, frontend, limits_and_disconnects
 from balancer.server.clients.frontend import (
     BYTES_PER_MESSAGE,
     LEAST_SHARE,
@@ -477,7 +477,7 @@ def test_a_refusal_with_a_long_story_is_told_in_short_to_who_does_not_read(
 def test_who_leaves_too_many_answers_unread_is_not_heard_until_it_reads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connections, "UNREAD_ANSWERS_MAX", 5)
+    monkeypatch.setattr(limits_and_disconnects, "UNREAD_ANSWERS_MAX", 5)
     with closing(Loop(Limits(client_limit=1))) as loop:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         with closing(Reluctant(loop)) as client:
@@ -501,7 +501,7 @@ def test_who_leaves_too_many_answers_unread_is_not_heard_until_it_reads(
 def test_the_end_of_a_client_that_is_not_heard_is_noticed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connections, "UNREAD_ANSWERS_MAX", 5)
+    monkeypatch.setattr(limits_and_disconnects, "UNREAD_ANSWERS_MAX", 5)
     with closing(Loop(Limits(client_limit=1))) as loop:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         with closing(Reluctant(loop)) as client:
@@ -700,7 +700,7 @@ def test_a_client_gets_pongs_and_is_closed_when_it_is_silent_for_longer_than_it_
 ) -> None:
     ping = encode_command(b"PING", int(NEVER_S * 10).to_bytes(2, "big"))
     with closing(Loop()) as loop, socket.socket(socket.AF_UNIX) as client:
-        monkeypatch.setattr(connections, "monotonic", loop.now)
+        monkeypatch.setattr(limits_and_disconnects, "monotonic", loop.now)
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         client.connect(f"{tmp_path}/socket")
         client.sendall(GREETING + READY + b"\x01\0\0\x01x")

@@ -2,9 +2,9 @@
 
 import pytest
 
-from balancer.net.admission import CAUSES_MAX, LOG_INTERVAL_S
-from balancer.server.clients import connections
-from balancer.server.clients.connections import RefusalLog
+from balancer.net.log_throttle import CAUSES_MAX, LOG_INTERVAL_S
+from balancer.server.clients import limits_and_disconnects
+from balancer.server.clients.limits_and_disconnects import RefusalLog
 from balancer.wire.encoding import WireError
 
 
@@ -12,7 +12,7 @@ def test_each_cause_is_logged_once_a_minute(
     monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     now = [100.0]
-    monkeypatch.setattr(connections, "monotonic", lambda: now[0])
+    monkeypatch.setattr(limits_and_disconnects, "monotonic", lambda: now[0])
     log = RefusalLog()
     for cause in ("it is a SUB", "it is a PUSH", "it is a SUB"):
         log.log(WireError(cause), 100)

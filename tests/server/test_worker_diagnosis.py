@@ -9,7 +9,7 @@ from itertools import count
 import pytest
 import zmq
 
-from balancer.server.links.endpoints import Endpoints
+from balancer.server.links.endpoint_reconnect import Endpoints
 from balancer.server.links.worker_diagnosis import NO_LISTENER, Diagnosis
 from balancer.wire.zmtp.worker_handshake import CURRENT, OPTIONAL_TIMEOUT_S, Capabilities
 from tests.server.old_workers import GREETING_3_0, READY, SIGNATURE, old_worker, sending, serving

@@ -7,7 +7,7 @@ from typing import Protocol
 from balancer.config.pools import Pool
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.arguments_and_environment import worker_environment
-from balancer.launcher.workers.slot_history import DeathRecord, WorkerLog
+from balancer.launcher.workers.deaths_and_log_lines import DeathRecord, WorkerLog
 from balancer.launcher.workers.worker_process import ProcessObserver, WorkerProcess
 from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import ResettableTimer

@@ -8,10 +8,11 @@ from time import monotonic
 
 import zmq
 
-from balancer.net.admission import HandshakeLimit, LogThrottle
 from balancer.net.byte_stream import ByteStream
+from balancer.net.handshake_limit import HandshakeLimit
 from balancer.net.keys.key_file import KeyFile
 from balancer.net.listener import Acceptor, Listener
+from balancer.net.log_throttle import LogThrottle
 from balancer.remote.gateway.tunnel import CurveRouter, GatewayContext, Tunnel
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import (

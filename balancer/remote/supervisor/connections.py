@@ -10,8 +10,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from time import monotonic
 
-from balancer.net.admission import HandshakeLimit, LogThrottle
+from balancer.net.handshake_limit import HandshakeLimit
 from balancer.net.listener import Acceptor, Listener
+from balancer.net.log_throttle import LogThrottle
 from balancer.process.event_loop import Loop
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import (

@@ -31,14 +31,14 @@ from balancer.core.events import (
 )
 from balancer.core.limits import Limits
 from balancer.net.listener import Acceptor, Listener
-from balancer.server.clients import connections
+from balancer.server.clients import limits_and_disconnects
 from balancer.server.clients.client_connection import ClientConnection
-from balancer.server.clients.connections import (
+from balancer.server.clients.control_messages import ControlMessages
+from balancer.server.clients.limits_and_disconnects import (
     ClientHeartbeats,
     RefusalLog,
     drain_connections,
 )
-from balancer.server.clients.control_messages import ControlMessages
 from balancer.server.clients.open_requests import ClientRequest, once_id_digest
 from balancer.server.clients.returning_clients import ReturningClients, kept_until
 from balancer.server.selector import PrioritySelector
@@ -85,7 +85,7 @@ class Frontend:
         self._on_full = on_full
         # A reload cannot raise the limits that these two follow.
         self._frame_bytes_max = size_limits.frame_bytes_max(limits.max_body_bytes)
-        self._unread_max = max(connections.UNREAD_ANSWERS_MAX, 2 * limits.client_limit)
+        self._unread_max = max(limits_and_disconnects.UNREAD_ANSWERS_MAX, 2 * limits.client_limit)
         self._listener: Listener | None = None
         self._heartbeats = ClientHeartbeats(after)
         self._refusal_log = RefusalLog()
@@ -148,7 +148,9 @@ class Frontend:
         self.incomplete.add(connection)
         callback = partial(self._on_ready, connection)
         self._selector.register_low_priority(connection, selectors.EVENT_READ, callback)
-        self._after(connections.GREETING_TIMEOUT_S, partial(self._close_if_silent, connection))
+        self._after(
+            limits_and_disconnects.GREETING_TIMEOUT_S, partial(self._close_if_silent, connection)
+        )
 
     def _close_if_silent(self, connection: ClientConnection) -> None:
         if not connection.is_greeted and connection in self._connections:

@@ -16,7 +16,7 @@ from balancer.core.events import (
     WorkerId,
     WorkerLost,
 )
-from balancer.server.links.endpoints import Endpoints
+from balancer.server.links.endpoint_reconnect import Endpoints
 from balancer.server.links.keyed_link import KEY_REMOVED, KeyedLink
 from balancer.server.links.link import ASKED_FOR_REPLACEMENT, Link
 from balancer.server.links.unix_stream_link import StreamLink

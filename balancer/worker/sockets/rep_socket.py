@@ -8,7 +8,7 @@ from time import monotonic
 
 import zmq
 
-from balancer.net.admission import LogThrottle
+from balancer.net.log_throttle import LogThrottle
 from balancer.net.zmq_socket import Monitor
 from balancer.wire.encoding import LARGE_BYTES, Blob
 from balancer.wire.size_limits import worker_frame_bytes_max

@@ -1,6 +1,7 @@
 """The limit for handshakes and the limit for log lines, with a given time."""
 
-from balancer.net.admission import CAUSES_MAX, LOG_INTERVAL_S, HandshakeLimit, LogThrottle
+from balancer.net.handshake_limit import HandshakeLimit
+from balancer.net.log_throttle import CAUSES_MAX, LOG_INTERVAL_S, LogThrottle
 
 
 def test_the_oldest_handshake_of_the_busiest_host_is_evicted():

@@ -1,14 +1,10 @@
-"""Limit what unknown peers can cost a server: open handshakes, and lines in its log.
+"""Limit the number of unfinished handshakes that unknown peers can keep open at a server.
 
-These classes do no I/O and are told the time, so event loops, threads and asyncio all use them.
+The class does no I/O and is told the time, so event loops, threads and asyncio all use it.
 """
 
 from collections import Counter
 from typing import Generic, TypeVar
-
-LOG_INTERVAL_S = 60.0
-CAUSES_MAX = 16
-"""Peers can provoke different texts, so the number of causes that are logged needs a limit, too."""
 
 Handshake = TypeVar("Handshake")
 
@@ -43,18 +39,3 @@ class HandshakeLimit(Generic[Handshake]):
         then cannot keep others out."""
         [(busiest, _)] = Counter(host for host, _ in self._open.values()).most_common(1)
         return next(one for one, (host, _) in self._open.items() if host == busiest)
-
-
-class LogThrottle:
-    """A rate limit for log lines: each cause is allowed once a minute."""
-
-    def __init__(self) -> None:
-        self._logged_at: dict[str, float] = {}
-
-    def allows(self, cause: str, now: float) -> bool:
-        """Return True if the cause may be logged now, and count it as logged."""
-        recent = {one: at for one, at in self._logged_at.items() if now < at + LOG_INTERVAL_S}
-        if cause in recent or len(recent) >= CAUSES_MAX:
-            return False
-        self._logged_at = {**recent, cause: now}
-        return True

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from time import monotonic
 
-from balancer.net.admission import LogThrottle
+from balancer.net.log_throttle import LogThrottle
 from balancer.server.clients.client_connection import ClientConnection
 from balancer.wire.client_frames import CLAIM_BYTES_MAX, FrameTooLarge
 from balancer.wire.encoding import WireError
