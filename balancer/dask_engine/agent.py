@@ -1,4 +1,4 @@
-"""The agent inside each Dask worker, which runs our worker processes while the engine is there."""
+"""The agent inside each Dask worker: runs the cluster's worker processes on that machine."""
 
 import asyncio
 import contextlib
@@ -28,8 +28,8 @@ SILENCE_MAX_S = 30.0
 
 
 def install(operation: str, dask_worker: Any) -> None:
-    """Register the agent in a Dask worker, as the handler of one connection that asks for
-    ``operation``. Dask may log the arguments of this call, so the secret is none of them."""
+    """Register the agent, which starts worker processes, in a Dask worker. It serves one connection
+    that asks for ``operation``. Dask may log these arguments, so none is the secret."""
 
     async def serve(comm: Any) -> None:
         del dask_worker.handlers[operation]
@@ -45,8 +45,7 @@ def install(operation: str, dask_worker: Any) -> None:
 
 
 class Agent:
-    """Start and stop worker processes on this machine as the engine says, and report their
-    events."""
+    """Start and stop worker processes on one Dask machine on command, and report their events."""
 
     def __init__(self, comm: Any, directory: Path, ip: str) -> None:
         self._comm = comm
@@ -58,7 +57,8 @@ class Agent:
         self._reports: list[Message] = []
 
     async def run(self) -> None:
-        """Obey the engine until it ends or falls silent, then kill all worker processes."""
+        """Follow the cluster's commands until it disconnects or falls silent, then kill all
+        workers."""
         reporting = asyncio.create_task(self._report())
         try:
             with contextlib.suppress(OSError):  # a closed connection, or a timeout
@@ -176,8 +176,8 @@ class AgentProcess:
         self._process.kill_group()
 
     def poll(self) -> bool:
-        """Kill the process if it is overdue, and report its exit. Return False once it has
-        ended."""
+        """Kill the worker process if it takes too long to stop, and report its exit. Return False
+        once it has ended."""
         if time.monotonic() >= self._kill_at:
             self._process.kill_group()
         has_ended = self._process.reap()

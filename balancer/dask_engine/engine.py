@@ -1,4 +1,4 @@
-"""The Dask process: obey the launcher's commands, and report the workers' addresses in rounds."""
+"""The process that runs workers on Dask: obey the launcher, and report the workers' addresses."""
 
 import asyncio
 import logging
@@ -43,7 +43,7 @@ class Restart:
     def is_complete(
         self, pools: Iterable[Placement], workers: Iterable[PlacedWorker], hosts: Collection[Host]
     ) -> bool:
-        """Return True if the old workers have ended, and the balancer uses a new one in each slot.
+        """Return True if the old workers have ended, and the balancer uses a replacement for each.
         Raise RestartFailed if a new one cannot start."""
         if not hosts and time.monotonic() > self._began_at + self._hosts_timeout_s:
             raise RestartFailed("there is no Dask worker: start one, then restart again")
@@ -113,7 +113,8 @@ class Engine:
             await asyncio.sleep(ROUND_S)
 
     def _report_if_over(self, restart: Restart) -> bool:
-        """Tell the launcher the result of the restart if it has one. Return True in that case."""
+        """Tell the launcher the result of a restart of workers, if it is over. Return True if
+        so."""
         pools = self._pools.values()
         try:
             if not restart.is_complete(pools, self._workers.values(), self._watch.hosts):
@@ -153,7 +154,7 @@ class Engine:
                         _change(worker, command)
 
     async def _load(self, settings: Message) -> str:
-        """Pack the code, and have all pools use it. Return the error, or an empty text."""
+        """Zip the project's code and have all pools use it. Return the error, or an empty text."""
         config, trouble = from_json(settings["config"]), ""
         self._startup_timeout_s = config.startup_timeout_s
         try:

@@ -28,7 +28,8 @@ _KEEP_AWAKE = "failover_cluster_is_running"
 
 
 class Host:
-    """The connection to the agent in one Dask worker. A lost one delays no other."""
+    """The connection to one Dask worker, in which an agent starts the cluster's worker
+    processes."""
 
     def __init__(self, address: str, threads: int) -> None:
         self.address = address
@@ -50,16 +51,15 @@ class Host:
         self._commands.put_nowait({"op": op, **fields})
 
     def ship(self, version: Version, used: Set[str]) -> None:
-        """Send this version of the code to the host if it lacks it, and have unused ones
-        deleted."""
+        """Send the project's code to a Dask worker that lacks it, and have old versions deleted."""
         if version.id not in self._versions:
             unused = list(self._versions - used)
             self._versions = (self._versions & used) | {version.id}
             self.send("code", version=version.id, archive=version.archive, unused=unused)
 
     async def serve(self, client: Any, on_report: Callable[[Message], None]) -> None:
-        """Start the agent and pass on its reports. Raise OSError when the connection ends, and
-        ImportError if the Dask worker lacks this package."""
+        """Start the agent that runs worker processes in this Dask worker, and pass on its reports.
+        Raise OSError when the connection ends, and ImportError if this package is missing there."""
         operation = f"failover-cluster-{os.urandom(8).hex()}"
         async with asyncio.timeout(agent.SILENCE_MAX_S):
             await self._check_package(client)
@@ -141,7 +141,7 @@ class SchedulerWatch:
             await asyncio.sleep(POLL_S)
 
     def close(self) -> None:
-        """Have each agent remove its files and disconnect."""
+        """Have the agent in each Dask worker remove the project's files and disconnect."""
         self._is_closed = True
         for host in self.hosts:
             host.send("end")

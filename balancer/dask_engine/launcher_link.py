@@ -13,7 +13,7 @@ from balancer.control.channel import (
 
 
 class LauncherLink:
-    """The engine's end of its channel to the launcher."""
+    """The connection to the launcher, in the process that runs workers on Dask."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -21,7 +21,8 @@ class LauncherLink:
         self._commands: asyncio.Queue[Message] = asyncio.Queue()
 
     def listen(self) -> None:
-        """Begin to read commands and to answer pings. For the launcher, this ends the start."""
+        """Begin to read the launcher's commands and answer its pings. The launcher then regards
+        this process as started."""
         self._reading = asyncio.create_task(self._read())
 
     async def receive(self) -> Message:
@@ -29,7 +30,7 @@ class LauncherLink:
         return await self._commands.get()
 
     async def _read(self) -> None:
-        """Queue the commands, and answer pings at once: a command may take long."""
+        """Queue the launcher's commands, and answer its pings at once: a command may take long."""
         with suppress(OSError):
             while message := decode_message(await self._reader.readline()):
                 if message["op"] == "pulse":

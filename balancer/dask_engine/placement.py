@@ -57,7 +57,7 @@ class PlacedWorker:
         self.host.send(op, id=self.id, **fields)
 
     def start(self) -> None:
-        """Start the process. The host must have the code."""
+        """Start the worker process on its Dask host, which must already have the project's code."""
         config = self.version.config
         pool = next(pool for pool in config.pools if pool.name == self.pool)
         self.send(
@@ -76,7 +76,7 @@ class PlacedWorker:
 
 
 class Placement:
-    """Keep a worker in each slot of a pool, spread evenly over the hosts.
+    """Keep all workers of one pool running, spread evenly over the Dask hosts.
 
     A replaced worker stops only after its replacement is ready and the balancer has released it.
     """
@@ -91,8 +91,7 @@ class Placement:
         *,
         had_workers: bool,
     ) -> None:
-        """Create the placement of an empty pool. All pools share ``hosts`` and ``workers`` (by
-        id)."""
+        """Start with no worker of this pool placed. All pools share ``hosts`` and ``workers``."""
         self.name = pool
         self.size = 0
         self.current: dict[int, PlacedWorker] = {}
@@ -121,14 +120,15 @@ class Placement:
         self._logged_errors.clear()
 
     def restart(self, number: int) -> None:
-        """Replace the worker of this slot, and also one that is starting there."""
+        """Replace the pool's worker with this number, and any replacement that is starting for
+        it."""
         for slots in (self.current, self._starting):
             if number in slots:
                 slots[number].needs_successor = True
         self._failed_at.clear()
 
     def addresses(self, round_number: int) -> list[str]:
-        """Return the address of each slot for the balancer; empty where no worker is ready."""
+        """Return the address of each worker of the pool; empty for one that is not ready."""
         for worker in self.current.values():
             worker.listed_in_round = round_number
         workers = map(self.current.get, range(1, self.size + 1))
@@ -137,7 +137,7 @@ class Placement:
     # --- starting ---------------------------------------------------------------------------------
 
     def update(self) -> None:
-        """Start workers for the empty slots. If none is starting, begin the next replacement."""
+        """Start the pool's missing workers. If none is starting, begin the next replacement."""
         self._vacate_slots()
         for number in range(1, self.size + 1):
             is_empty = number not in self.current and number not in self._starting
@@ -158,7 +158,8 @@ class Placement:
                 worker.send("abort", reason="not ready in time: raise --startup-timeout")
 
     def _vacate(self, worker: PlacedWorker) -> bool:
-        """Take the worker out of its slot. Return False if it had none."""
+        """Remove a worker process from the pool's running or starting workers. Return False if it
+        was not among them."""
         slots = self.current if worker.address else self._starting
         has_slot = slots.get(worker.number) is worker
         if has_slot:
@@ -205,7 +206,7 @@ class Placement:
 
     def on_use(self, worker: PlacedWorker, in_use: Container[str], round_number: int) -> None:
         """Record whether the balancer uses this worker. Kill it if it stays unreachable, and stop
-        it if it was replaced and the balancer has released it."""
+        it if it was replaced and the balancer has disconnected from it."""
         worker.is_in_use, now = worker.address in in_use, time.monotonic()
         if worker.is_in_use:
             worker.seen_at = now

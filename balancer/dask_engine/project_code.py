@@ -19,7 +19,7 @@ _THIS_PACKAGE = Path(__file__).resolve().parents[1]
 
 @dataclass(frozen=True, eq=False)
 class Version:
-    """The configuration and the code with which workers start."""
+    """One snapshot of the configuration and the project's code, with which Dask workers start."""
 
     config: Config
     archive: bytes

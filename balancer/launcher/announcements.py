@@ -54,7 +54,8 @@ class Announcements:
         self._release_timer.set(QUIET_START_S, self._context.console.release)
 
     def on_ready(self, part: str) -> None:
-        """Note that the "balancer", the "gateway" or a "worker" is ready."""
+        """Note that the balancer, a gateway or a worker is ready, to announce the cluster's
+        start."""
         self._missing.discard(part)
         if not self._missing and not self.is_ready and not self._has_failed:
             self.is_ready = True
@@ -64,7 +65,7 @@ class Announcements:
             _notify_ready(self.notify_address)
 
     def on_worker_ready(self, slot: str) -> None:
-        """Note that the balancer has put the worker of this slot into rotation."""
+        """Note that the balancer can now send requests to this worker."""
         self._served_pools.add(slot.rpartition("-")[0])
         self._is_start_over = not self.starting_pools
         self.on_ready("worker")

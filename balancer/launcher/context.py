@@ -40,8 +40,7 @@ class LauncherContext:
 
     @property
     def balancer_address(self) -> str:
-        """The address at which the balancer listens: a private one if the CURVE gateway has
-        ``bind``."""
+        """The balancer's address: a private one if the encrypting gateway has the public one."""
         private = f"ipc://{self.directory.path}/clients"
         return private if self.config.clients_need_key else self.config.bind
 

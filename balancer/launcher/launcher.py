@@ -170,7 +170,7 @@ class Launcher:
         return self.shutdown.exit_code
 
     def end_with(self, owner: socket.socket) -> None:
-        """Have the cluster killed when its owner closes the other end of this socket."""
+        """Kill the cluster when the program that started it closes the other end of this socket."""
 
         def on_closed() -> None:
             self._loop.selector.unregister(owner)

@@ -38,7 +38,7 @@ _COLOURS = {"warning": "33", "error": "31"}
 
 
 class Feed:
-    """Keep recent events and pass new ones to subscribers.
+    """Keep the cluster's recent events, such as worker deaths, and pass new ones to subscribers.
 
     A subscriber's callback must not block, because a slow subscriber must not delay the launcher.
     """
@@ -104,7 +104,7 @@ class LogBuffer:
         return not (self._own or self._output)
 
     def add_own(self, line: str) -> None:
-        """Add a line of the cluster itself. Drop it if there is no room."""
+        """Buffer a log line of the cluster, not a process's output. Drop it if there is no room."""
         if len(self._own) < LINES_MAX:
             self._own.append((next(self._numbers), line))
         else:
@@ -172,14 +172,14 @@ class Console:
         self.feed.publish(_record(source, text, level, fields))
 
     def release(self) -> None:
-        """Stop holding the log back: write the buffered lines now, and later ones immediately."""
+        """Start to show the log: write the lines buffered so far, and later ones immediately."""
         with self._wake:
             self._is_held = False
             self._wake.notify()
 
     def close(self, timeout_s: float) -> None:
-        """Write the remaining lines and end the thread, within ``timeout_s``. A log that was never
-        released writes nothing."""
+        """Write the remaining log lines and end the writer thread, within ``timeout_s``. Nothing is
+        written unless ``release`` was called."""
         with self._wake:
             self._is_closing = True
             self._wake.notify()

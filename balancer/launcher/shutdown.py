@@ -1,4 +1,4 @@
-"""Shut down the cluster: drain it, shorten the drain, or kill it; on request or after a failure."""
+"""Shut down the cluster, on request or after a failure: finish open requests first, or kill."""
 
 from balancer.config.cluster import Config
 from balancer.launcher.context import LauncherContext
@@ -39,8 +39,7 @@ class Shutdown:
         return not self._balancer.is_wanted
 
     def on_stop_signal(self) -> None:
-        """Handle a stop signal. The second one shortens the drain, the third one kills
-        everything."""
+        """Handle a stop signal. A second one shortens the wait for requests, a third kills all."""
         self._stop_signals += 1
         if self._stop_signals == 1:
             limit_s = self._context.config.drain_timeout_s

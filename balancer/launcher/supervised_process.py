@@ -137,13 +137,14 @@ class SupervisedProcess:
         """Send its settings to a process that has just been started."""
 
     def _on_ready(self) -> None:
-        """Handle the end of a process's start. ``was_ever_ready`` is set afterwards."""
+        """Hook for subclasses: the process has become ready. ``was_ever_ready`` is set
+        afterwards."""
 
     def _on_message(self, message: Message) -> None:
-        """Handle a message of the process."""
+        """Hook for subclasses: handle a message that the child process has sent to the launcher."""
 
     def _on_ended(self, process: Process) -> None:
-        """Handle the end of a process, whether or not another one follows."""
+        """Hook for subclasses: the child process has ended, whether or not it will be restarted."""
 
     def _on_failing(self, cause: str) -> None:
         """Handle a process that has failed to start too often. Clear ``is_wanted`` to give it
@@ -177,8 +178,8 @@ class SupervisedProcess:
     # --- heartbeat --------------------------------------------------------------------------------
 
     def _ping(self) -> None:
-        """Ping the process and schedule the next check. An unanswered ping is not sent again,
-        because the channel loses none."""
+        """Send the child process a heartbeat and schedule the next check. An unanswered one is not
+        sent again, because the socket loses none."""
         if self._ping_sent_at is None:
             self._ping_sent_at = time.monotonic()
             self.send({"op": "pulse"})

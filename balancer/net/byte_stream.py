@@ -11,7 +11,7 @@ READ_BYTES = 128 * 1024
 
 
 class ByteStream:
-    """A buffered socket on a selector's loop.
+    """A non-blocking socket in an event loop, which buffers what it cannot send yet.
 
     It calls ``on_data`` with received bytes, and with none at the end. It calls ``on_sent`` when
     the buffer has become empty. The owner bounds the buffer, usually by pausing the data's source.

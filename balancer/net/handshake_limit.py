@@ -28,14 +28,14 @@ class HandshakeLimit(Generic[Handshake]):
         self._open[handshake] = host, now
 
     def remove(self, handshake: Handshake) -> str:
-        """Forget the handshake. Return its host, or an empty text if it was removed before."""
+        """Stop tracking a handshake. Return its peer's host; empty if it was not tracked."""
         return self._open.pop(handshake, ("", 0.0))[0]
 
     def older_than(self, age_s: float, now: float) -> list[Handshake]:
         return [one for one, (_, started_at) in self._open.items() if now >= started_at + age_s]
 
     def next_to_evict(self) -> Handshake:
-        """Return the handshake to end for a new one: the oldest of the host with the most. One host
-        then cannot keep others out."""
+        """Return the unfinished handshake to abort to make room for a new one: the oldest of the
+        host with the most. One host then cannot keep others out."""
         [(busiest, _)] = Counter(host for host, _ in self._open.values()).most_common(1)
         return next(one for one, (host, _) in self._open.items() if host == busiest)

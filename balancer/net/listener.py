@@ -66,7 +66,7 @@ class Acceptor:
         self._selector.register(self._listener, selectors.EVENT_READ, self._accept)
 
     def _accept(self) -> None:
-        """Accept waiting connections. The kernel keeps the rest for the next turn of the loop."""
+        """Accept a limited number of waiting connections. The rest wait for the next call."""
         room = self._room()
         try:
             if room <= 0:
@@ -185,7 +185,7 @@ def listen_tcp(host: str, port: int) -> socket.socket:
 
 
 def _is_taken(path: str) -> bool:
-    """Return True if a process listens there, or if the path is not a socket."""
+    """Return True if a Unix socket's path is in use: by a listening process or another file."""
     is_abstract = path.startswith("@")
     if not is_abstract and os.path.lexists(path) and not Path(path).is_socket():
         return True

@@ -12,7 +12,7 @@ class LogThrottle:
         self._logged_at: dict[str, float] = {}
 
     def allows(self, cause: str, now: float) -> bool:
-        """Return True if the cause may be logged now, and count it as logged."""
+        """Return True if this problem was not logged in the last minute, and count it as logged."""
         recent = {one: at for one, at in self._logged_at.items() if now < at + LOG_INTERVAL_S}
         if cause in recent or len(recent) >= CAUSES_MAX:
             return False

@@ -41,8 +41,8 @@ class LivenessCheck:
     so that a pause of this process counts as one."""
 
     def __init__(self, descriptor: int, limit_s: float) -> None:
-        """Watch this descriptor, a connection of libzmq that sends heartbeats. The peer may be
-        silent for ``limit_s``."""
+        """Watch the TCP connection with this descriptor, on which ZeroMQ sends heartbeats. The peer
+        may be silent for ``limit_s``."""
         self._descriptor = descriptor
         self._checks_max = round(limit_s / CHECK_INTERVAL_S)
         self._checks = self._acked_bytes = self._received_bytes = 0

@@ -1,4 +1,4 @@
-"""One end of the Unix stream between the balancer and one of our own workers.
+"""Send whole messages over a Unix socket between the balancer and a local worker.
 
 ZeroMQ wakes two threads on each side for every message; this stream wakes only the receiver. The
 ZeroMQ connection to the same worker stays open. It does the handshake, detects a frozen peer and
@@ -60,8 +60,8 @@ class Stream:
         return self.assemble(chunk) if chunk is not None else None
 
     def receive_chunk(self) -> bytes | None:
-        """Read the bytes that have arrived, or return None. Pass them to ``assemble``, unless
-        ``has_begun`` is False and they are known to be a complete message."""
+        """Read the bytes that have arrived on the socket, or return None. Pass them to
+        ``assemble``, unless no message is partly read and they are known to be a complete one."""
         if self.has_ended:
             return None
         try:

@@ -93,8 +93,8 @@ class ZmqSocket:
 
 
 class Monitor:
-    """The connection events of one socket. Read all of them, because unread events eventually
-    block libzmq's I/O thread (https://github.com/zeromq/libzmq/issues/3575)."""
+    """Reports the connects and disconnects of one ZeroMQ socket. Read all events: unread ones
+    eventually block libzmq's I/O thread (https://github.com/zeromq/libzmq/issues/3575)."""
 
     def __init__(
         self, context: zmq.Context[zmq.Socket[bytes]], watched: zmq.Socket[bytes], events: int
@@ -112,7 +112,7 @@ class Monitor:
         return int(self._pair.fileno())
 
     def read(self) -> Iterator[tuple[int, int]]:
-        """Return the pending events, each with its value: a descriptor or an error number."""
+        """Return the socket's new connection events, each with a descriptor or an error number."""
         while has_message(self._pair):
             event, value = struct.unpack("=hi", self._pair.recv_multipart(_NOBLOCK)[0])
             yield event, value

@@ -178,7 +178,8 @@ class LineReader:
         self._close()
 
     def _read(self) -> None:
-        """Read once, so that a process that never stops writing does not block the loop."""
+        """Read the pipe once, so that a process that never stops writing does not block the
+        loop."""
         try:
             data = os.read(self._file.fileno(), READ_BYTES)
         except BlockingIOError:

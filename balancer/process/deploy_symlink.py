@@ -29,7 +29,7 @@ class DeploySymlink:
         self._first_directory = os.getcwd() if self._link else ""
 
     def target(self) -> Release | None:
-        """Return the release that the link leads to now. Return None if there is none."""
+        """Return the deployed version that the symbolic link points to now, or None."""
         if self._link is None or not os.path.isdir(self._link):
             return None
         # With real paths, a worker's later imports stay in its release when the link moves again.
@@ -56,8 +56,8 @@ class DeploySymlink:
 
 
 def _paths_of_the_start() -> Iterator[Path]:
-    """Yield the paths that may name the working directory. A shell sets PWD. A service manager may
-    not, but its command often has a path through the link."""
+    """Yield paths that may show the symbolic link to the working directory. A shell sets PWD. A
+    service manager may not, but its command often has a path through the link."""
     arguments = [argument.removeprefix("--config=") for argument in sys.argv]
     variables = [os.environ.get(name, "") for name in ("PWD", "CLUSTER_CONFIG", "PYTHONPATH")]
     for text in (*variables, sys.executable, *arguments):

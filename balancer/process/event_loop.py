@@ -103,8 +103,8 @@ class Loop:
         self._wake_up.close()
 
     def _is_registered(self, key: selectors.SelectorKey) -> bool:
-        """Return True if the key is still registered. An earlier callback of this turn may have
-        closed its file."""
+        """Return True if a ready file is still registered with the selector. An earlier callback
+        may have closed it."""
         registered = self.selector.get_map().get(key.fd)
         return registered is not None and registered.fileobj is key.fileobj
 

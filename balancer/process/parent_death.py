@@ -52,7 +52,7 @@ def attach_to_launcher() -> "socket.socket":
 
 
 def watch(fd: int) -> None:
-    """Kill this process when the other end of ``fd`` is closed, and its group if it leads one.
+    """Kill this process, and any process group it leads, when the other end of ``fd`` closes.
 
     ``fd`` is a stream socket on which the launcher sends nothing. Data that arrives is dropped.
     """

@@ -12,7 +12,7 @@ import sys
 
 
 def main() -> None:
-    """Import this package first, then run the module that the arguments name."""
+    """Import the ``balancer`` package, then run the module that the command line names."""
     root = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     sys.path.insert(0, root)
     importlib.import_module("balancer")

@@ -1,1 +1,1 @@
-"""What connects other machines: the gateway for clients with a key, and a worker's supervisor."""
+"""Encrypted access from other machines: a gateway for clients, and a supervisor for workers."""

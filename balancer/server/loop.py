@@ -57,8 +57,8 @@ class LauncherGone(Exception):
 
 
 class Server:
-    """The balancer: passes events to the core, performs its actions and follows the launcher's
-    commands."""
+    """The balancer's main loop: passes socket events to the scheduling core, carries out its
+    decisions, and follows the launcher's commands."""
 
     def __init__(
         self,
@@ -68,8 +68,8 @@ class Server:
         cluster_run_id: str = "",
         once_ids: Iterable[bytes] = (),
     ) -> None:
-        """Create the balancer. ``once_ids`` are id digests that earlier balancer processes
-        stored."""
+        """Create the balancer. ``once_ids`` are the hashed ids of the at-most-once requests that
+        earlier balancer processes sent to workers."""
         self._config = config
         slots = [(slot, pool) for pool in config.pools for slot in pool.slots]
         boot = os.urandom(3).hex()
@@ -105,7 +105,8 @@ class Server:
             self._transport.emit(SlotAdded(slot, pool_name))
 
     def run(self) -> None:
-        """Serve until drained. Raise CannotBind if the address cannot be bound."""
+        """Serve requests until the shutdown is complete. Raise CannotBind for an unusable
+        address."""
         try:
             self._transport.frontend.bind(self._config.bind, self._config.ipc_mode)
         except CannotBind as error:
@@ -141,8 +142,8 @@ class Server:
             self._after_link_event(event)
 
     def _after_link_event(self, event: Event) -> None:
-        """Update the links and the launcher after the core has handled an event of a worker's
-        link."""
+        """Follow up on a worker that has connected, become ready or been lost: update the
+        connections and tell the launcher."""
         if isinstance(event, WorkerReady):
             self._on_worker_ready(event)
         elif isinstance(event, WorkerConnected):
@@ -207,9 +208,9 @@ class Server:
         self._log([log_messages.full(connections)])
 
     def _release_if_late(self, event: WorkerConnected) -> None:
-        """Close a link if its slot already has a newer one. This happens when descriptors are short
-        and connecting takes seconds. Otherwise the old worker's process would wait forever to be
-        released."""
+        """Close a new connection to a worker that has been replaced meanwhile. This happens when
+        descriptors are short and connecting takes seconds. Otherwise the old worker's process would
+        wait forever for permission to stop."""
         if self._dispatcher.pools.find(event.worker) is None:
             self._transport.perform([Released(event.worker)])
 
@@ -223,8 +224,8 @@ class Server:
         )
 
     def _persist_once_id(self, name: bytes) -> bool:
-        """Let the launcher store the id digest, so that it survives a crash of this process. Return
-        False if the launcher does not read."""
+        """Let the launcher store the hashed id of an at-most-once request, so that it survives a
+        crash of the balancer. Return False if the launcher does not read."""
         timeout_s = 0.0 if self._is_launcher_blocked else PERSIST_ONCE_ID_TIMEOUT_S
         # Do not queue more while the launcher does not read, because the backlog is limited.
         self._is_launcher_blocked = not self._launcher.flush(timeout_s)

@@ -1,4 +1,4 @@
-"""A selector with two priorities: it can wait for high-priority descriptors only."""
+"""Wait for sockets with two priorities, so that those of low priority can be left unread."""
 
 import math
 import os

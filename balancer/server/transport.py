@@ -1,4 +1,4 @@
-"""Poll all sockets of the balancer, turn what arrives into events, and perform the core's actions.
+"""Poll the balancer's sockets, turn input into events, and send what the scheduler decides.
 
 The cost of a turn does not grow with the number of idle workers, because descriptors are registered
 once and only ready ones are handled. The descriptor of a ZeroMQ socket is edge-triggered, and any
@@ -71,10 +71,10 @@ class Transport:
         connections_max: int = sys.maxsize,
         on_full: Callable[[int], None] = lambda connections: None,
     ) -> None:
-        """Create the sockets. ``persist_once_id`` gets the id digest of a ``once`` request before
-        the request is sent. If it returns False, the request is not sent. Above
-        ``connections_max``, new clients wait until another disconnects, and ``on_full`` is called
-        with the number of connections."""
+        """Create the balancer's sockets. ``persist_once_id`` gets the hashed id of an at-most-once
+        request first; if it returns False, the request is not sent. Above ``connections_max``, new
+        clients wait until another disconnects, and ``on_full`` is called with the number of
+        connections."""
         self._boot = boot
         self._persist_once_id = persist_once_id
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context(io_threads=1)
@@ -134,8 +134,8 @@ class Transport:
             yield from self._take_emitted()
 
     def _settle(self) -> Iterator[Event]:
-        """Yield the events that piled up while the balancer was paused, until none is left or time
-        is up."""
+        """Yield the socket events that piled up while the balancer process was suspended, until
+        none is left or a time limit is reached."""
         end = time.monotonic() + SETTLE_MAX_S
         while (now := time.monotonic()) < end:
             self.frontend.flush()
@@ -205,7 +205,7 @@ class Transport:
         return events
 
     def _has_more(self) -> bool:
-        """Return True if there is work that no descriptor will report."""
+        """Return True if input or events are already waiting, so that polling must not block."""
         return bool(self.frontend.readable or self._events or self.links.needs_check)
 
     def _poll_timeout_s(self, until: float | None) -> float | None:
@@ -221,7 +221,7 @@ class Transport:
     # --- performing actions -----------------------------------------------------------------------
 
     def add_action_listener(self, kind: type[Action], callback: Callable[[Any], None]) -> None:
-        """Add a callback for every action of this kind. It runs after the action was performed."""
+        """Register a callback to run after each action of this type, such as an answer."""
         perform = self._performers.get(kind, lambda action: None)
 
         def perform_and_notify(action: Action) -> None:
@@ -231,9 +231,9 @@ class Transport:
         self._performers[kind] = perform_and_notify
 
     def perform(self, actions: Iterable[Action]) -> None:
-        """Perform the core's actions. Replies are sent by the next ``poll`` or ``flush``, so that
-        several replies to one client can share a write. Actions that only report something are
-        ignored here."""
+        """Carry out the scheduling core's decisions, such as to forward or answer a request.
+        Replies are sent by the next ``poll`` or ``flush``, so that several to one client can share
+        a write. Actions that only report something are ignored here."""
         performer = self._performers.get
         for action in actions:
             perform = performer(type(action))
@@ -250,8 +250,8 @@ class Transport:
         return f"{self._boot}-{request}"
 
     def _forward(self, action: Forward) -> None:
-        """Send a request to its worker immediately. The worker is idle until the task arrives, so
-        everything else that follows from its last reply is done later."""
+        """Send a request to its worker immediately. The worker is idle until the request arrives,
+        so everything else that follows from its last reply is done later."""
         _, _, header, payload = self.frontend.open_requests[action.request]
         if not header.once or self._may_run_once(action, header, len(payload)):
             name = f"{self._boot}-{action.request}"  # an inlined ``request_name``
@@ -279,9 +279,9 @@ class Transport:
     def _may_run_once(
         self, action: Forward, header: client_request.Header, size_bytes: int
     ) -> bool:
-        """Return True if a ``once`` request may be sent now. The launcher must store its id first.
-        Also check the worker's connection: if the worker is known to be dead, the task counts as
-        undelivered and another worker may get it."""
+        """Return True if an at-most-once request may be sent now. The launcher must store its id
+        first. Also check the worker's connection: if the worker is known to be dead, the request
+        counts as undelivered and another worker may get it."""
         name = once_id_digest(header)
         if name is not None and not self._persist_once_id(name):
             # Report the request as expired before it began: the worker is idle and no code has run.

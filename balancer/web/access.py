@@ -1,4 +1,4 @@
-"""What a web server requires of its clients, and the log of those that it refuses."""
+"""The access rules of a web server (tokens, TLS, host names), and the log of refused clients."""
 
 import hmac
 import socket

@@ -210,7 +210,7 @@ class LimitedProtocol(HttpToolsProtocol):
 
 
 class _Parser(httptools.HttpRequestParser):
-    """A parser that ignores the offer of another protocol, such as HTTP/2.
+    """An HTTP parser that ignores a client's offer to upgrade to another protocol, such as HTTP/2.
 
     httptools ends a request with such an offer after its head. So a new parser reads the head again
     without the offer, and then the body.

@@ -62,7 +62,8 @@ def refuse_in_plain_text(status: int, error: str, headers: Mapping[str, str] | N
 
 @dataclass(frozen=True)
 class Guard:
-    """ASGI middleware that checks every request and adds HEADERS to every response."""
+    """ASGI middleware that refuses requests with a wrong host name, method or origin, or with
+    oversized headers. It adds security headers to every response."""
 
     app: ASGIApp
     hosts: frozenset[str] | None
@@ -100,7 +101,7 @@ class Guard:
 
 
 def _is_ours(headers: Headers, host: str) -> bool:
-    """Return True unless another web page sent the request.
+    """Return False if the headers show that a web page of another site sent the request.
 
     ``Sec-Fetch-Site: none`` means that the user typed the address or opened a bookmark. Programs
     other than browsers send neither header.
@@ -147,7 +148,8 @@ def guarded(
     refuse: Refuse = refuse_in_plain_text,
     probes: Collection[str] = (),
 ) -> ASGIApp:
-    """Return the application behind all its guards. The paths in ``probes`` need no token."""
+    """Wrap an ASGI application in the checks of host name, origin and access token. The URL paths
+    in ``probes`` need no token."""
     if access.tokens is None:
         return Guard(app, access.hosts, refuse)
 

@@ -1,1 +1,1 @@
-"""Answer the commands on the control socket."""
+"""Answer commands such as ``failover-cluster status``, which arrive on the control socket."""

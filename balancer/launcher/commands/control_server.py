@@ -69,8 +69,8 @@ class ControlConnection:
         self._channel.send_log({"op": "event", **record})
 
     def answer(self, message: Message | None) -> None:
-        """Finish the current request, with a reply unless ``message`` is None, and handle the next
-        one."""
+        """Finish this connection's current command, with a reply unless ``message`` is None, and
+        handle its next one."""
         if message is not None:
             self._channel.send(message)
         self._is_waiting = False
@@ -118,7 +118,7 @@ class BalancerQueries:
         self._sent_at = float("-inf")
 
     def ask(self, query: Message, reply: Reply) -> None:
-        """Queue a query. ``reply`` is called once, with the answer."""
+        """Queue a query to the balancer process. ``reply`` is called once, with the answer."""
         for other, replies in self._waiting:
             if other == query:
                 replies.append(reply)
@@ -269,7 +269,7 @@ class ControlServer:
         return None
 
     def _send_events(self, command: Message, connection: ControlConnection) -> None:
-        """Send the latest events, and with ``follow`` all new ones until the client disconnects."""
+        """Send a client the cluster's latest events, and with ``follow`` all later ones."""
         number, feed = command.get("last", EVENTS_MAX), self._context.console.feed
         latest = feed.latest(number if isinstance(number, int) else EVENTS_MAX)
         for record in latest:

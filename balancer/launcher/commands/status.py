@@ -129,7 +129,7 @@ def _counted(figures: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def why_not(slot: WorkerSlot, state: str, figures: Mapping[str, Any], now: float) -> str:
-    """Return why a worker is not in rotation; empty if it is.
+    """Return why a worker gets no requests, for the status; empty if it does get them.
 
     ``state`` is the state that is shown, ``figures`` is what the balancer reports of the slot.
     """
@@ -146,7 +146,7 @@ def why_not(slot: WorkerSlot, state: str, figures: Mapping[str, Any], now: float
 
 
 def why_not_endpoint(figures: Mapping[str, Any]) -> str:
-    """Return why a worker that was not started by the launcher is not in rotation."""
+    """Return why a worker that the launcher did not start gets no requests, for the status."""
     state = figures.get("state", "down")
     if state in _UP:
         return _why_not_up(state, figures)

@@ -24,7 +24,7 @@ _ALL_DRAINED = "a drained worker is not restarted: 'ready WORKER' brings it back
 
 
 class CommandRefused(Exception):
-    """The operation was refused. The text says why, and what is possible instead."""
+    """A user's command on workers was refused. The text says why, and what to do instead."""
 
 
 class CommandResult(NamedTuple):
@@ -34,7 +34,7 @@ class CommandResult(NamedTuple):
 
 
 class Operations:
-    """Run operations on workers. Refuse them once the shutdown has begun."""
+    """Run users' commands on workers, such as restart or scale. Refuse them during shutdown."""
 
     def __init__(
         self,
@@ -71,8 +71,7 @@ class Operations:
         return CommandResult(f"{worker} is starting")
 
     def restart(self, worker: str | None) -> CommandResult:
-        """Replace one worker, or all, by new processes. Each is in rotation before the old one
-        stops."""
+        """Replace one worker, or all, by new processes. Each is ready before the old one stops."""
         config = self._context.config
         if config.on is not None:
             self._check_on_engine(worker)
@@ -182,7 +181,7 @@ class Operations:
         return self.scale(pool.name, pool.workers + step)
 
     def set_endpoints(self, pool_name: str, texts: list[object]) -> CommandResult:
-        """Replace the list of a pool of endpoints. Workers that stay are not touched."""
+        """Replace a pool's list of worker addresses. Workers that stay are not touched."""
         self._refuse_at_the_end()
         lists = self._context.endpoints
         if pool_name not in lists.entries:

@@ -98,8 +98,7 @@ class Reload:
         self._begin()
 
     def _begin(self) -> None:
-        """Start a reload. If one is being checked, start another as soon as that check has
-        ended."""
+        """Start a reload. If an earlier one still test-imports its handlers, start after that."""
         if self._check is not None:
             self._must_start_again = True
             return

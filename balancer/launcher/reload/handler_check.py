@@ -17,7 +17,7 @@ EXIT_GRACE_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """Result of checking one handler.
+    """The result of importing one handler in a separate process, to see whether it loads.
 
     The texts come from user code: escape them before you print them.
     """
@@ -80,7 +80,7 @@ class HandlersCheck:
             loop.after(0, self._report)
 
     def kill(self) -> None:
-        """Cancel the check and kill its processes."""
+        """Cancel the test imports of the handlers and kill their processes."""
         self._is_killed = True
         for one in self._imports:
             one.kill()
@@ -96,7 +96,7 @@ class HandlersCheck:
 
 
 def check(config: Config, on_output: Callable[[str, str], None]) -> list[CheckResult]:
-    """Check the handlers on a separate event loop and return the results. Main thread only."""
+    """Test whether the handlers can be imported, and return the results. Main thread only."""
     done: list[list[CheckResult]] = []
     loop = Loop()
     work = HandlersCheck(loop, config, done.append, on_output)
@@ -168,6 +168,6 @@ class _Import:
     def _conclude(
         self, error: str, traceback: str = "", is_unknown: bool = False, import_s: float = 0.0
     ) -> None:
-        """Store the result of the import, unless there is one already."""
+        """Store whether the handler's test import succeeded, unless a result is stored already."""
         if self.result is None:
             self.result = CheckResult(self._handler, error, is_unknown, traceback, import_s)

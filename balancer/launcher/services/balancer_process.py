@@ -1,4 +1,4 @@
-"""The launcher's side of the balancer process: its configuration, its log, the ``once`` ids."""
+"""Start and configure the balancer process, log its messages, and store at-most-once ids."""
 
 import os
 from collections.abc import Callable

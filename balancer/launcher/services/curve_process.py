@@ -1,4 +1,4 @@
-"""The launcher's side of the CURVE gateway, which accepts clients with a key."""
+"""Start and supervise the gateway process that accepts encrypted (CURVE) client connections."""
 
 from collections.abc import Callable
 
@@ -11,8 +11,8 @@ STOP_GRACE_S = 3.0
 
 
 class CurveProcess(SupervisedProcess):
-    """The supervised CURVE gateway. If the cluster's address needs the key, it listens there in
-    place of the balancer."""
+    """The supervised gateway process for encrypted client connections. If the cluster's address
+    needs the key, it listens there in place of the balancer."""
 
     name = "gateway"
     module = "balancer.remote.gateway"

@@ -13,7 +13,7 @@ STOP_MARGIN_S = 2.0
 
 
 class DaskProcess(SupervisedProcess):
-    """The supervised Dask engine, which runs with the option ``on``. The workers end with it."""
+    """The supervised process that runs workers on a Dask cluster (``--on``). They end with it."""
 
     name = "dask"
     module = "balancer.dask_engine.engine"
@@ -29,33 +29,34 @@ class DaskProcess(SupervisedProcess):
             create_key_file(str(context.worker_key))
 
     def scale(self) -> None:
-        """Apply the latest configuration, in which only the numbers of workers have changed."""
+        """Tell the Dask process the new numbers of workers in the latest configuration."""
         self._supervisor.reconfigure_balancer()
         self._send_config("scale")
 
     def reload(self, config: Config, waiter: float | None = None) -> None:
-        """Ship the code again, and replace the workers, one at a time in each pool."""
+        """Send the project's code to the Dask machines again, and replace the workers one by
+        one."""
         self._context.config = config
         self._supervisor.reconfigure_balancer()
         self._send_config("reload", waiter)
 
     def restart(self, worker: str | None, waiter: float | None = None) -> None:
-        """Replace the named worker with the code that was shipped last, or all with new code."""
+        """Restart the named worker on Dask with its present code, or all workers with new code."""
         if worker is None:
             self.reload(self._context.config, waiter)
         else:
             self.send({"op": "restart", "worker": worker, "waiter": waiter})
 
     def poll_restart(self, worker: str | None, waiter: float) -> str | None:
-        """Start a restart for a waiting command, or check on it if ``waiter`` has asked before.
-        Return None while it is under way, then its error or an empty text."""
+        """Start a restart of workers on Dask, or check on it if the command ``waiter`` has asked
+        before. Return None while it is under way, then its error or an empty text."""
         if waiter not in self._restart_errors:
             self._restart_errors[waiter] = None
             self.restart(worker, waiter)
         return None if self._restart_errors[waiter] is None else self._restart_errors.pop(waiter)
 
     def stop(self) -> None:
-        """Let the process stop the workers and end, or kill it if that takes too long."""
+        """Ask the Dask process to stop its workers and end; kill it if that takes too long."""
         self.ask_to_stop({"op": "stop"}, self._context.config.stop_grace_s + STOP_MARGIN_S)
 
     def _on_started(self) -> None:

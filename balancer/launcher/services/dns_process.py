@@ -17,7 +17,8 @@ class DnsProcess(SupervisedProcess):
     effect_of_restart = "and the endpoints stay as they are"
 
     def __init__(self, context: LauncherContext, on_change: Callable[[], None]) -> None:
-        """Prepare the process. ``on_change`` is called when a name has new addresses."""
+        """Prepare the DNS look-up process. ``on_change`` is called when a name has new
+        addresses."""
         super().__init__(context)
         self._lists = context.endpoints
         self._on_change = on_change

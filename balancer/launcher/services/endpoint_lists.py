@@ -11,7 +11,7 @@ from balancer.config.value_types import WORKERS_MAX
 
 
 class EndpointLists:
-    """The worker addresses of all pools. Each address keeps its slot for as long as it is
+    """The worker addresses of all pools. Each address keeps its worker number while it is
     listed."""
 
     def __init__(self) -> None:
@@ -31,8 +31,8 @@ class EndpointLists:
         return [one for entries in self.entries.values() for one in entries if is_dns_name(one)]
 
     def configure(self, config: Config) -> None:
-        """Apply the endpoints of a new configuration. A pool whose list is unchanged there keeps
-        what a command has set."""
+        """Apply the worker addresses of a new configuration. A pool whose list is unchanged there
+        keeps the addresses that a user's command has set."""
         before, after = _lists_of(self._config), _lists_of(config)
         self._config = config
         for name in before.keys() - after.keys():
@@ -57,7 +57,7 @@ class EndpointLists:
         self._assign_slots()
 
     def apply(self, pool: Pool) -> Pool:
-        """Return the pool with the addresses that the balancer must connect to now."""
+        """Return the pool's configuration with its current worker addresses filled in."""
         if self._config.on is not None:
             addresses = (*self.placed.get(pool.name, ()), *[""] * pool.workers)
             return replace(pool, endpoints=addresses[: pool.workers], probe=True)
@@ -68,7 +68,7 @@ class EndpointLists:
         return replace(pool, endpoints=ordered, slot_numbers=tuple(sorted(numbers.values())))
 
     def _assign_slots(self) -> None:
-        """Give each address a slot number. Leave out those that have a slot in another pool, and
+        """Give each address of a pool a worker number. Leave out those that another pool uses, and
         those above the limit of workers: a DNS name may stand for any addresses."""
         self.found = {name: self.found[name] for name in self.dns_names if name in self.found}
         fixed = [entries for name, entries in self.entries.items() if name not in self._changing]

@@ -33,7 +33,7 @@ class WebProcess(SupervisedProcess):
         self._listener: socket.socket | None = None
 
     def configuration(self) -> Message:
-        """Return the settings of this kind of server, which each new process is sent."""
+        """Return the settings that the launcher sends to each new process of this web server."""
         raise NotImplementedError
 
     def announcement(self, url: str) -> str:

@@ -1,1 +1,1 @@
-"""Keep a process in each worker slot, and replace it when it dies or is recycled."""
+"""Keep a process running for each worker, and replace it when it dies or reaches a limit."""

@@ -29,7 +29,7 @@ def worker_arguments(
 
 
 def common_arguments(config: Config) -> list[str]:
-    """Return the arguments that a worker gets both here and on Dask."""
+    """Return the command line arguments that local workers and workers on Dask have in common."""
     arguments = ["--max-body", str(config.limits.max_body_bytes)]
     if config.http is not None:
         arguments.append("--describe")

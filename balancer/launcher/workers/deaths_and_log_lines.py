@@ -1,4 +1,4 @@
-"""What has happened in a worker slot: its deaths, the backoff that follows, and its log lines."""
+"""Record the deaths of a worker's processes, delay its restarts, and write its log lines."""
 
 import time
 from typing import Any
@@ -14,7 +14,7 @@ from balancer.process.restart_policy import (
 
 
 class DeathRecord:
-    """Record the deaths of one slot's processes and decide when the next process starts."""
+    """Record the deaths of one worker's processes and decide when the next process starts."""
 
     def __init__(self) -> None:
         self.restarts = 0
@@ -51,8 +51,8 @@ class DeathRecord:
         self._ready_for_s, self._held_request = None, False
 
     def delay_s(self) -> float | None:
-        """Return the backoff before the next start, and count that start as a restart. Return None
-        if the slot is given up."""
+        """Return the delay before a dead worker is started again, and count that restart. Return
+        None if the worker has failed to start too often."""
         delay_s = self._policy.delay_s(
             self.died_at, self._ready_for_s, held_request=self._held_request
         )
@@ -65,7 +65,7 @@ class DeathRecord:
         return DELAY_MAX_S if delay_s is None else delay_s
 
     def forget_failures(self) -> None:
-        """Forget earlier failures, because a new process has taken over the slot."""
+        """Forget the worker's earlier failures, because a new process has taken over."""
         self._policy = RestartPolicy()
         self._successor_policy = RestartPolicy()
 
@@ -83,8 +83,8 @@ class WorkerLog:
     def write_ready(
         self, process: WorkerProcess, death_record: DeathRecord, *, was_in_rotation: bool
     ) -> None:
-        """Log that a process is in rotation: for the first time, after a restart, or again after it
-        had lost its link."""
+        """Log that a worker process can take requests: for the first time, after a restart, or
+        after the balancer has reconnected to it."""
         if was_in_rotation:
             text = "linked again"
         elif death_record.restarts:
@@ -94,7 +94,7 @@ class WorkerLog:
         self.write(f"{text} (pid {process.pid})", event="ready", pid=process.pid)
 
     def write_replaced(self, process: WorkerProcess, old: WorkerProcess | None, why: str) -> None:
-        """Log that a process has taken over from an old one, or has filled an empty slot."""
+        """Log that a worker's new process has taken over, from an old one if there was one."""
         what, old_pid = ("replaced", f" for {old.pid}") if old is not None else ("filled", "")
         took_ms = _ms_since(process.started_at)
         text = f"{what} after {took_ms} ms (pid {process.pid}{old_pid}): {why}"

@@ -16,7 +16,7 @@ def describe_failed_restart(trouble: str) -> str:
 
 
 class RollingRestart:
-    """Replace worker processes without an outage, one slot at a time in each pool.
+    """Replace worker processes without an outage, one worker at a time in each pool.
 
     With the option ``reload`` all slots begin at once, but only if the configuration or the code
     has changed.
@@ -58,8 +58,8 @@ class RollingRestart:
         self._begin_next()
 
     def reload(self, *, is_new_config: bool) -> None:
-        """Replace every process by one that follows the latest configuration, then retire the slots
-        that it no longer names. Replacements that are under way are finished first."""
+        """Replace every worker process by one with the latest configuration, then remove the
+        workers that it no longer lists. Replacements that are under way are finished first."""
         self._is_new_config = is_new_config
         config = self._context.config
         self.is_reloading = True
@@ -76,8 +76,8 @@ class RollingRestart:
         self._end_reload_if_done()
 
     def restart(self, names: Iterable[str]) -> int:
-        """Replace the processes of these slots, with the same handlers. Return how many of the
-        slots were not about to be replaced already."""
+        """Replace the processes of these workers, with the same handlers. Return how many of them
+        were not about to be replaced already."""
         added = [name for name in names if name not in self._requested | self._by_request]
         for name in added:
             self._requested.add(name)
@@ -86,8 +86,7 @@ class RollingRestart:
         return len(added)
 
     def scale(self) -> None:
-        """Add the slots that are new in the configuration, and retire those that it no longer
-        names."""
+        """Start the workers that the configuration has added, and remove those that it dropped."""
         wanted = self._context.config.worker_slots()
         for name, pool, handler in wanted:
             if name not in self._slots:
@@ -125,14 +124,14 @@ class RollingRestart:
         self._context.loop.after(delay_s, lambda: self.on_recycle_requested(slot))
 
     def on_taken_over(self, slot: WorkerSlot) -> None:
-        """Queue the slot again if a newer reload came while its new process was starting. Do not
-        wait for the old process, which may be busy for long."""
+        """Handle a worker whose new process has taken over: queue it again if a newer reload came
+        meanwhile. Do not wait for the old process, which may be busy for long."""
         if slot.name in self._pending_handlers and not slot.is_retired:
             self._queue.add(slot.pool, slot.name)
             self._begin_next()
 
     def on_settled(self, slot: WorkerSlot) -> None:
-        """Finish the replacement in this slot, whose old process has ended, and begin the next."""
+        """Finish a worker's replacement, now that its old process has ended, and begin the next."""
         if self._is_stopped or not slot.processes.is_settled:
             return
         self._queue.end(slot.name)
@@ -146,14 +145,15 @@ class RollingRestart:
         self._end_reload_if_done()
 
     def on_leaving_long(self, slot: WorkerSlot) -> None:
-        """Begin the next replacement without waiting any longer for this slot's old process. One
+        """Go on to replace the next worker, although this one's old process has not ended yet. One
         that hangs may stay busy for as long as its client waits."""
         if slot.processes.successor is None:
             self._queue.end(slot.name)
             self._begin_next()
 
     def _forget(self, slot: WorkerSlot) -> None:
-        """Remove a retired slot. Add it anew if the configuration names it again."""
+        """Forget a removed worker whose processes have ended. Add it anew if it is configured
+        again."""
         del self._slots[slot.name]
         if slot.name in self._pending_handlers:
             new_slot = self._add(slot.name, slot.pool, self._pending_handlers[slot.name])
@@ -163,7 +163,7 @@ class RollingRestart:
             self._queue.add(slot.pool, slot.name)
 
     def _begin_next(self) -> None:
-        """Begin each replacement that need not wait for another one in its pool."""
+        """Begin to replace each queued worker whose pool has no other replacement under way."""
         all_at_once = self.is_reloading and self._context.config.reload
         while not self._is_stopped and (names := list(self._queue.begin(all_at_once=all_at_once))):
             for name in names:
@@ -171,7 +171,7 @@ class RollingRestart:
                     self._queue.end(name)
 
     def _begin(self, name: str) -> bool:
-        """Begin to replace a slot's process. Return False if it no longer needs a replacement."""
+        """Begin to replace a worker's process. Return False if that is no longer needed."""
         was_requested = name in self._requested
         self._requested.discard(name)
         slot = self._slots.get(name)
@@ -201,7 +201,7 @@ class RollingRestart:
         return True
 
     def _stop_reload(self, slot: WorkerSlot, trouble: str) -> None:
-        """Give up the reload, and fail the slots that it has added but not started."""
+        """Give up the reload, and mark as failed the workers that it added but did not start."""
         self.is_reloading = False
         leaving = {name for name, other in self._slots.items() if other.is_retired}
         self._pending_handlers = {
@@ -239,8 +239,7 @@ class RollingRestart:
 
 
 class ReplacementQueue:
-    """Decide the order in which slots are replaced: one at a time in each pool, first come, first
-    served."""
+    """The queue of workers that wait for a new process: one at a time in each pool, in order."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, dict[str, None]] = {}
@@ -249,13 +248,12 @@ class ReplacementQueue:
         """The slot of each pool that is being replaced."""
 
     def add(self, pool: str, slot: str) -> None:
-        """Queue the slot unless it is waiting already. A slot that is being replaced may queue
-        again."""
+        """Queue a worker for replacement, even during one, unless it is waiting already."""
         self._waiting.setdefault(pool, {})[slot] = None
 
     def begin(self, *, all_at_once: bool = False) -> Iterator[str]:
-        """Yield the slots whose replacement begins now. Call ``end`` for each when it is finished.
-        With ``all_at_once`` no slot waits for another."""
+        """Yield the workers whose replacement begins now. Call ``end`` for each when it is
+        finished. With ``all_at_once`` no worker waits for another."""
         for pool, waiting in self._waiting.items():
             while waiting and (all_at_once or pool not in self._in_progress):
                 slot = next(iter(waiting))
@@ -264,11 +262,11 @@ class ReplacementQueue:
                 yield slot
 
     def end(self, slot: str) -> None:
-        """Mark the slot's replacement as finished, so that the next one in its pool can begin."""
+        """Mark a worker's replacement as finished, so that the next one in its pool can begin."""
         self._in_progress = {
             pool: other for pool, other in self._in_progress.items() if other != slot
         }
 
     def clear(self) -> None:
-        """Remove all waiting slots. Replacements that are under way continue."""
+        """Remove all workers that wait for replacement. Replacements under way continue."""
         self._waiting.clear()

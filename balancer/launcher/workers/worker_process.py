@@ -1,4 +1,4 @@
-"""One worker process from start to exit: its reports, its link to the balancer, and its end."""
+"""One worker process from start to exit: its reports, its connection, and how it is stopped."""
 
 import signal
 import time
@@ -29,7 +29,7 @@ LINKS_LOST_MAX = 3
 
 
 class ProcessObserver(Protocol):
-    """The owner of a worker process, which handles its events. ``WorkerSlot`` is one."""
+    """The callbacks for the events of one worker process. ``WorkerSlot`` implements them."""
 
     def on_booted(self, process: "WorkerProcess") -> None: ...
     def on_boot_error(self, process: "WorkerProcess", report: Report) -> None: ...
@@ -39,7 +39,7 @@ class ProcessObserver(Protocol):
 
 
 class WorkerProcess:
-    """A worker process, and its link to the balancer.
+    """One worker process as the launcher sees it, and whether the balancer is connected to it.
 
     Each new link gets a higher incarnation, because the balancer numbers links, not processes.
     """
@@ -53,7 +53,7 @@ class WorkerProcess:
         context: LauncherContext,
         observer: ProcessObserver,
     ) -> None:
-        """Start the process. Raise NoProcess if the system has none left."""
+        """Start the worker process. Raise NoProcess if the system cannot create one."""
         self.handler = handler
         self.endpoint = endpoint
         self.incarnation = 0
@@ -125,20 +125,20 @@ class WorkerProcess:
     # --- its reports and its link -----------------------------------------------------------------
 
     def dial(self, incarnation: int, *, beside: bool) -> None:
-        """Tell the balancer to connect to this process. With ``beside`` the link to the slot's
-        older process stays open."""
+        """Tell the balancer to connect to this worker process. With ``beside``, the connection to
+        the process that it replaces stays open."""
         self.incarnation = incarnation
         self.is_linked = True
         self._in_rotation_at = None
         self._send("dial", endpoint=self.endpoint, stream_path=self._stream_path, beside=beside)
 
     def expect_rotation(self) -> None:
-        """Set a timer that kills the process unless the balancer puts it into rotation within
+        """Set a timer that kills this worker process unless the balancer reports it ready within
         ``startup_timeout``. The process that it replaces must not wait for ever."""
         self._timer.set(self._context.config.startup_timeout_s, self._on_startup_timeout)
 
     def on_in_rotation(self) -> None:
-        """Handle the balancer's report that the worker has answered over its link."""
+        """Handle the balancer's report that this worker process is ready for requests."""
         if not self.is_spoilt:  # else the alarm limits its end
             self._timer.cancel()
         self.was_ever_in_rotation = True
@@ -181,8 +181,8 @@ class WorkerProcess:
     # --- trouble ----------------------------------------------------------------------------------
 
     def on_released(self) -> None:
-        """Handle the balancer's report that it has closed the link: the worker holds no request and
-        gets no new one."""
+        """Handle the balancer's report that it has disconnected from this worker, which has no
+        request and gets no new one."""
         self.is_linked = False
         self._observer.on_link_lost(self)
 
@@ -207,7 +207,7 @@ class WorkerProcess:
         self._timer.set(ABORT_GRACE_S, lambda: self.kill(reason, RestartCause.HUNG))
 
     def on_unneeded(self, request: str | None) -> None:
-        """Handle the balancer's report that the worker need not finish its request: kill it."""
+        """Kill the worker because the balancer no longer needs the result that it is computing."""
         if not self.is_alive:
             return
         reason = f"busy with request {request}, which it need not finish"
@@ -216,8 +216,8 @@ class WorkerProcess:
         self.kill(reason, RestartCause.RECYCLED)
 
     def on_lost(self, request: str | None) -> None:
-        """Handle the balancer's report of a lost link. The process is dead or frozen, or the
-        balancer was frozen."""
+        """Handle the balancer's report that it lost the connection to this worker. The worker is
+        dead or frozen, or the balancer was frozen."""
         self.held_request = request or self.held_request
         now = time.monotonic()
         lasted_s = now - (self._in_rotation_at or now)
@@ -229,8 +229,8 @@ class WorkerProcess:
             self._timer.set(LOST_LINK_GRACE_S, self._on_still_alive)
 
     def _on_still_alive(self) -> None:
-        """Handle a process that has outlived its link: kill it if it is frozen or keeps losing
-        links, else have it connected again."""
+        """Handle a worker that still runs after the balancer lost its connection: kill it if it is
+        frozen or keeps losing connections, else have the balancer reconnect."""
         if self._links_lost >= LINKS_LOST_MAX or self._process.is_frozen:
             self.kill("it was frozen or its link broke", RestartCause.UNRESPONSIVE)
         else:
@@ -260,8 +260,8 @@ class WorkerProcess:
             self._process.kill_group()
 
     def _on_exit(self) -> None:
-        """Handle the end of the process. ``on_ended`` follows once the balancer has reported which
-        request it held, or after a timeout."""
+        """Handle the exit of the worker process. ``on_ended`` is called once the balancer has
+        reported which request the worker was running, or after a timeout."""
         self.died_at = time.monotonic()
         if not self.kill_reason:
             self.restart_cause = self._cause_of_exit()
@@ -282,8 +282,7 @@ class WorkerProcess:
         return RestartCause.EXIT if (self._process.exit_code or 0) >= 0 else RestartCause.SIGNAL
 
     def _settle(self) -> None:
-        """Tell the observer that the process has ended, without waiting any longer for the
-        balancer."""
+        """Report the end of the worker process to its owner, without waiting for the balancer."""
         self._timer.cancel()
         self._observer.on_ended(self)
 

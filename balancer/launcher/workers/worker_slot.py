@@ -1,4 +1,4 @@
-"""One worker slot: keep a process in it, replace that process, and empty the slot on request."""
+"""Keep one worker of a pool running: start, restart, replace and stop its processes."""
 
 from collections.abc import Iterator
 from time import monotonic
@@ -16,7 +16,7 @@ from balancer.process.worker_reports import Report
 
 
 class SlotObserver(Protocol):
-    """The owner of all slots, which handles the events that concern more than one."""
+    """The callbacks by which one worker reports events that concern its pool or the cluster."""
 
     def on_boot_error(self, slot: "WorkerSlot", process: WorkerProcess, report: Report) -> None: ...
     def on_failed(self, slot: "WorkerSlot") -> None: ...
@@ -25,7 +25,7 @@ class SlotObserver(Protocol):
 
 
 class ReplacementObserver(Protocol):
-    """The receiver of the events that decide which slot is replaced next: ``RollingRestart``."""
+    """The callbacks by which a worker tells ``RollingRestart`` how its replacement is going."""
 
     def on_recycle_requested(self, slot: "WorkerSlot") -> None: ...
     def on_not_replaced(self, slot: "WorkerSlot", trouble: str) -> None: ...
@@ -34,7 +34,7 @@ class ReplacementObserver(Protocol):
 
 
 class WorkerSlot:
-    """One numbered position in a pool. The slot keeps its name when its process is replaced."""
+    """One named worker of a pool (a slot), which lasts while its processes come and go."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class WorkerSlot:
     # --- start and restart ------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start a process for the slot."""
+        """Start a process for this worker."""
         self._restart_timer.cancel()
         if self.processes.successor is not None:
             return  # it takes over, or its failure starts another process
@@ -91,8 +91,7 @@ class WorkerSlot:
             self.log.write(f"{error}; {self._restart()}", "warning", event="died")
 
     def _restart(self, *, is_asked_for: bool = False) -> str:
-        """Restart the dead process now or after a backoff, or give the slot up. Return the log
-        text."""
+        """Restart a dead worker now or after a delay, or give up. Return the text for the log."""
         cause = self.death_record.last_death
         if self.processes.successor is not None:
             self.why = cause
@@ -120,13 +119,13 @@ class WorkerSlot:
         self._context.send_to_balancer({"op": "removed", "slot": self.name})
 
     def on_balancer_started(self) -> None:
-        """Tell a new balancer about this slot: its processes, or that it was given up."""
+        """Tell a new balancer process about this worker's processes, or that it failed for good."""
         if self.is_given_up and self.processes.successor is None:
             self._context.send_to_balancer({"op": "removed", "slot": self.name})
         self.processes.connect_new_balancer()
 
     def on_booted(self, process: WorkerProcess) -> None:
-        """Handle a process that has bound its socket."""
+        """Handle a new worker process that now listens, so that the balancer can connect to it."""
         if process is self.processes.current:
             self.was_ever_ready = True
             self.why = "connecting"
@@ -134,7 +133,7 @@ class WorkerSlot:
         self.processes.connect(process)
 
     def on_ready(self, process: WorkerProcess) -> None:
-        """Handle the balancer's report that the worker has answered over its link. A balancer that
+        """Handle the balancer's report that a worker process is ready for requests. A balancer that
         was frozen may report this too late, when the process is already ending."""
         if not process.is_alive or process.is_stopping or process.kill_reason:
             return
@@ -149,12 +148,12 @@ class WorkerSlot:
     # --- replacement ------------------------------------------------------------------------------
 
     def fill(self, handler: str, why: str) -> None:
-        """Start a process for an empty slot that was drained or given up."""
+        """Start a process for a worker that a user had stopped, or that had failed for good."""
         self.is_drained = self.has_failed = False
         self.replace(handler, why)
 
     def replace(self, handler: str, why: str) -> None:
-        """Start a replacement, which takes over from the current process if there is one.
+        """Start a new process for this worker, which takes over from the current one, if any.
 
         ``on_settled`` follows when that is finished. If the replacement fails, ``on_not_replaced``
         comes first.
@@ -170,8 +169,8 @@ class WorkerSlot:
             self._context.loop.after(0, lambda: self._on_no_successor(trouble))
 
     def replace_busy(self, process: WorkerProcess, request: str | None) -> None:
-        """Start a replacement for a process that is busy for unusually long. It may still
-        finish."""
+        """Start a replacement for a worker process that is busy for unusually long. The old process
+        may still finish its request."""
         has_successor = self.processes.successor is not None
         if process is self.processes.current and not has_successor and not self._is_stopping:
             self.replace(self.handler, f"{process.pid} is still busy with request {request}")
@@ -209,27 +208,28 @@ class WorkerSlot:
         self._report_if_settled()
 
     def on_recycle_requested(self, process: WorkerProcess) -> None:
-        """Handle a process that has reached a limit. A replacement is recycled after it has taken
-        over."""
+        """Have a worker process replaced that has reached its limit of requests or memory. One that
+        is itself still a replacement takes over first."""
         if process is self.processes.current:
             self._replacements.on_recycle_requested(self)
 
     def _report_if_settled(self) -> None:
-        """Report that no process of the slot is starting or leaving, if that is so. Do it in the
-        next turn of the loop, because the caller may be in the middle of changing slots."""
+        """Report the worker's replacement as complete if none of its processes is starting or
+        stopping. The report is deferred, because the caller may be in the middle of changing
+        workers."""
         if self.processes.is_settled:
             self._context.loop.after(0, lambda: self._replacements.on_settled(self))
 
     # --- retire, drain, stop ----------------------------------------------------------------------
 
     def retire(self) -> None:
-        """Remove the slot from its pool, and let its processes finish. ``on_settled`` follows when
-        the last one has ended."""
+        """Remove this worker from its pool, and let its processes finish their requests.
+        ``on_settled`` is called when the last one has ended."""
         self.is_retired = True
         self._release()
 
     def drain(self) -> None:
-        """Let the processes finish, and keep the slot empty until ``replace`` is called."""
+        """Let this worker finish its requests and stop, and start no process until ``replace``."""
         self.is_drained = self.is_given_up = True
         self.has_failed = False
         self.why = "drained by hand"
@@ -258,15 +258,14 @@ class WorkerSlot:
     # --- lost links and ended processes -----------------------------------------------------------
 
     def on_lost(self, process: WorkerProcess, cause: str, request: str | None) -> None:
-        """Handle the balancer's report of a lost link."""
+        """Handle the balancer's report that it lost the connection to a process of this worker."""
         is_current = process is self.processes.current
         if process.is_alive and is_current and not self._is_stopping:
             self.why = f"unresponsive: {cause}"
         process.on_lost(request)
 
     def on_link_lost(self, process: WorkerProcess) -> None:
-        """Connect the balancer again to a process that has lost its link, or stop one that is
-        leaving."""
+        """Have the balancer reconnect to a worker process, or stop it if it is being replaced."""
         if process in self.processes.leaving:
             process.stop()  # it cannot receive requests any more
         else:
@@ -309,7 +308,7 @@ class WorkerSlot:
 
 
 class SlotProcesses:
-    """The processes of one slot: the current one, its replacement, and those that are leaving.
+    """The processes of one worker: the current one, its replacement, and old ones that finish.
 
     At most one is the current process, and at most one its replacement. Any number may be leaving.
     """
@@ -344,26 +343,25 @@ class SlotProcesses:
 
     @property
     def is_settled(self) -> bool:
-        """True if no process is about to take over or to leave."""
+        """True if this worker has no replacement starting and no old process still finishing."""
         return self.successor is None and not self.leaving
 
     @property
     def recycle_reason(self) -> str:
-        """Why the current process asks to be recycled; empty if it does not."""
+        """Why the worker's process asks to be replaced, such as a memory limit; else empty."""
         return self.current.recycle_reason if self.current is not None else ""
 
     def serves_since(self, instant: float) -> bool:
-        """Return True if the current process started after this instant and has been in
-        rotation."""
+        """Return True if the worker's current process started after this time and became ready."""
         current = self.current
         return current is not None and current.was_ever_in_rotation and current.started_at > instant
 
     def find(self, incarnation: int) -> WorkerProcess | None:
-        """Return the process whose latest link has this number."""
+        """Return the worker's process whose latest connection to the balancer has this number."""
         return next((process for process in self if process.incarnation == incarnation), None)
 
     def start(self, handler: str) -> WorkerProcess:
-        """Start a process. Raise NoProcess if the system has none left."""
+        """Start a worker process. Raise NoProcess if the system cannot create one."""
         self._started += 1
         endpoint = self._context.directory.worker_endpoint(self._slot_number, self._started)
         environment = self._environment(handler)
@@ -381,15 +379,15 @@ class SlotProcesses:
     # --- which one is current ---------------------------------------------------------------------
 
     def hand_over(self) -> WorkerProcess | None:
-        """Make the replacement the current process. Return the process that it replaces, if any,
-        which is leaving now."""
+        """Make the replacement the worker's current process. Return the previous process, if any,
+        which now finishes its request and stops."""
         old, self.current, self.successor = self.current, self.successor, None
         if old is not None:
             self._release(old)
         return old
 
     def release_all(self) -> None:
-        """Take the current process and its replacement out of the slot, and let them finish."""
+        """Let the worker's current process and its replacement finish their requests and stop."""
         current, successor = self.current, self.successor
         self.current = self.successor = None
         if successor is not None:
@@ -399,8 +397,7 @@ class SlotProcesses:
             self._release(current)
 
     def _release(self, process: WorkerProcess) -> None:
-        """Let a process finish and stop. A linked one is stopped when the balancer has released the
-        link."""
+        """Stop a worker process gracefully: if the balancer is connected, after it disconnects."""
         self.leaving.append(process)
         if not process.is_linked:
             process.stop()
@@ -408,7 +405,7 @@ class SlotProcesses:
     # --- links to the balancer --------------------------------------------------------------------
 
     def connect(self, process: WorkerProcess) -> None:
-        """Connect the balancer to the current process or to its replacement, if that has no link.
+        """Have the balancer connect to the worker's process or its replacement, unless it has.
 
         The current process gets no link while its replacement has one, because a newer link ends
         older ones.
@@ -422,8 +419,8 @@ class SlotProcesses:
             self._dial(process)
 
     def connect_new_balancer(self) -> None:
-        """Connect a balancer that has just started. Stop the processes that are leaving, because
-        their requests were lost with the old balancer."""
+        """Have a new balancer process connect to this worker. Stop the worker's replaced processes,
+        because their requests were lost with the old balancer."""
         for process in self.leaving:
             process.stop()
         for candidate in (self.current, self.successor):
@@ -431,7 +428,7 @@ class SlotProcesses:
                 self._dial(candidate)
 
     def _dial(self, process: WorkerProcess) -> None:
-        """Tell the balancer to connect. The link of the current process stays open beside that of
-        its replacement."""
+        """Tell the balancer to connect to a worker process. For a replacement, the connection to
+        the current process stays open, too."""
         self.incarnation += 1
         process.dial(self.incarnation, beside=process is self.successor)

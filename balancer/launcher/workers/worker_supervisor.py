@@ -1,4 +1,4 @@
-"""Manage all worker slots, pass them the balancer's messages, and detect a failed pool."""
+"""Manage all local workers, pass them the balancer's messages, and detect a failed pool."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -23,7 +23,7 @@ from balancer.process.worker_reports import Report
 
 
 class WorkerSupervisor:
-    """The owner of all worker slots. It also builds the configuration that the balancer gets."""
+    """Manages all workers that the launcher starts, and builds the balancer's configuration."""
 
     def __init__(self, context: LauncherContext) -> None:
         self._context = context
@@ -48,7 +48,7 @@ class WorkerSupervisor:
         self._told_loading = self.loading_pools
 
     def __iter__(self) -> Iterator[WorkerSlot]:
-        """Iterate over the slots in the order of the configuration. Removed ones come last."""
+        """Iterate over the workers in the order of the configuration. Removed ones come last."""
         wanted = [name for name, _, _ in self._context.config.worker_slots()]
         names = dict.fromkeys([*wanted, *self._slots])
         return iter([self._slots[name] for name in names if name in self._slots])
@@ -119,14 +119,14 @@ class WorkerSupervisor:
         return self._slots[name]
 
     def on_routes(self, pool: str, routes: tuple[str, ...], descriptions: str) -> None:
-        """Record what a new worker has reported of its handler. The balancer learns of a change
-        before it connects to the worker, and so does the HTTP gateway."""
+        """Record the routes and descriptions that a new worker reports for its handler. The
+        balancer and the HTTP gateway learn of a change before the worker is connected."""
         if (self._routes.get(pool), self.descriptions.get(pool)) != (routes, descriptions):
             self._routes[pool], self.descriptions[pool] = routes, descriptions
             self.reconfigure_balancer()
 
     def follow_loading_pools(self) -> None:
-        """Reconfigure the balancer if the set of pools that are still loading has changed."""
+        """Tell the balancer which pools still wait for their first worker, if that has changed."""
         if self.loading_pools != self._told_loading:
             self.reconfigure_balancer()
 
@@ -177,8 +177,7 @@ class WorkerSupervisor:
             self.reconfigure_balancer()  # it forgets these pools with their last workers
 
     def on_balancer_message(self, message: Message) -> None:
-        """Pass the balancer's message about a worker process to its slot, unless the process is
-        gone."""
+        """Pass the balancer's message about a worker process to that worker's ``WorkerSlot``."""
         slot = self._slots.get(message["slot"])
         process = slot.processes.find(message["incarnation"]) if slot is not None else None
         if slot is None or process is None:
@@ -244,8 +243,8 @@ class WorkerSupervisor:
             self._context.fail(f"no worker of pool '{pool}' could start: {error}", POOL_FAILED)
 
     def on_failed(self, failed: WorkerSlot) -> None:
-        """Handle a slot that was given up: end the cluster if all slots of its pool are. With the
-        option ``reload`` the cluster waits for the next save instead."""
+        """Handle a worker that failed to start too often: end the cluster if its whole pool has.
+        With the option ``reload`` the cluster waits for the next saved file instead."""
         of_pool = [slot for slot in self if slot.pool == failed.pool]
         if all(slot.has_failed for slot in of_pool) and not self._context.config.reload:
             self._context.fail(

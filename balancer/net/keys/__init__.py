@@ -1,1 +1,1 @@
-"""The secret that all machines of a cluster share, and its use for CURVE."""
+"""Secrets for network connections: the shared key file, TLS certificates and access tokens."""

@@ -1,4 +1,4 @@
-"""Protect ZeroMQ sockets with libzmq's CURVE, and prove with real handshakes that this works.
+"""Encrypt ZeroMQ sockets with CURVE, libzmq's encryption, and self-test that it works.
 
 Both ends use the key pair of the same secret.
 """
@@ -26,13 +26,13 @@ _FIX = f"install the wheel of pyzmq: {how_to_install(_WHEEL)}"
 
 
 def new_secret() -> bytes:
-    """Return a random secret key in Z85."""
+    """Return a random secret key for ZeroMQ's encryption, in its text encoding Z85."""
     return zmq.curve_keypair()[1]
 
 
 @lru_cache(maxsize=8)
 def public_key(secret: bytes) -> bytes:
-    """Return the public key of this secret in Z85."""
+    """Return the public key that belongs to a secret key, in ZeroMQ's text encoding Z85."""
     return zmq.curve_public(secret)
 
 
@@ -54,7 +54,7 @@ def protect_server(socket: zmq.Socket[bytes], secret: bytes) -> None:
 
 
 class Authenticator:
-    """A ZAP handler: tells libzmq which CURVE clients the servers of one context may accept. A
+    """Tells libzmq which encrypted clients to accept, over its authentication protocol ZAP. A
     handshake waits for ``answer``, so call that whenever the descriptor is readable."""
 
     def __init__(self, context: zmq.SyncContext, secrets: Callable[[], Sequence[bytes]]) -> None:
@@ -69,8 +69,8 @@ class Authenticator:
         return int(self._socket.fileno())
 
     def answer(self) -> None:
-        """Answer all of libzmq's pending questions: accept each client with a current secret, and
-        refuse the others."""
+        """Answer libzmq's pending authentication requests: accept each client with a current
+        secret, and refuse the others."""
         while True:
             try:
                 version, id, _, _, _, *credentials = self._socket.recv_multipart(zmq.NOBLOCK)
@@ -85,12 +85,12 @@ class Authenticator:
 
 
 class Unprotected(Exception):
-    """Raised if this libzmq fails the self-test of CURVE. The text says the fix."""
+    """Raised if the installed libzmq fails the self-test of encryption. The text says the fix."""
 
 
 def prove_protection(context: zmq.SyncContext, authenticator: Authenticator, secret: bytes) -> None:
-    """Test with real handshakes that servers of this context accept the secret and refuse another.
-    Raise Unprotected if they do not."""
+    """Test with real handshakes that encrypted ZeroMQ sockets accept the right secret and refuse
+    another. Raise Unprotected if they do not."""
     if not zmq.has("curve"):
         raise Unprotected(f"this libzmq has no CURVE; {_FIX}")
     if _shake_hands(context, authenticator, secret, new_secret()) != _REFUSED:
@@ -102,8 +102,8 @@ def prove_protection(context: zmq.SyncContext, authenticator: Authenticator, sec
 def _shake_hands(
     context: zmq.SyncContext, authenticator: Authenticator, secret: bytes, client_secret: bytes
 ) -> int | None:
-    """Run one CURVE handshake on loopback, as a client with ``client_secret``. Return the monitor
-    event that ends it, or None after a timeout."""
+    """Run one encrypted test handshake on loopback, as a client with ``client_secret``. Return the
+    ZeroMQ event for its success or failure, or None after a timeout."""
     with (
         context.socket(zmq.REP) as server,
         context.socket(zmq.REQ) as client,

@@ -1,4 +1,4 @@
-"""Read the key file. Each line has the version of the format and one CURVE secret key in Z85."""
+"""Read and create the key file (``--key``): each line has a format version and a secret key."""
 
 import os
 import re
@@ -99,14 +99,13 @@ def _read_text(path: str) -> str:
 
 
 def _may_show_secret(path: str) -> bool:
-    """Return True if the path may be a secret that was given by mistake: it has a line of a key
-    file, or ends in characters of Z85 that are rare in paths."""
+    """Return True if the key file's path may be a secret that was given by mistake: it has a line
+    of a key file, or ends in characters that occur in keys but are rare in paths."""
     return f"{FORMAT} " in path or re.search(r"[]:+=^!*?&<>()[{}@%$#]", path[-40:]) is not None
 
 
 def _is_key(text: str) -> bool:
-    """Return True if the text is a valid CURVE key in Z85: 8 groups of 5 digits, each for 4
-    bytes."""
+    """Return True if the text is a valid key in ZeroMQ's encoding Z85: 40 characters, 32 bytes."""
     digits = [_Z85.find(character) for character in text]
     largest = [_Z85.find(character) for character in "%nSc0"]
     fits = all(digits[at : at + 5] <= largest for at in range(0, len(digits), 5))

@@ -26,8 +26,8 @@ MESSAGE_BYTES_MAX_LEAST = 64 * 1024 * 1024
 
 
 class GatewayProgram:
-    """The CURVE gateway's process: opens the port when the launcher sends the configuration, and
-    serves until it says stop."""
+    """The gateway process for encrypted clients: opens the port when the launcher sends the
+    configuration, and serves until it says stop."""
 
     def __init__(self, launcher: socket.socket) -> None:
         self._loop = Loop()

@@ -1,5 +1,5 @@
-"""Accept CURVE clients, limit their handshakes, and disconnect them when their key is removed or
-the balancer is frozen."""
+"""Accept encrypted clients, limit their handshakes, and disconnect them when their key is removed
+or the balancer is frozen."""
 
 import socket
 from collections.abc import Callable, Iterator, Sequence
@@ -38,8 +38,8 @@ _PING = encode_command(b"PING", bytes(2))
 
 
 class Gateway:
-    """Accepts CURVE clients, limits their handshakes, and keeps one tunnel to the balancer for
-    each. ``after`` schedules a delayed call."""
+    """Accepts encrypted clients, limits their handshakes, and relays each to the balancer over a
+    connection of its own. ``after`` schedules a delayed call."""
 
     def __init__(
         self,
@@ -113,8 +113,8 @@ class Gateway:
             self._log(f"a client at {host} was {action}: {cause}")
 
     def _check(self) -> None:
-        """Run the periodic checks: end slow handshakes, and close the tunnels of removed keys or of
-        a frozen balancer."""
+        """Run the periodic checks: end slow handshakes, and disconnect clients whose key was
+        removed, or all if the balancer is frozen."""
         now, secrets = monotonic(), self._keys.secrets()
         for handshake in self._handshakes.older_than(TIMEOUT_S, now):
             handshake.refuse(TOO_SLOW)
@@ -133,7 +133,7 @@ class Gateway:
 
 
 class ClientHandshake:
-    """Takes one client through its CURVE handshake, with each secret of the key file in turn.
+    """Runs the encryption handshake with one client, trying each secret of the key file.
 
     It ends with one call of ``on_accepted`` or ``on_refused``, whose caller then owns the client.
     The first also gets the router, and the bytes that complete the handshake for the client. The
@@ -198,7 +198,8 @@ class ClientHandshake:
 
     @contextmanager
     def _answering(self) -> Iterator[None]:
-        """Send the client the output of the block. Refuse it if the block raises WireError."""
+        """Context manager for one step of a client's handshake: send the resulting bytes to the
+        client afterwards, and refuse the client if the step raises WireError."""
         try:
             yield
         except WireError as error:
@@ -223,7 +224,7 @@ class BalancerPulse:
         return self._missed > FROZEN_AFTER_S / CHECK_INTERVAL_S
 
     def connect(self) -> None:
-        """Open the connection for the PINGs, unless it is open already."""
+        """Open the connection for heartbeats to the balancer, unless it is open already."""
         if self._stream is None:
             with suppress(OSError):  # it is down, which each tunnel notices itself
                 stream = ByteStream.connect(self._context.balancer_path, self._context.selector)

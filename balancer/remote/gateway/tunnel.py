@@ -33,7 +33,7 @@ _FRAMES_MAX = RETURNED_FRAMES_MAX + 4
 
 
 class GatewayContext(NamedTuple):
-    """The settings and objects that all connections of the CURVE gateway share."""
+    """The settings and objects that all client connections of the encrypting gateway share."""
 
     zmq_context: zmq.SyncContext
     selector: BaseSelector
@@ -43,12 +43,12 @@ class GatewayContext(NamedTuple):
 
 
 class CurveRouter:
-    """A ROUTER socket with CURVE for one client. The client's encrypted bytes go through the stream
-    ``encrypted``, and its plain messages through ``socket``."""
+    """A ZeroMQ ROUTER socket that decrypts and encrypts for one client. The encrypted bytes go
+    through ``encrypted``, and the plain messages through ``socket``."""
 
     def __init__(self, context: GatewayContext, secret: bytes) -> None:
-        """Bind a ROUTER with this secret and connect to it. Raise OSError or ZMQError if no
-        descriptors are left."""
+        """Bind a ZeroMQ socket that encrypts with this secret, and connect to it. Raise OSError or
+        ZMQError if no descriptors are left."""
         self.secret = secret
         path = os.path.join(os.path.dirname(context.balancer_path), os.urandom(6).hex())
         with ExitStack() as undo:
@@ -143,8 +143,8 @@ class Tunnel:
         self._limit_flow()
 
     def _adopt(self, routing_id: bytes) -> bool:
-        """Tell the balancer the client's identity, which libzmq shows only with a message. Return
-        False if the tunnel has ended."""
+        """Pass the client's ZeroMQ identity on to the balancer; libzmq reveals it only with the
+        first message. Return False if the client's connection has ended."""
         self._routing_id = routing_id
         if routing_id[0]:  # the ids that libzmq generates begin with 0
             self._balancer.close()
@@ -198,8 +198,7 @@ class Tunnel:
     # --- the end ----------------------------------------------------------------------------------
 
     def finish(self) -> None:
-        """Close the tunnel gracefully: pass on no further request, but let libzmq send the last
-        replies."""
+        """Disconnect the client gracefully: pass on no more requests, but send the last replies."""
         self._balancer.close()
         self._close_router(LINGER_S)
         self._after(LINGER_S, self.close)

@@ -1,4 +1,4 @@
-"""The supervisor of a worker with a key. It owns the TCP port and restarts the worker process.
+"""The supervisor of a remote worker (``--key``): owns its TCP port and restarts its process.
 
     balancer ──tcp── supervisor ──ipc── ROUTER with CURVE (libzmq) in the worker process
 

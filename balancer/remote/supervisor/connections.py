@@ -1,4 +1,4 @@
-"""Accept peers at a remote worker's port, check their CURVE handshake, and relay their bytes.
+"""Accept connections at a remote worker's port, check their key, and relay their bytes.
 
 Each connection has a thread, because blocking calls copy bytes with the fewest system calls.
 """
@@ -116,8 +116,8 @@ class PeerConnections:
 
 
 class PeerHandshake:
-    """Takes one peer through its CURVE handshake, with the worker's socket of each secret in turn.
-    The few bytes of a handshake fit into the buffers of non-blocking sockets."""
+    """Runs the encryption handshake of one incoming connection. The worker has a socket for each
+    secret; they are tried in turn. The few bytes fit into the buffers of non-blocking sockets."""
 
     def __init__(self, peer: socket.socket) -> None:
         self._peer = peer
@@ -151,8 +151,8 @@ class PeerHandshake:
         raise self._curve.refuse_key()
 
     def _is_accepted_by(self, worker: socket.socket, path: str) -> bool:
-        """Relay the handshake between the peer and this socket of the worker. Return True if it
-        succeeds, and False if the socket has another secret."""
+        """Relay the encryption handshake between an incoming connection and one socket of the
+        worker. Return True if it succeeds, and False if the socket has another secret."""
         data = self._read_first_bytes(worker)
         worker.sendall(self._curve.received)
         while not self._curve.on_socket_data(data):
@@ -179,7 +179,8 @@ class PeerHandshake:
         return data
 
     def _wait(self, *sockets: socket.socket) -> socket.socket:
-        """Send the peer what is due, and return one of the sockets as soon as it is readable."""
+        """Send the peer the pending handshake bytes, then wait for a readable socket and return
+        it."""
         self._send_output()
         poll = select.poll()
         for one in sockets:

@@ -1,4 +1,4 @@
-"""Supervise the process of a worker with a key: kill it if it hangs or freezes, and restart it."""
+"""Supervise a remote worker's process: kill it if it hangs or freezes, and restart it."""
 
 import json
 import math
@@ -33,12 +33,13 @@ _TEMPORARY_PATH_BYTES_MAX = 60
 
 
 class KeyedWorker:
-    """One process of a worker with a key, and the private directory of its sockets and deadline."""
+    """One process of a remote worker, with a private directory for its sockets and deadline
+    file."""
 
     def __init__(
         self, loop: Loop, command: Sequence[str], on_report: Callable[[Report], None]
     ) -> None:
-        """Start the process on our terminal. Raise NoProcess or OSError if the system refuses."""
+        """Start the worker on the supervisor's terminal. Raise NoProcess or OSError on failure."""
         is_short = len(os.fsencode(tempfile.gettempdir())) <= _TEMPORARY_PATH_BYTES_MAX
         self.directory = tempfile.mkdtemp(prefix="worker-", dir=None if is_short else "/tmp")
         self.deadline = SharedDeadline(self.directory)
@@ -118,7 +119,8 @@ class Supervisor:
             self._watch(self._worker)
 
     def paths(self, secrets: Sequence[bytes]) -> list[str]:
-        """Return the worker's Unix socket for each secret, or none while it is not ready."""
+        """Return the worker's Unix socket path for each secret of the key file, once it is
+        ready."""
         if self._worker is None or self._worker.ready_at is None or self._is_stopping:
             return []
         return [socket_path(self._worker.directory, secret) for secret in secrets]
@@ -199,7 +201,7 @@ class LaunchedSupervisor(Supervisor):
     """
 
     def attach(self) -> None:
-        """Pass signals on from now on, and die with the agent that has started this process."""
+        """Forward signals to the worker from now on, and die with the parent process on Dask."""
         if self._options.launcher_pid is not None:
             parent_death.die_with_parent(self._options.launcher_pid)
         parent_death.watch(self._options.launcher_fd)

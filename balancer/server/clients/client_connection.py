@@ -93,7 +93,7 @@ class ClientConnection:
 
     @property
     def is_greeted(self) -> bool:
-        """Return True if the handshake is complete."""
+        """Return True if the client has completed the ZeroMQ handshake."""
         return self._peer.is_ready
 
     @property
@@ -103,7 +103,7 @@ class ClientConnection:
 
     @property
     def has_short_heads(self) -> bool:
-        """Return True if the client's frame heads are those of ZMTP 2 and 3, not of ZMTP 1."""
+        """Return True if the client uses the frame headers of ZeroMQ protocol 2 or 3, not 1."""
         return self._peer.framing.has_short_heads
 
     @property
@@ -139,8 +139,8 @@ class ClientConnection:
         return messages
 
     def _chunk_bytes(self, missing_bytes: int) -> int:
-        """Return how many bytes of a large frame to read at once. Of a frame that is discarded,
-        read little at a time, so that other clients do not wait for it."""
+        """Return how many bytes of a client's large message to read at once. Of one that is
+        discarded, read little at a time, so that other clients do not wait for it."""
         return min(missing_bytes, READ_BYTES if self._peer.is_skipping else READ_LARGE_BYTES)
 
     def _read(self, most_bytes: int) -> bytes | None:
@@ -226,7 +226,7 @@ class ClientConnection:
         self.is_write_blocked = bool(chunks)
 
     def _send_chunks(self) -> None:
-        """Send until nothing is left. Raise BlockingIOError if the socket's send buffer is full."""
+        """Send all buffered bytes. Raise BlockingIOError if the socket takes no more."""
         chunks, at = self._unsent, 0
         try:
             while at < len(chunks):
@@ -236,8 +236,8 @@ class ClientConnection:
             del chunks[:at]
 
     def _remove_sent(self, at: int, sent_bytes: int) -> int:
-        """Account for ``sent_bytes``, sent from the chunk at index ``at`` on. Return the index of
-        the first chunk that is not completely sent."""
+        """Update the list of unsent buffers after ``sent_bytes`` were sent, from the buffer at
+        index ``at`` on. Return the index of the first buffer that is not completely sent."""
         chunks = self._unsent
         self._unsent_bytes -= sent_bytes
         begin = at
@@ -252,8 +252,8 @@ class ClientConnection:
         return at
 
     def take_unsent(self) -> list[tuple[bytes, bytes]]:
-        """Return the replies that were not sent completely, each with its envelope. Call this only
-        after the connection has ended."""
+        """Return the replies that were not sent completely, each with its ZeroMQ routing frames.
+        Call this only after the connection has ended."""
         chunks, framing = list(map(_complete_chunk, self._unsent)), self._peer.framing
         last = self._last_sent
         if last and _find_last_head(last, framing)[1].start == len(last):
@@ -283,14 +283,14 @@ class ClientConnection:
 
 
 def _complete_chunk(chunk: Chunk) -> bytes:
-    """Return a chunk of the write buffer as it was queued, even if a part of it was sent. For
-    protocol data, return empty bytes."""
+    """Return all bytes of a queued piece of output, even if it is partly sent. For protocol data,
+    such as a heartbeat, return empty bytes."""
     whole = chunk.obj if isinstance(chunk, memoryview) else chunk
     return whole if type(whole) is bytes else b""
 
 
 def _find_last_head(chunk: bytes, framing: Framing) -> tuple[int, Head]:
-    """Return the position and the head of a reply's last frame."""
+    """Return the offset and the header of the last ZeroMQ frame in an encoded reply."""
     at = 0
     while True:
         head = framing.read(chunk, at)

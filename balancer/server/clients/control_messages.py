@@ -1,4 +1,4 @@
-"""Handle what clients send to the balancer itself: hello, cancel, and the steps of a stream.
+"""Handle client messages meant for the balancer itself: greeting, cancel, stream control.
 
 All of these are hellos, some with a further field. A balancer that does not know the field only
 answers the hello. So no such message reaches a worker of an older cluster, and other requests need
@@ -29,11 +29,11 @@ from balancer.wire.streamed_payload import StreamedPayload
 
 
 class ControlMessages:
-    """Turns requests to cancel or to stream into events, and answers a plain hello."""
+    """Turns clients' cancel and stream messages into events, and answers their greetings."""
 
     def __init__(self, cluster_run_id: str, open_requests: dict[RequestId, ClientRequest]) -> None:
-        """Create the handler. It answers a hello with ``cluster_run_id``, and adds the requests of
-        streams to ``open_requests``."""
+        """Create the handler of control messages. It answers a client's greeting with
+        ``cluster_run_id``, and adds requests for streamed results to ``open_requests``."""
         self.cancelled: list[Event] = []
         """Events for cancelled requests and closed streams. The caller handles these after the
         requests that arrived with them."""
@@ -43,8 +43,8 @@ class ControlMessages:
     def handle(
         self, request: RequestId, hello: ClientRequest, frames: Sequence[Blob], limits: Limits
     ) -> tuple[Event | None, bytes | None]:
-        """Handle one control message. Return either an event for the core or an answer to send now;
-        the other is None."""
+        """Handle a client's greeting, cancel or stream message. Return either an event for the
+        scheduling core or an answer to send now; the other is None."""
         try:
             return self._handle(request, hello, frames, limits)
         except WireError as error:
@@ -76,8 +76,8 @@ class ControlMessages:
 
 
 def _stream_id(fields: Mapping[str, Any], name: str) -> StreamId | None:
-    """Return the id of a stream, or None if there is no such field. Raise WireError if it is
-    invalid."""
+    """Return the stream id in the field ``name`` of a client's message, or None if there is no such
+    field. Raise WireError if it is invalid."""
     value = fields.get(name)
     if value is None or (isinstance(value, bytes | str) and 0 < len(value) <= ID_LENGTH_MAX):
         return value
@@ -104,8 +104,8 @@ def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any) -> Request
 def _find_cancelled(
     requests: Mapping[RequestId, ClientRequest], hello: ClientRequest
 ) -> list[Event]:
-    """Return a RequestCancelled for each open request that this cancel message names: those with
-    its connection, envelope and id."""
+    """Return a RequestCancelled event for each unanswered request that a client's cancel message
+    names: those with the same connection, routing frames and id."""
     key = hello.connection, hello.envelope, hello.header.id
     return [
         RequestCancelled(request)

@@ -74,9 +74,9 @@ class Frontend:
         connections_max: int = sys.maxsize,
         on_full: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """Create a frontend that is not bound yet. Clients get ``cluster_run_id`` in the answer to
-        a hello. Above ``connections_max``, new clients wait until another disconnects; ``on_full``
-        then gets the number of connections, at most once a minute."""
+        """Prepare to accept clients; ``bind`` starts that. A client's greeting is answered with
+        ``cluster_run_id``. Above ``connections_max``, new clients wait until another disconnects;
+        ``on_full`` then gets the number of connections, at most once a minute."""
         self.limits = limits
         """The limits in effect. A reload replaces them."""
         self._selector = selector
@@ -157,7 +157,7 @@ class Frontend:
             self._close(connection)
 
     def _on_ready(self, connection: ClientConnection) -> None:
-        """Queue a ready connection for reading, and send its unsent replies."""
+        """Handle a client socket that epoll reports: queue it for reading, send its replies."""
         self.readable[connection] = None
         if connection.is_write_blocked:
             connection.flush()
@@ -166,7 +166,8 @@ class Frontend:
                 del self.readable[connection]
 
     def _update_poll_events(self, connection: ClientConnection) -> None:
-        """Poll for writability if data is queued, and for input unless ``must_read_first``."""
+        """Choose what to poll a client's socket for: writing if replies are queued, and reading
+        unless the client has too many unread replies."""
         wanted = selectors.EVENT_WRITE if connection.is_write_blocked else 0
         if not connection.must_read_first:
             wanted |= selectors.EVENT_READ
@@ -177,8 +178,8 @@ class Frontend:
     # --- receiving --------------------------------------------------------------------------------
 
     def read(self) -> list[Event]:
-        """Read client messages up to the budget of one turn, and return their events. The rest
-        stays ``readable``."""
+        """Read a limited number of client messages, and return them as events. Connections with
+        more to read stay in ``readable`` for the next call."""
         share, readable = float(MESSAGES_PER_TURN), self.readable
         events: list[Event] = []
         arrivals: list[RequestArrived] = []
@@ -260,8 +261,8 @@ class Frontend:
     def _on_unreadable(
         self, connection: ClientConnection, envelope: bytes, found: client_request.Unreadable
     ) -> Event | None:
-        """Keep an invalid message as an open request until the core refuses it, and return its
-        event. Return None for a message that only introduces its sender."""
+        """Turn a client's invalid message into an event that leads to an error reply. Return None
+        for a message that only announces a new client."""
         if found is client_request.INTRODUCTION:
             return None
         request, header = next(self._request_ids), client_request.Header(id=found.id)
@@ -290,7 +291,7 @@ class Frontend:
     def _queue_reply(
         self, connection: ClientConnection, envelope: bytes, body: bytes, ends_at: float = 0.0
     ) -> None:
-        """Queue a reply. If its client has disconnected, it may return for it until ``ends_at``."""
+        """Queue a reply to a client, or keep it until ``ends_at`` if the client may reconnect."""
         if connection.queue_reply(envelope, body):
             self._to_flush[connection] = None
         else:

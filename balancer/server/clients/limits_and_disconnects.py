@@ -27,8 +27,8 @@ CHECK_INTERVAL_S = 0.1
 
 
 class ClientHeartbeats:
-    """Disconnects clients that stay silent for longer than their PING has announced ("Connection
-    Heartbeating" in https://rfc.zeromq.org/spec/37/). ``after`` schedules a delayed call."""
+    """Disconnects clients that stay silent for longer than the timeout in their heartbeat message
+    (https://rfc.zeromq.org/spec/37/). ``after`` schedules a delayed call."""
 
     def __init__(self, after: Callable[[float, Callable[[], None]], None]) -> None:
         self._after = after
@@ -87,7 +87,7 @@ def drain_connections(connections: Iterable[ClientConnection], linger_s: float) 
 
 
 def _has_delivered(connection: ClientConnection) -> bool:
-    """Return True if the client's side has accepted all replies. Only Linux tells this."""
+    """Return True if all bytes sent to a client have left the send queue. Needs Linux."""
     try:
         queued = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
     except OSError:

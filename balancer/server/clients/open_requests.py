@@ -11,7 +11,7 @@ from balancer.wire.encoding import Blob
 
 
 class ClientRequest(NamedTuple):
-    """An open request: how to answer it, its header and its payload, which is not decoded."""
+    """A client's unanswered request: where to send the reply, its header and its raw payload."""
 
     connection: ClientConnection
     envelope: bytes

@@ -32,7 +32,7 @@ KeptReply = tuple[float, bytes, bytes]
 
 
 class IdentifiedClient:
-    """A client that has an identity, across its connections."""
+    """A client that names itself (ZMQ_IDENTITY), so that it is recognised when it reconnects."""
 
     __slots__ = ("answers", "connection", "id", "key")
 
@@ -78,7 +78,7 @@ class ReturningClients:
     # --- connections ------------------------------------------------------------------------------
 
     def add_connection(self, connection: ClientConnection, identity: bytes) -> None:
-        """Register a connection. Its client has just sent an identity, and no request yet."""
+        """Register the new connection of a client that has just named itself (ZMQ_IDENTITY)."""
         key = connection.has_short_heads, identity
         others = self._connections_by_identity.setdefault(key, [])
         client = self._clients.get(key)
@@ -159,7 +159,7 @@ class ReturningClients:
         return kept
 
     def _send_kept(self, client: IdentifiedClient) -> None:
-        """Send the kept replies to a client that has reconnected."""
+        """Send a client that has reconnected the replies that arrived while it was away."""
         now = monotonic()
         while client.answers and client.connection is not None and not client.connection.has_ended:
             ends_at, envelope, body = self._take(client)
@@ -190,7 +190,7 @@ class ReturningClients:
                 self._forget(client)
 
     def _forget(self, client: IdentifiedClient) -> None:
-        """Remove the client from the registry and drop its kept replies."""
+        """Forget a disconnected client, and drop the replies that waited for its return."""
         del self._by_id[client.id]
         if self._clients.get(client.key) is client:
             del self._clients[client.key]

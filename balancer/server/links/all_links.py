@@ -1,4 +1,4 @@
-"""Open, poll and close the links to all workers, and send them their tasks."""
+"""Open, poll and close the balancer's connections to all workers, and send them requests."""
 
 import selectors
 from collections.abc import Callable, Iterator, Sequence
@@ -32,8 +32,8 @@ be read. If it stays open longer, a child process of the worker still holds it."
 
 
 class Links:
-    """All links to workers. Their descriptors are registered in ``selector``, with a callback as
-    each key's data. Events go to ``emit``; ``after`` schedules a delayed call."""
+    """The balancer's connections (links) to all workers. Their descriptors are registered in
+    ``selector`` with callbacks. Events go to ``emit``; ``after`` schedules a delayed call."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Links:
         ordered set."""
 
     def keep_empty_in(self, pools: set[str]) -> None:
-        """Set the pools whose workers send None and empty texts as results instead of declining."""
+        """Set the pools in which a result of None or "" is an answer (``--on-empty answer``)."""
         self._pools_keeping_empty = pools
         for link in self.open.values():
             self._configure(link)
@@ -69,14 +69,14 @@ class Links:
     # --- events -----------------------------------------------------------------------------------
 
     def take_readable(self) -> list[Link]:
-        """Return the links that have become readable since the last call."""
+        """Return the worker connections that have become readable since the last call."""
         links = self._readable.copy()
         self._readable.clear()
         return links
 
     def read_reply(self, link: Link) -> Event | None:
-        """Return the reply that has arrived on this link, or None. Other events are left to
-        ``check_links``."""
+        """Return the reply that has arrived on a worker's connection, or None. Other events, such
+        as a disconnect, are left to ``check_links``."""
         if self.open.get(link.worker) is not link:  # closed since it became readable
             return None
         event = link.read_reply()
@@ -85,9 +85,9 @@ class Links:
         return event
 
     def check_links(self) -> Iterator[Event]:
-        """Yield the events of the links in ``needs_check``: connected, ready, lost. A lost link is
-        closed only just before its own WorkerLost is yielded. Until then it refuses new tasks, and
-        its WorkerLost reports such a task as undelivered."""
+        """Yield the state changes of the worker connections in ``needs_check``: connected, ready,
+        lost. A lost one is closed only just before its WorkerLost event is yielded. Until then it
+        refuses new requests, and that event reports them as undelivered."""
         needs_check, self.needs_check = self.needs_check, {}
         for link in needs_check:
             if self._is_open(link):
@@ -115,7 +115,7 @@ class Links:
     # --- tasks ------------------------------------------------------------------------------------
 
     def forward(self, action: Forward, name: str, payload: Blob, route: str | None) -> None:
-        """Send a request to its worker. ``name`` is its id for the worker."""
+        """Send a client's request to the chosen worker, under the request id ``name``."""
         link = self.open.get(action.worker)
         if link is None or not link.send_request(name, action, payload, route):
             self._report_undelivered(action.worker, link)
@@ -133,7 +133,7 @@ class Links:
             self._report_undelivered(action.worker, link)
 
     def ask_next(self, action: Forward, name: str) -> None:
-        """Ask the worker of a stream for its next chunk."""
+        """Ask a worker that streams its result for the next chunk."""
         link = self.open.get(action.worker)
         if link is None or not link.ask_next(name, action):
             self._report_undelivered(action.worker, link)
@@ -145,8 +145,8 @@ class Links:
             self._report_undelivered(action.worker, link)
 
     def _report_undelivered(self, worker: WorkerId, link: Link | None) -> None:
-        """Report that a task certainly did not reach the worker. ``link`` is None if there is no
-        link."""
+        """Emit the event that a request certainly did not reach its worker. ``link`` is None if
+        there is no connection to the worker."""
         cause = link.loss_cause if link is not None else None
         if cause is None or cause not in (KEY_REMOVED, ASKED_FOR_REPLACEMENT):
             cause = "it had already disconnected"
@@ -155,8 +155,8 @@ class Links:
             self.needs_check[link] = None
 
     def watch(self, worker: WorkerId, size_bytes: int) -> None:
-        """Check the worker's connection before a task is sent, so that a task for a dead worker
-        counts as undelivered. A task that goes over the Unix stream needs no check."""
+        """Check a worker's connection before a request is sent, so that a request for a dead worker
+        counts as undelivered. One that goes over the Unix socket needs no check."""
         link = self.open.get(worker)
         if link is not None and not (isinstance(link, StreamLink) and link.streams(size_bytes)):
             link.watch()
@@ -164,7 +164,7 @@ class Links:
     # --- opening ----------------------------------------------------------------------------------
 
     def dial(self, target: Target) -> None:
-        """Open a link. WorkerConnected and WorkerReady follow, or WorkerLost."""
+        """Connect to a worker. The events WorkerConnected and WorkerReady follow, or WorkerLost."""
         try:
             link = self._new_link(target)
         except zmq.ZMQError:
@@ -193,7 +193,7 @@ class Links:
         return Link(self._context, target, self._max_body_bytes)
 
     def _on_monitor_event(self, link: Link) -> None:
-        """Read the monitor immediately, so that a dead worker gets no task in this turn."""
+        """Read a worker socket's connection events now, so that a dead worker gets no request."""
         link.watch()
         self.needs_check[link] = None
 
@@ -203,8 +203,8 @@ class Links:
     # --- closing ----------------------------------------------------------------------------------
 
     def record_exit(self, worker: WorkerId, cause: str) -> None:
-        """Record that the worker's process exited. If its connection does not close soon, close the
-        link."""
+        """Record that a worker's process exited. If its connection does not end by itself soon,
+        close it."""
 
         def give_up() -> None:
             link = self.open.get(worker)
@@ -215,7 +215,7 @@ class Links:
         self._after(EXIT_GRACE_S, give_up)
 
     def release(self, action: Released) -> None:
-        """Close the link to a worker that the core no longer needs."""
+        """Close the connection to a worker that will get no further request."""
         link = self.open.get(action.worker)
         if link is not None:
             self._close(link)
@@ -228,7 +228,7 @@ class Links:
         self.endpoints.on_link_closed(link.worker)
 
     def close(self) -> None:
-        """Close all links without waiting."""
+        """Close the connections to all workers without waiting."""
         self.endpoints.clear()
         for link in list(self.open.values()):
             self._close(link)

@@ -1,4 +1,4 @@
-"""Connect to workers that the launcher does not start, and reconnect whenever a link ends."""
+"""Connect to workers that the launcher does not start, and reconnect with backoff."""
 
 import random
 import selectors
@@ -51,8 +51,8 @@ class Endpoint:
 
 class Endpoints:
     """Keeps each configured worker address connected, with backoff after failures. ``dial`` opens a
-    link, and ``is_linked`` returns True if an address has one. ``emit`` gets a WorkerLost for each
-    diagnosis that finds no usable worker."""
+    connection, and ``is_linked`` returns True if an address has one. ``emit`` gets a WorkerLost
+    event whenever no usable worker is found at an address."""
 
     def __init__(
         self,
@@ -73,13 +73,13 @@ class Endpoints:
         self.key: KeySettings | None = None
 
     def configure(self, key_path: str | None) -> None:
-        """Use CURVE for all tcp addresses if there is a key file. Call this before ``add``."""
+        """Encrypt tcp connections to workers if there is a key file. Call this before ``add``."""
         if self.key is None and key_path is not None:
             self.key = KeySettings(key_path)
 
     def add(self, slot: str, address: str, probe: bool) -> None:
-        """Keep a link to this address. If the slot had another address, the old link stays until
-        the new one is ready."""
+        """Keep the worker named ``slot`` connected at this address. If it had another address, the
+        old connection stays until the new one is ready."""
         older = self._endpoints.get(slot)
         if older is not None and older.address == address:
             older.probe = probe
@@ -91,8 +91,8 @@ class Endpoints:
         self._redial(endpoint)
 
     def remove(self, slot: str) -> None:
-        """Stop reconnecting to the slot's address. Its link stays until the core has released
-        it."""
+        """Stop reconnecting to the worker named ``slot``. An open connection stays until the worker
+        has finished its requests."""
         diagnosis = self._endpoints.pop(slot).diagnosis
         if diagnosis is not None:
             diagnosis.close()
@@ -102,8 +102,7 @@ class Endpoints:
             self.remove(slot)
 
     def problems(self) -> dict[str, str]:
-        """Return, by slot, why its worker cannot be used. Slots without a known problem are left
-        out."""
+        """Return, by worker name, why each worker with a known problem cannot be used."""
         return {slot: one.problem for slot, one in self._endpoints.items() if one.problem}
 
     def record_problem(self, loss: WorkerLost) -> bool:
@@ -133,7 +132,7 @@ class Endpoints:
         return True
 
     def on_link_closed(self, worker: WorkerId) -> None:
-        """Schedule a reconnect if the closed link belongs to a configured address."""
+        """Schedule a reconnect, with backoff, after a connection to a configured worker closed."""
         endpoint = self._endpoints.get(worker.slot)
         if endpoint is not None and endpoint.worker == worker:
             longest_s = REDIAL_MAX_S if self.key is None else REDIAL_WITH_KEY_MAX_S
@@ -146,7 +145,7 @@ class Endpoints:
             self._host_names.resolve(endpoint.address, partial(self._diagnose, endpoint))
 
     def _is_wanted(self, endpoint: Endpoint) -> bool:
-        """Return True if the endpoint is still configured: its slot exists and has this address."""
+        """Return True if this worker address has not been removed from the configuration."""
         return self._endpoints.get(endpoint.slot) is endpoint
 
     def _diagnose(self, endpoint: Endpoint, addresses: list[str]) -> None:

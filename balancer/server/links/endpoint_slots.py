@@ -1,4 +1,4 @@
-"""Add and retire the core's slots as the configured worker addresses change."""
+"""Add workers to their pools and remove them as the configured worker addresses change."""
 
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
@@ -7,7 +7,7 @@ from balancer.server.transport import Transport
 
 
 class EndpointSlots:
-    """Tells the core about the slots of workers that the launcher does not start itself.
+    """Tells the scheduling core which externally started workers each pool has, by address.
 
     The core refuses requests for a pool without slots. A pool whose list can change therefore has
     a placeholder while none of its workers is connected: a slot that never gets a worker. Requests
@@ -57,7 +57,7 @@ class EndpointSlots:
                 self._transport.emit(SlotRetired(slot))
 
     def address_of(self, worker: WorkerId) -> str:
-        """Return the address of a ready worker, or an empty text. Its slot may have a newer one."""
+        """Return the address at which this worker is connected and ready, or an empty text."""
         return self._ready.get(worker, "")
 
     def addresses_in_use(self) -> list[str]:

@@ -1,4 +1,4 @@
-"""Connect to a worker with CURVE, and end the link without a lost request if its key is removed."""
+"""Connect to a worker with encryption, and disconnect without loss if its key is removed."""
 
 from collections.abc import Sequence
 from time import monotonic
@@ -22,7 +22,7 @@ NO_HANDSHAKE = (
 
 
 class KeySettings:
-    """The secrets of the key file, which all links with a key share."""
+    """The secrets of the key file, shared by all encrypted connections to workers."""
 
     def __init__(self, path: str) -> None:
         self.problem = ""
@@ -32,7 +32,7 @@ class KeySettings:
         self._read_again_at = 0.0
 
     def read_secrets(self) -> tuple[bytes, ...]:
-        """Return the secrets that the file has now, or had last. The balancer must be able to
+        """Return the secrets that the key file has now, or had last. The balancer must be able to
         restart while the file is missing, so there may be none."""
         self._read_again_at = monotonic() + KEY_CHECK_S
         try:
@@ -49,7 +49,7 @@ class KeySettings:
 
 
 class KeyedLink(Link):
-    """A link to a remote worker, encrypted with one secret of the key file. It ends when that
+    """A connection to a remote worker, encrypted with one secret of the key file. It ends when that
     secret is removed."""
 
     def __init__(

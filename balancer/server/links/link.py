@@ -1,4 +1,4 @@
-"""Connect to one worker process: a strict REQ socket, with a monitor that reports its death.
+"""The balancer's connection to one worker: send requests, read replies, detect its death.
 
 ``unix_stream_link`` adds a Unix stream for our own workers, which carries all but large tasks.
 """
@@ -46,8 +46,7 @@ _EXTRA_FRAMES = 2
 
 
 class Link:
-    """A connection to one worker process. It is used once: after WorkerLost, close it and open
-    another."""
+    """The balancer's connection to one worker process. Once lost, it is closed and not reused."""
 
     def __init__(self, context: zmq.SyncContext, target: Target, max_body_bytes: int) -> None:
         """Start to connect to the worker. Raise ZMQError if no descriptors are left."""
@@ -76,8 +75,8 @@ class Link:
         self._messages = ZmqSocket(self._socket)
 
     def filenos(self) -> list[int]:
-        """Return the descriptors to poll: the monitor's first, then those that replies arrive
-        on."""
+        """Return the file descriptors to poll for this worker: first the one that signals connects
+        and disconnects, then those that replies arrive on."""
         return [self._monitor.fileno(), int(self._socket.fileno())]
 
     def send_request(
@@ -135,8 +134,9 @@ class Link:
         return self.send(worker_messages.CLOSE_MESSAGE)
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
-        """Send a message with this number of requests. Return False if it was certainly not
-        delivered. The worker may have died since the last ``watch``; only ``read`` reports that.
+        """Send the worker a message that holds this number of requests. Return False if it was
+        certainly not delivered. True does not prove that the worker lives; ``read`` reports a
+        death.
 
         Sending does not lose the wake-up for the reply: libzmq checks for input when a send begins,
         and the reply cannot arrive before the last frame was sent.
@@ -162,8 +162,8 @@ class Link:
         return is_sent
 
     def read_reply(self) -> Event | None:
-        """Return the reply that has arrived, or None. After None, call ``read`` for other events. A
-        request has only one reply, so do not call this again after one."""
+        """Return the worker's reply if it has arrived. Otherwise return None; then call ``read``
+        for other events. A request has only one reply, so do not call this again after one."""
         if not self._expected_replies:
             has_message(self._socket)  # else its descriptor stays readable after the handshake
             return None
@@ -171,8 +171,8 @@ class Link:
         return self._to_event(frames) if frames is not None else None
 
     def _to_event(self, frames: Sequence[Part]) -> Event | None:
-        """Decode a complete reply into an event. Return None if the reply loses the worker instead:
-        an invalid answer to the ping, or a batch that is left unanswered."""
+        """Decode a worker's reply into an event. Return None if the reply makes the worker
+        unusable: an invalid answer to the first ping, or a batch that is left unanswered."""
         expected, self._expected_replies = self._expected_replies, 0
         if is_marked_as_last(frames):
             self.loss_cause = ASKED_FOR_REPLACEMENT  # its disconnect may have been seen first
@@ -201,8 +201,9 @@ class Link:
         self.loss_cause = self.loss_cause or cause
 
     def read(self) -> Iterator[Event]:
-        """Return all events since the last call. Replies are read before and after the monitor,
-        because a worker's last reply arrives just before the event that reports its death."""
+        """Return the worker's replies and connection changes since the last call. Replies are read
+        before and after the changes, because a worker's last reply arrives just before its
+        disconnect."""
         yield from self._replies()
         self.watch()
         if self._exit_cause is not None:
@@ -224,8 +225,8 @@ class Link:
             yield WorkerLost(self.worker, cause, self._was_undelivered, is_silent=cause == SILENT)
 
     def watch(self) -> None:
-        """Process the socket monitor's events, so that ``send`` knows if the worker has died.
-        ``read`` reports them."""
+        """Process the socket's connect and disconnect events, so that ``send`` knows if the worker
+        has died. ``read`` reports them."""
         for event, value in self._monitor.read():
             if event == zmq.EVENT_CONNECTED and self.counts_bytes:
                 self._liveness = LivenessCheck(value, worker_heartbeat.SILENCE_MAX_S)

@@ -1,4 +1,4 @@
-"""Connect to one of our own workers: a Unix stream beside its ZeroMQ connection.
+"""Connect to a worker that the launcher started: a Unix socket beside the ZeroMQ connection.
 
 The stream carries every message below LARGE_BYTES and its reply. It costs less than ZeroMQ, and
 tells whether a worker that died had read its request.
@@ -25,8 +25,8 @@ _ANSWER = Outcome.ANSWER
 
 
 class StreamLink(Link):
-    """A link to a local worker that sends small messages over a Unix stream instead of ZeroMQ. If
-    the stream closes, no further task is sent."""
+    """A connection to a local worker that sends small messages over a Unix socket instead of
+    ZeroMQ. If that socket closes, no further request is sent."""
 
     def __init__(self, context: zmq.SyncContext, target: Target, max_body_bytes: int) -> None:
         """Start to connect. Raise OSError if the worker does not listen at its ``stream_path``, and
@@ -49,7 +49,7 @@ class StreamLink(Link):
     # --- tasks ------------------------------------------------------------------------------------
 
     def streams(self, size_bytes: int) -> bool:
-        """Return True if a payload of this size goes over the Unix stream."""
+        """Return True if a request of this size goes over the Unix socket, not over ZeroMQ."""
         return self._stream is not None and size_bytes < STREAMED_BYTES_MAX
 
     def send_request(
@@ -116,8 +116,8 @@ class StreamLink(Link):
         return None
 
     def _check_unused_stream(self) -> None:
-        """Detect the end of an idle stream, or unexpected data on it. Left unread, either would
-        wake the loop again and again."""
+        """Detect a disconnect or unexpected data on a worker's idle Unix socket. Left unread,
+        either would wake the event loop again and again."""
         stream = self._stream
         if stream is None:
             if not self._expected_replies:
@@ -133,8 +133,8 @@ class StreamLink(Link):
         self._was_undelivered = self._was_undelivered or stream.was_unread
 
     def take_closed_stream(self) -> Stream | None:
-        """Return a stream that closed while a reply is still expected on the ZeroMQ socket, else
-        None. The caller must unregister and close it."""
+        """Return the worker's Unix socket if it closed while a reply is still expected over ZeroMQ,
+        else None. The caller must unregister and close it."""
         stream = self._stream
         if stream is None or not stream.has_ended or self.loss_cause is not None:
             return None

@@ -1,4 +1,4 @@
-"""Probe a worker's address with a short, non-blocking connection before a link is opened.
+"""Probe a worker's address with a short test connection before the real one is opened.
 
 The result says how to configure the link to the worker, or why there can be none.
 """
@@ -104,7 +104,8 @@ class Diagnosis:
             self._advance(self._socket, lambda: self._handshake.throw(TimeoutError()))
 
     def _advance(self, connection: socket.socket, resume: Callable[[], Step]) -> None:
-        """Run the handshake until it has a result or needs more bytes."""
+        """Continue the ZeroMQ handshake with the probed worker, as far as its bytes have
+        arrived."""
         try:
             step = self._step = resume()
         except StopIteration as end:

@@ -16,7 +16,7 @@ SILENCE_MAX_S = (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000
 
 
 def enable(request: zmq.Socket[bytes], address: str, capabilities: Capabilities) -> None:
-    """Switch the heartbeat on for the socket, if its worker answers PINGs."""
+    """Switch on ZeroMQ's heartbeat for a worker's socket, if that worker supports it."""
     if capabilities.answers_heartbeats:
         request.heartbeat_ivl = HEARTBEAT_IVL_MS
         by_bytes = counts_bytes(address, capabilities)
@@ -26,7 +26,7 @@ def enable(request: zmq.Socket[bytes], address: str, capabilities: Capabilities)
 
 
 def counts_bytes(address: str, capabilities: Capabilities) -> bool:
-    """Return True if a link to this address detects a lost host by TCP's byte counters. libzmq's
-    own timeout does not tell a lost host from a worker that has crashed."""
+    """Return True if a vanished host at this worker address is detected by TCP's byte counters.
+    libzmq's own timeout does not tell a lost host from a worker that has crashed."""
     is_tcp = address.startswith("tcp://")
     return is_tcp and capabilities.answers_heartbeats and tcp_liveness.has_counters()

@@ -1,4 +1,4 @@
-"""Open the REQ socket for one worker, with its heartbeats and its monitor.
+"""Open the ZeroMQ REQ socket to one worker, and set its options and timeouts.
 
 Each socket option has a measured reason. IMMEDIATE=0: with 1, libzmq drops replies that have
 arrived but were not read when the worker dies. RECONNECT_IVL is an hour, because a queued task must
@@ -36,7 +36,7 @@ LOSS_CAUSES: dict[int, str] = {
 
 
 class Target(NamedTuple):
-    """The worker that a link goes to, and how to connect to it."""
+    """A worker that the balancer is to connect to: its id, address and connection settings."""
 
     worker: WorkerId
     address: str
@@ -56,8 +56,8 @@ class Target(NamedTuple):
 def connect(
     context: zmq.SyncContext, target: Target, max_body_bytes: int
 ) -> tuple[zmq.Socket[bytes], Monitor]:
-    """Return a socket that has started to connect, and its monitor. Raise ZMQError if no
-    descriptors are left."""
+    """Start to connect a ZeroMQ socket to a worker. Return it with the monitor that reports its
+    connects and disconnects. Raise ZMQError if no file descriptors are left."""
     address, capabilities = target.address, target.capabilities
     request = context.socket(zmq.REQ)
     _configure(request, capabilities, max_body_bytes)

@@ -54,8 +54,8 @@ UNLOGGED_REFUSALS = {Reason.MALFORMED, Reason.TOO_LARGE, Reason.CLIENT_LIMIT, Re
 
 
 def has_trouble(answer: Answer) -> bool:
-    """Return True if a worker failed before the reply came. An empty reply is not a failure,
-    because a handler may leave a request to another handler. Nor is a worker that was slow."""
+    """Return True if a worker failed on this request before another one answered it. A worker that
+    declined the request or was slow does not count as a failure."""
     return any(failed.why not in _NO_FAILURES for failed in answer.tried)
 
 
@@ -69,7 +69,8 @@ class Throttle:
         self._suppressed = 0
 
     def admit(self, now: float) -> int | None:
-        """Return None to suppress a message, else the number suppressed since the last one."""
+        """Apply the rate limit to one log message. Return None if it must be suppressed, else the
+        number of messages suppressed since the last one."""
         elapsed_s = now - self._at if self._at is not None else 0.0
         self._at = now
         self._tokens = min(LINES_BURST, self._tokens + elapsed_s * LINES_PER_SECOND)
@@ -90,8 +91,8 @@ class Throttle:
 def failed_try(
     name: str, action: TryFailed, following: Sequence[Action], *, is_logged: bool
 ) -> LogMessage:
-    """Describe an attempt that ended without a reply. ``following`` are the actions that result
-    from it."""
+    """Return the log message for a worker's attempt at a request that ended without a reply.
+    ``following`` is what the balancer does next, such as a retry."""
     slot, why = action.worker.slot, action.why
     text = f"request {name} {_FAILURE_TEXT[why].format(slot)} {log_duration(action.took_s)}"
     if action.is_overdue:
@@ -114,7 +115,8 @@ def failed_try(
 
 
 def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> LogMessage:
-    """Describe a worker's reply. It is an event if it is an error or if earlier attempts failed."""
+    """Return the log message for a worker's reply. Event subscribers get it, too, if the reply is
+    an error or if earlier attempts failed."""
     slot, reply, reason = action.worker.slot, action.reply, reason_of(action.reply.status)
     status = f"{reply.status} {reason}".rstrip()
     text = f"request {name} answered {status} by {slot} in {log_duration(took_s)}"
@@ -133,7 +135,7 @@ def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> Lo
 
 
 def reason_of(status: int) -> str:
-    """Return the ``reason`` that belongs to the status of a worker's reply; empty for a success."""
+    """Return the short name of the error for a reply's status code; empty for a success."""
     return "" if status < 300 else {500: HANDLER_ERROR}.get(status, Reason.MALFORMED.value)
 
 
@@ -206,7 +208,7 @@ def lost(slot: str, cause: str) -> LogMessage:
 
 
 def unusable(slot: str, address: str, cause: str) -> LogMessage:
-    """Describe why there is no link to the worker at a configured address."""
+    """Return the log message that says why the balancer cannot use a configured worker address."""
     text = f"worker {slot} at {address} cannot be used: {cause}; still trying to connect"
     return LogMessage("warning", text, {"event": "unusable", "worker": slot, "why": cause})
 
@@ -220,7 +222,7 @@ def full(connections: int) -> LogMessage:
 
 
 def suppressed(number: int, *, is_logged: bool) -> LogMessage:
-    """Report the number of suppressed messages. The log and the event subscribers are counted
+    """Report how many messages the rate limit has dropped, for the log and for event subscribers
     separately."""
     fields = {} if is_logged else {"event": "left_out"}
     return LogMessage("warning", f"{number} messages about requests suppressed", fields, is_logged)

@@ -1,4 +1,4 @@
-"""Derive counters, traces and log messages from events and actions. No decision depends on them.
+"""Derive counters, request traces and log messages from what the balancer sees and does.
 
 A successful request is stored as one tuple when it ends. These tuples are counted in groups, when
 the counters are read or the list is full. Counting them one by one, between other work, costs twice
@@ -89,8 +89,8 @@ class Monitoring:
     def record(
         self, now: float, event: Event | None, actions: Sequence[Action]
     ) -> list[LogMessage]:
-        """Count an event and its actions, and return the resulting log messages. ``event`` is None
-        if a timer caused the actions."""
+        """Update counters and traces with an event and the balancer's reactions to it, and return
+        the log messages. ``event`` is None if a timer caused the reactions."""
         if type(event) is RequestArrived:  # quicker than a pattern
             self._counters.requests += 1
         elif type(event) is not ReplyArrived:
@@ -130,7 +130,7 @@ class Monitoring:
                 self._counters.add(slot, pool)
 
     def _count(self) -> None:
-        """Add the stored successful requests to the counters and the traces."""
+        """Add the successful requests collected since the last call to counters and traces."""
         if self._uncounted:
             self._counters.count_answers(self._uncounted)
             self._traces.keep_answers(self._uncounted)
@@ -151,7 +151,7 @@ class Monitoring:
                 yield message
 
     def last_lines(self) -> Iterator[LogMessage]:
-        """Return the reports of suppressed messages that are still due at shutdown."""
+        """Return the final log lines at shutdown: how many messages the rate limit dropped."""
         for throttle, is_logged in ((self._throttle, True), (self._watched_throttle, False)):
             suppressed = throttle.take_suppressed()
             if suppressed:
@@ -223,8 +223,7 @@ class Monitoring:
         return log_messages.answered(name, action, took_s, is_logged=is_logged)
 
     def _record_reply(self, now: float, action: Answer) -> None:
-        """Record a reply that is not a plain success: an error, a reply after failures, or one for
-        a key."""
+        """Count and trace a reply that is an error, follows failures, or has a routing key."""
         self._count()
         self._counters.count_answer(action, now)
         request, slot, status = action.request, action.worker.slot, action.reply.status
@@ -296,7 +295,7 @@ class Monitoring:
         }
 
     def _current_work(self, dispatcher: Dispatcher, slot: str, now: float) -> dict[str, Any]:
-        """Describe what the slot's worker does now. Return an empty map for a removed slot."""
+        """Describe what a worker is doing now, for the status. Empty for a removed worker."""
         member = dispatcher.pools.current(slot)
         if member is None:
             return {}

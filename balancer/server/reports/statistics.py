@@ -62,7 +62,7 @@ class WorkerCounters:
     """Duration of the attempts that ended with a reply."""
 
     def record_busy(self, since: float, until: float) -> None:
-        """Add a busy period. Overlapping time counts once, so a batch counts as one period."""
+        """Add a period to the worker's busy time. Overlaps, as in a batch, count once."""
         self.busy_s += max(0.0, until - max(since, self.busy_until))
         self.busy_until = until
 
@@ -79,8 +79,7 @@ class WorkerCounters:
 
 
 class Counters:
-    """The counters of all workers and pools. A removed slot keeps its own, so totals never
-    decrease."""
+    """The request counters of all workers and pools. Removed ones stay, so totals never fall."""
 
     def __init__(self) -> None:
         self.requests = self.first_tries = 0
@@ -94,7 +93,7 @@ class Counters:
         """Counters by slot. Use ``worker`` for a slot that may not be known yet."""
 
     def add(self, slot: str, pool: str) -> None:
-        """Assign the slot to a pool."""
+        """Record which pool a worker belongs to, so that its requests count for that pool."""
         counters = self._pools.setdefault(pool, PoolCounters())
         if slot in self.workers:
             self.workers[slot].pool = counters
@@ -128,7 +127,7 @@ class Counters:
         self._settle_if_many(len(answers))
 
     def count_answer(self, answer: Answer, ended_at: float) -> None:
-        """Count a reply that followed failed attempts, reports an error, or is for a key."""
+        """Count a reply that followed failed attempts, is an error, or has a routing key."""
         worker, status = self.worker(answer.worker.slot), answer.reply.status
         worker.took.record(ended_at - answer.started_at)
         worker.pool.latency.record(ended_at - answer.arrived_at)
@@ -143,8 +142,8 @@ class Counters:
         self._settle_if_many(1)
 
     def count_failed_try(self, failed: TryFailed, ended_at: float, *, is_follower: bool) -> None:
-        """Count a failed attempt. ``is_follower`` is True for the requests of a batch but the
-        first. The pool counts attempts, and the worker counts each death once."""
+        """Count a worker's failed attempt at a request. ``is_follower`` is True for all requests of
+        a batch but the first: the pool counts each attempt, the worker each death once."""
         worker, why = self.worker(failed.worker.slot), failed.why.value
         if not (is_follower and failed.why is Why.DIED):
             worker.failures[why] += 1
@@ -174,8 +173,8 @@ class Counters:
         self._settle_if_many(1)
 
     def _settle_if_many(self, more: int) -> None:
-        """Move the pending durations into the histograms once there are many. That visits every
-        worker."""
+        """Move the collected request durations of all workers into histograms once there are
+        many."""
         self._unsettled += more
         if self._unsettled < UNSETTLED_MAX:
             return

@@ -36,7 +36,7 @@ _COMPLETE = WorkerReply(Outcome.ANSWER, 200)
 
 
 class OpenStream:
-    """What the reports keep about a stream between its first chunk and its end."""
+    """What logs and metrics need to know about a streamed result that is still being sent."""
 
     def __init__(self, first: Answer) -> None:
         self.first = first
@@ -48,7 +48,7 @@ class OpenStream:
         self.tried = first.tried
 
     def failure(self, why: Why, now: float, *, is_overdue: bool = False) -> TryFailed:
-        """Return the failure of the attempt that began the stream."""
+        """Return a record that marks the worker's attempt at this streamed request as failed."""
         first = self.first
         took_s = now - first.started_at
         return TryFailed(
@@ -63,16 +63,16 @@ class OpenStream:
 
 
 class StreamRequests:
-    """Tracks the open streams from the core's events and actions."""
+    """Tracks streamed results, so that logs and metrics show each as one request, not many."""
 
     def __init__(self, find_worker: Callable[[WorkerId], object]) -> None:
-        """Track no stream yet. ``find_worker`` returns None for a worker that the core has lost."""
+        """Start with no open streams. ``find_worker`` looks a worker up; None if it is lost."""
         self._find_worker = find_worker
         self.by_worker: dict[WorkerId, OpenStream] = {}
         self._by_latest: dict[RequestId, OpenStream] = {}
 
     def id_of(self, request: RequestId) -> RequestId:
-        """Return the id by which users know this request of the core."""
+        """Return the request id to show in logs: for a stream's chunk, that of the whole stream."""
         stream = self._by_latest.get(request)
         return request if stream is None else stream.first.request
 
@@ -81,7 +81,8 @@ class StreamRequests:
         return sum(stream.awaits_client for stream in self.by_worker.values())
 
     def join(self, now: float, event: Event | None, actions: Sequence[Action]) -> list[Action]:
-        """Return the actions without those for single chunks, and with one end for each stream."""
+        """Filter the balancer's actions for logs and metrics: drop those for single chunks of a
+        stream, and report each stream once, at its end."""
         joined: list[Action] = []
         if isinstance(event, WorkerLost | WorkerConnected | SlotRemoved):
             joined += self._end_lost(now, event)
@@ -148,8 +149,8 @@ class StreamRequests:
         return Forget(stream.first.request, stream.first.arrived_at, is_cancelled)
 
     def _end_lost(self, now: float, event: Event) -> Iterator[Action]:
-        """End the streams whose workers are lost between two chunks. The core has no action for
-        that, because it has no open request of them."""
+        """Report as ended the streams whose workers were lost between two chunks. The scheduling
+        core does not report them, because no request is open at that moment."""
         for worker, stream in list(self.by_worker.items()):
             is_reported = isinstance(event, WorkerLost) and event.worker == worker
             if stream.awaits_client and (is_reported or self._find_worker(worker) is None):

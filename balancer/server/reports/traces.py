@@ -32,8 +32,8 @@ class AttemptTrace(NamedTuple):
 
 
 def continued(earlier: Sequence[AttemptTrace], ended: AttemptTrace) -> tuple[AttemptTrace, ...]:
-    """Return a trace's attempts with the final one appended under its own number. That is not the
-    highest number if a slow worker answered after another one was asked."""
+    """Append a request's final attempt to its earlier ones. It keeps the number that it started
+    with, which is not the highest if a slow worker answered after another one was asked."""
     for one in earlier:
         if one.worker == ended.worker and abs(one.started_at - ended.started_at) < CLOSE_S:
             ended = ended._replace(attempt=one.attempt)
@@ -68,7 +68,7 @@ class TraceHistory:
         (self._troubled if is_troubled else self._good).append(trace)
 
     def keep_answers(self, answers: Iterable[Answered]) -> None:
-        """Keep requests that succeeded at the first attempt. All others are passed to ``keep``."""
+        """Store the traces of requests that succeeded at the first attempt."""
         self._good.extend(answers)
 
     def named(self, name: str) -> Iterator[RequestTrace]:
@@ -127,7 +127,7 @@ def _to_trace(answer: Answered | RequestTrace) -> RequestTrace:
 
 
 def _pool_to_json(pool: Pool) -> dict[str, Any]:
-    """Return the pool's settings that decide which requests and workers come together."""
+    """Return a pool's name and routing settings as JSON fields for a request's trace."""
     settings = pool.settings
     return {
         "pool": pool.name,

@@ -102,7 +102,7 @@ class _Connection:
     writer: asyncio.StreamWriter
 
     def send(self, message: Message) -> None:
-        """Send a short message. If that fails, the next ``receive`` reports it."""
+        """Send the launcher a short message. If that fails, the next ``receive`` reports it."""
         self.writer.write(encode_message(message))
 
     async def receive(self, timeout_s: float | None) -> Message:

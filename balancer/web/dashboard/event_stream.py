@@ -25,7 +25,7 @@ class TooManyViewers(Exception):
 
 
 def encode(name: str, data: Message) -> bytes:
-    """Return one message of the stream. Line feeds end a field, but encoded JSON contains none."""
+    """Encode one server-sent event. Line feeds end a field, but encoded JSON contains none."""
     return f"event: {name}\ndata: {json.dumps(data, separators=(',', ':'))}\n\n".encode()
 
 
@@ -48,7 +48,8 @@ class Viewers:
             viewer.put_nowait(data)
 
     def add(self, first: Iterable[bytes]) -> Viewer:
-        """Return a new viewer that gets the messages in ``first`` before all others.
+        """Register a browser for live updates and return it. It gets the messages in ``first``
+        first.
 
         Raises TooManyViewers if VIEWERS_MAX are connected.
         """
@@ -60,7 +61,7 @@ class Viewers:
         return viewer
 
     async def read(self, viewer: Viewer) -> AsyncIterator[bytes]:
-        """Yield the viewer's messages until it is dropped or disconnects."""
+        """Yield the messages for one browser until it disconnects or is dropped as too slow."""
         try:
             while viewer in self._all:
                 yield await viewer.get()
@@ -69,7 +70,7 @@ class Viewers:
 
 
 class LiveState:
-    """Stores what the watcher reports in the history, and publishes it to all viewers."""
+    """Stores each status and event of the cluster, and sends it to all connected browsers."""
 
     def __init__(self, cluster: str, *, is_admin: bool) -> None:
         """Prepare to watch the named cluster. With ``is_admin`` the page shows its buttons for
@@ -90,7 +91,7 @@ class LiveState:
         self._events: list[Message] = []
 
     def add_viewer(self) -> Viewer:
-        """Add a viewer and return it. Its first message has the history of the last minutes.
+        """Register a browser and return it. Its first message has the last minutes' history.
 
         Raises TooManyViewers if the limit is reached.
         """

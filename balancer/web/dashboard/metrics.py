@@ -117,7 +117,7 @@ def worker_restarts(status: Status) -> Iterator[Reading]:
 
 
 def queue_of(field: str) -> Reader:
-    """Return a function that reads this field of the queue from a status.
+    """Return a function that reads one number about the request queue from the cluster's status.
 
     Only the balancer knows the queue's length. The limits are known even if it does not respond.
     """
@@ -130,8 +130,8 @@ def queue_of(field: str) -> Reader:
 
 
 def total_of(*path: str) -> Reader:
-    """Return a function that reads one of the totals from a status. ``path`` leads to it through
-    nested objects."""
+    """Return a function that reads one cluster-wide counter from the cluster's status. ``path``
+    lists the nested keys that lead to it."""
 
     def read(status: Status) -> Iterator[Reading]:
         found: Any = status["totals"]
@@ -298,7 +298,7 @@ class StatusCollector(Collector):
 
 
 def _buckets(counts: Mapping[int, int]) -> list[tuple[str, float]]:
-    """Return cumulative buckets: each counts all durations up to its limit."""
+    """Return the buckets of a Prometheus histogram: each counts all durations up to its limit."""
     buckets = [
         (repr(LIMITS_S[last]), float(sum(n for c, n in counts.items() if c <= last)))
         for last in BUCKETS

@@ -1,4 +1,4 @@
-"""Select the fields that may leave this process. All other fields are dropped.
+"""Select the fields of the cluster's status and events that the dashboard may show.
 
 A field that is added to the control protocol later, such as a payload, a key or a command line, is
 not published until it is added to a list here. Control characters in texts are escaped.
@@ -47,7 +47,7 @@ _EVENT = (
 
 
 def public_status(status: Mapping[str, Any]) -> Message:
-    """Return the public fields of a ``status`` reply. Stacks are not among them."""
+    """Return the fields of the cluster's status that the dashboard may show: no stack traces."""
     return {
         "cluster": _only(_CLUSTER, status["cluster"]),
         "workers": [_only(_WORKER, worker) for worker in status["workers"]],

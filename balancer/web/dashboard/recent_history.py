@@ -1,4 +1,4 @@
-"""Keep the last status, the points of the last minutes, and recent events and stacks."""
+"""Keep the cluster's last status, recent chart points and events, and workers' stack traces."""
 
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -26,7 +26,7 @@ class RecentHistory:
 
     def __init__(self, clock: Callable[[], float], date: Callable[[], float]) -> None:
         """Start an empty history. ``clock`` is monotonic; ``date`` is the wall clock that gives
-        each point its time."""
+        each chart point its time."""
         self._clock = clock
         self._date = date
         self.last_known: Message | None = None
@@ -55,7 +55,7 @@ class RecentHistory:
         return [asdict(point) for point in self._history.points]
 
     def record_status(self, status: Mapping[str, Any]) -> Point | None:
-        """Store the status. Return the point that it added to the history, or None."""
+        """Store the cluster's latest status. Return the chart point that it added, or None."""
         self.last_known = public_status(status)
         self._answered_at = self._clock()
         self._is_silent = False
@@ -74,13 +74,13 @@ class RecentHistory:
         self._is_silent = True
 
     def start_replay(self) -> None:
-        """Prepare for a replay of past events after a reconnect: those that are stored already will
-        be ignored."""
+        """Prepare for the launcher to resend past events after a reconnect: those that are stored
+        already will be ignored."""
         self._replayed = frozenset(self._keys)
 
     def record_event(self, record: Mapping[str, Any]) -> Message | None:
-        """Store the event. Return its public fields, or None if it is known already or only repeats
-        another one for a further request of a batch."""
+        """Store a cluster event and return the fields that the dashboard may show. Return None for
+        a duplicate, or for the same event about a further request of a batch."""
         event = public_event(record)
         key = (str(event.get("time")), str(event.get("source")), str(event.get("text")))
         if key in self._replayed or record.get("is_repeat"):

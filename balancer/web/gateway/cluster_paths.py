@@ -17,7 +17,7 @@ TIMEOUT_MIN_S = 0.001
 
 @dataclass(frozen=True)
 class Pool:
-    """A pool, as the launcher describes it."""
+    """What the HTTP gateway knows about one pool of workers, as the launcher reports it."""
 
     name: str
     descriptions: str
@@ -28,7 +28,7 @@ class Pool:
 
 
 class ClusterPaths:
-    """The paths of a cluster, as they follow from its pools.
+    """The URL paths that the HTTP gateway serves, derived from the cluster's pools.
 
     Each route is a path, and ``/`` is a request without a route. If there is only one pool, and it
     has no routes, its name is a path, too.
@@ -51,7 +51,8 @@ class ClusterPaths:
         self._has_changed = asyncio.Event()
 
     def all(self) -> dict[str, list[Pool]]:
-        """Return every path with the pools that serve it. A path may have a ``*`` for any text."""
+        """Return every URL path with the pools that serve it. A ``*`` in a path matches any
+        text."""
         paths: dict[str, list[Pool]] = {}
         for pool in self.pools:
             for route in pool.routes or (NO_ROUTE, *self._name_of_only_pool()):
@@ -92,7 +93,7 @@ class ClusterPaths:
         return self.not_found(path)
 
     def _starting(self) -> list[str]:
-        """Return the pools whose routes are not known yet."""
+        """Return the pools that are still starting, so that their URL paths are not known yet."""
         return [pool.name for pool in self.pools if not pool.is_ready and not pool.routes]
 
     def not_found(self, path: str) -> Refusal:

@@ -62,7 +62,8 @@ class ConnectionPool:
 
     @contextmanager
     def _connection(self) -> Iterator[LoopConnection]:
-        """Lend a connection for one request. It is closed if it has left ``_busy`` meanwhile."""
+        """Lend an idle or new connection to the balancer for one request. Afterwards keep it for
+        reuse, unless enough are idle or it is no longer usable."""
         idle = self._idle
         connection = idle.pop() if idle else LoopConnection(self._address, may_be_plain=True)
         self._busy.add(connection)
@@ -77,7 +78,8 @@ class ConnectionPool:
 
 
 class _RecordedSteps(StreamSteps):
-    """The steps of a stream, which also keep the whole latest reply."""
+    """Tracks the requests for a stream's chunks, and keeps the latest reply for the HTTP
+    response."""
 
     latest: Reply
 

@@ -120,7 +120,7 @@ class BodyShare:
         self._total_max = total_max
 
     def grow_to(self, size_bytes: int) -> None:
-        """Reserve at least so many bytes. Raise Refusal if that is above a limit."""
+        """Reserve at least so many bytes for the request's body. Raise Refusal above a limit."""
         if size_bytes > self._body_max:
             limit = format_size_bytes(self._body_max)
             error = f"the body is above {limit}: send less, or start the cluster with --max-body"

@@ -80,7 +80,7 @@ def _json_problem(part: object, is_key: bool) -> str:
 
 
 def reply_headers(reply: Reply) -> dict[str, str]:
-    """Return the fields of a reply that are headers of the response."""
+    """Return the HTTP response headers that carry the metadata of the cluster's reply."""
     headers = {"X-Attempts": str(reply.attempts)}
     if reply.worker:
         headers["X-Worker"] = reply.worker

@@ -30,7 +30,8 @@ ANY_VALUE: Schema = {}
 
 
 class Description(NamedTuple):
-    """What a worker has reported of its handler, or of one method of it."""
+    """The documentation of one handler function, as a worker reports it for the OpenAPI
+    document."""
 
     text: str = ""
     """The docstring; empty if there is none."""
@@ -51,7 +52,7 @@ class Operation(NamedTuple):
 
 
 def operations(paths: ClusterPaths) -> Iterator[Operation]:
-    """Yield every path with the description of the handler that is asked first."""
+    """Yield every URL path with the description of the first handler that gets its requests."""
     for path, pools in paths.all().items():
         by_method = json.loads(pools[0].descriptions or "{}")
         described = Description(**by_method.get(path.rpartition("/")[2], by_method.get("", {})))

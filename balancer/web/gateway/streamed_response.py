@@ -21,7 +21,7 @@ from balancer.wire.reply import Reply
 
 
 class ChunkFormat(NamedTuple):
-    """A format for streamed responses."""
+    """A format for streamed HTTP responses: server-sent events, or lines of JSON."""
 
     media_type: str
     chunk: bytes
@@ -46,7 +46,7 @@ class StreamedResponse:
     known how the stream ends. An error after that is the last chunk."""
 
     def __init__(self, replies: AsyncGenerator[Reply, None], format: ChunkFormat) -> None:
-        """Take over the ``replies`` of ``ConnectionPool.stream``, and close them in the end."""
+        """Prepare an HTTP response that sends each of ``replies`` as a chunk, then closes them."""
         self._replies = replies
         self._format = format
         self._headers: dict[str, str] = {}
@@ -54,7 +54,7 @@ class StreamedResponse:
         self._unsent = b""
 
     async def begin(self) -> Reply | None:
-        """Wait for the first chunk. Return None if the response can be sent, else the error."""
+        """Wait for the worker's first chunk. Return None if streaming can start, else the error."""
         first = await anext(self._replies)
         self._headers = reply_headers(first)
         error = self._encode(first)
@@ -91,7 +91,7 @@ class StreamedResponse:
         return {"type": "http.response.start", "status": 200, "headers": Headers(headers).raw}
 
     async def _send_unsent(self, send: Send) -> None:
-        """Send the encoded chunk. Wait while the HTTP client has too much unread."""
+        """Send the pending chunk to the HTTP client. Wait while the client has too much unread."""
         chunk, self._unsent = self._unsent, b""
         await send({"type": "http.response.body", "body": chunk, "more_body": True})
 
