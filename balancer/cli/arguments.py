@@ -15,8 +15,8 @@ from balancer.config.options import GROUPS, OPTIONS, Option
 from balancer.config.pools import POOL_KEYS
 from balancer.config.value_types import SWITCH
 from balancer.control.discovery import look_first_in
-from balancer.text.command_name import PROGRAM, PYTHON, TO_TYPE, how_to_install
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, short_message
+from balancer.text.run_and_install_commands import PROGRAM, PYTHON, TO_TYPE, how_to_install
 
 VERSION = "0.1.0"
 OK, FAILED, BAD_CONFIGURATION, INTERRUPTED = 0, 1, 2, 130

@@ -28,8 +28,8 @@ from balancer.control.queries import (
     why_not_ready,
 )
 from balancer.control.status_text import render
-from balancer.text.command_name import TO_TYPE
 from balancer.text.printable_text import printable_line, quoted
+from balancer.text.run_and_install_commands import TO_TYPE
 
 STOP_MARGIN_S = 15.0
 """Extra time after ``drain_timeout`` that the launcher gets to end all processes."""

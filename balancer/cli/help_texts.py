@@ -1,6 +1,6 @@
 """The list of commands, and the texts of ``--help``."""
 
-from balancer.text.command_name import PROGRAM
+from balancer.text.run_and_install_commands import PROGRAM
 
 COMMANDS = {
     "status": ("", "show what a running cluster, its workers and its queue do"),

@@ -20,7 +20,7 @@ from balancer.cli.help_texts import COMMANDS
 from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, load, to_toml
 from balancer.process.descriptor_limit import raise_descriptor_limit
-from balancer.text.command_name import how_to_get_dependencies
+from balancer.text.run_and_install_commands import how_to_get_dependencies
 
 
 def main(argv: list[str]) -> int:

@@ -13,8 +13,8 @@ from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, load
 from balancer.config.options import VARIABLES
 from balancer.control.discovery import user_name
-from balancer.text.command_name import PROGRAM
 from balancer.text.printable_text import quoted
+from balancer.text.run_and_install_commands import PROGRAM
 
 START_MARGIN_S = 15
 _VARIABLES = (*VARIABLES, "PYTHONPATH")

@@ -12,7 +12,7 @@ import os
 import stat
 from pathlib import Path
 
-from balancer.text.command_name import TO_TYPE
+from balancer.text.run_and_install_commands import TO_TYPE
 
 CONTROL = "control.sock"
 _TMP = "/tmp"

@@ -11,7 +11,7 @@ from balancer.core import events as ev
 from balancer.core.events import Action, Event, Reason
 from balancer.core.limits import Limits
 from balancer.core.outcomes.cancellation import Cancellation
-from balancer.core.outcomes.failover import Failover
+from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.streams import Streams
 from balancer.core.outcomes.timeouts import Timeouts
 from balancer.core.outcomes.workers import Workers

@@ -14,7 +14,7 @@ from balancer.client.streams import StreamSteps
 from balancer.config.cluster import Config
 from balancer.config.pools import with_reported_routes
 from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater, WorkerReply
-from balancer.core.outcomes.failover import FIRST_DELAY_S
+from balancer.core.outcomes.failover_and_retry import FIRST_DELAY_S
 from balancer.core.pools.pool import Pools
 from balancer.core.pools.routes import Routes
 from balancer.core.requests.requests import explain_empty_result

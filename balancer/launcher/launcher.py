@@ -32,8 +32,8 @@ from balancer.launcher.services.web_process import DashboardProcess, HttpProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.process.event_loop import Loop
-from balancer.text.command_name import PROGRAM
 from balancer.text.printable_text import printable_line
+from balancer.text.run_and_install_commands import PROGRAM
 
 
 def run(

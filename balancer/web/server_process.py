@@ -20,7 +20,7 @@ from balancer.control.channel import (
     read_first_message,
 )
 from balancer.process.parent_death import attach_to_launcher
-from balancer.text.command_name import how_to_install
+from balancer.text.run_and_install_commands import how_to_install
 from balancer.web.access import Access
 from balancer.web.address import Address, known_hosts, receive_listener
 

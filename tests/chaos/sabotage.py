@@ -38,7 +38,7 @@ _HURRY = Edit("tests/chaos/run.py", "\nGOODS = 1000\n", "\nGOODS = 200\n")
 """What is to be found is found before the last good requests, or by a few of them."""
 _IMPATIENT = Edit("tests/chaos/run.py", "HEAL_TIMEOUT_S = 15.0", "HEAL_TIMEOUT_S = 4.0")
 _JOBS = "tests/chaos/jobs.py"
-_FAILOVER = "balancer/core/outcomes/failover.py"
+_FAILOVER = "balancer/core/outcomes/failover_and_retry.py"
 _FRONTEND = "balancer/server/clients/frontend.py"
 
 SABOTAGES: dict[str, Sabotage] = {

@@ -26,7 +26,7 @@ from balancer.config.options import OPTIONS
 from balancer.control import runtime_directory
 from balancer.control.channel import listen
 from balancer.control.runtime_directory import RuntimeDirectory
-from balancer.text.command_name import TO_TYPE
+from balancer.text.run_and_install_commands import TO_TYPE
 from tests.control.test_status_text import status, worker
 from tests.support.cluster import command_here
 from tests.support.processes import PROJECT

@@ -19,7 +19,7 @@ from balancer.config.pools import Pool
 from balancer.config.worker_count import usable_cpus
 from balancer.core.limits import Limits
 from balancer.net.keys.curve import new_secret
-from balancer.text.command_name import TO_TYPE
+from balancer.text.run_and_install_commands import TO_TYPE
 from tests.keys.files import write_keys
 
 JOB = "jobs:resize"

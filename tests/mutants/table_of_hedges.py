@@ -68,7 +68,7 @@ HEDGES: dict[str, Slips] = {
             "            self.beside = other\n",
         ),
     },
-    "outcomes/failover.py": {
+    "outcomes/failover_and_retry.py": {
         "a third worker is asked when one of two has failed": (
             "        if request.worker is not None:\n            return\n        choice",
             "        choice",

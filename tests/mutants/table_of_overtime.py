@@ -45,7 +45,7 @@ OVERTIME: dict[str, Slips] = {
             "        if is_done:",
         ),
     },
-    "outcomes/failover.py": {
+    "outcomes/failover_and_retry.py": {
         "a failure after work that is done is hidden": (
             "            request.done = None  # another",
             "            request.may_have_run = True  # another",

@@ -46,7 +46,7 @@ SCHEDULING: dict[str, Slips] = {
             "        else:\n            self._deadlines.cancel(request.grace_alarm)\n",
         ),
     },
-    "outcomes/failover.py": {
+    "outcomes/failover_and_retry.py": {
         "a failed try strands its request": (
             "            self._scheduler.schedule(request, now, is_joining=True)\n\n"
             "    def answer_if_done",

@@ -11,7 +11,7 @@ import pytest
 
 from balancer.cli.top.app import DRAW_EVERY_S
 from balancer.control.queries import NotRunning, connect
-from balancer.text.command_name import TO_TYPE
+from balancer.text.run_and_install_commands import TO_TYPE
 from tests.control.fake_cluster import FakeCluster, event, worker
 from tests.support.cluster import command_here
 from tests.support.waiting import PATIENCE_S, wait_until

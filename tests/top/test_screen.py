@@ -10,7 +10,7 @@ from rich.console import Console
 from balancer.cli.top.layout import render
 from balancer.cli.top.model import Message, Model
 from balancer.cli.top.worker_table import STYLES
-from balancer.text.command_name import TO_TYPE
+from balancer.text.run_and_install_commands import TO_TYPE
 from tests.control.fake_cluster import event, pool, status, worker
 from tests.top.answered_requests import answer
 

@@ -21,8 +21,8 @@ from balancer.config.checked_values import ConfigError
 from balancer.config.file_and_environment import read_settings
 from balancer.control.queries import NotRunning, ask
 from balancer.net.keys.key_file import KeyFile, KeyFileError
-from balancer.text.command_name import TO_TYPE
 from balancer.text.number_format import number
+from balancer.text.run_and_install_commands import TO_TYPE
 
 BAR_COLUMNS = 20
 DRAW_EVERY_S = 0.2

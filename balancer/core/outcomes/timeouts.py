@@ -3,7 +3,7 @@
 from math import inf
 
 from balancer.core.events import HangConfirmed, Replace, TryTimedOut, Why
-from balancer.core.outcomes.failover import Failover
+from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member, Pool

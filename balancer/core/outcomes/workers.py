@@ -23,7 +23,7 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
-from balancer.core.outcomes.failover import Failover
+from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
 from balancer.core.pool_settings import Policy
 from balancer.core.pools.assignment import Assignment

@@ -13,7 +13,7 @@ import zmq
 from zmq.utils import z85
 
 from balancer.net.zmq_socket import Monitor
-from balancer.text.command_name import how_to_install
+from balancer.text.run_and_install_commands import how_to_install
 
 _DOMAIN = b"failover-cluster"
 _ZAP_ADDRESS = "inproc://zeromq.zap.01"

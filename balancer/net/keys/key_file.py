@@ -5,8 +5,8 @@ import re
 import stat
 from collections.abc import Callable
 
-from balancer.text.command_name import TO_TYPE
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
+from balancer.text.run_and_install_commands import TO_TYPE
 
 FORMAT = "curve1"
 SECRETS_MAX = 2
