@@ -17,7 +17,7 @@ from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater,
 from balancer.core.outcomes.failover_and_retry import FIRST_DELAY_S
 from balancer.core.pools.pool import Pools
 from balancer.core.pools.routes import Routes
-from balancer.core.requests.requests import explain_empty_result
+from balancer.core.requests.error_texts import explain_empty_result
 from balancer.embedded.handler_names import share_script
 from balancer.values.payloads import unpack_typed
 from balancer.wire import reply_encoding, worker_messages

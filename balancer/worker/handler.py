@@ -120,8 +120,7 @@ class Handler:
         """The user's function. Callers must set ``current_request`` as ``handle`` does."""
         self._close = close
         self.is_batch_handler = is_batch_handler
-        """True if the handler takes a list of requests: call ``handle_batch`` and not
-        ``handle``."""
+        """True if the handler takes a list of requests and returns a list of results."""
         self.never_returns = never_returns
         """True if the handler never returns a value. None then means that its work is done."""
         self.methods = methods = methods or {}
@@ -156,26 +155,6 @@ class Handler:
             return self.call(request)
         finally:
             current_request.make_current = None
-
-    def handle_batch(
-        self, requests: list[Any], make_current: Callable[[], Current], keeps_empty: bool = False
-    ) -> Sequence[Any]:
-        """Call ``batch()`` and return one result for each request.
-
-        None in place of the list is the result of each request, if the handler never returns a
-        value, or with ``keeps_empty``. The handler may raise any exception. Raises TypeError or
-        ValueError if the result is not a list of the right length.
-        """
-        count = len(requests)  # User code may change the list.
-        results = self.handle(requests, make_current)
-        if results is None and (self.never_returns or keeps_empty):
-            return [None] * count
-        if not isinstance(results, list | tuple) and not _is_array(results):
-            kind = type(results).__name__
-            raise TypeError(f"batch() must return a list of results, not {kind}")
-        if len(results) != count:
-            raise ValueError(f"batch() returned {len(results)} results for {count} requests")
-        return [*results]
 
     def end_stream(self) -> None:
         """Close the generator of the open stream, if there is one."""
@@ -303,10 +282,6 @@ def _within_retries(call: Callable[[Any], Any], retries: int) -> Callable[[Any],
         raise Decline
 
     return call_within_retries
-
-
-def _is_array(value: Any) -> bool:
-    return hasattr(type(value), "__array_interface__") and getattr(value, "ndim", 0) > 0
 
 
 def collecting(call: Callable[[Any], Any]) -> Callable[[Any], Any]:

@@ -166,9 +166,9 @@ def _call_batch(
     logged: set[str] | None,
 ) -> list[list[bytes]]:
     try:
-        results = handler.handle_batch(
-            requests, partial(_current_for_batch, batch, time.monotonic()), batch[0].keeps_empty
-        )
+        returned = handler.handle(requests, partial(_current_for_batch, batch, time.monotonic()))
+        may_be_none = handler.never_returns or batch[0].keeps_empty
+        results = _checked_results(returned, len(batch), may_be_none)
     except BaseException as error:
         if len(batch) == 1:
             return [reply_to_error(batch[0], error, logged)]
@@ -184,6 +184,23 @@ def _call_batch(
     # Call the handler again only after the ``except`` block. The exception keeps the objects of
     # user code alive, and would become the context of the next one.
     return _respond_one_by_one(batch, handler, max_body_bytes, logged)
+
+
+def _checked_results(results: Any, count: int, may_be_none: bool) -> list[Any]:
+    """Return what ``batch()`` returned as a list of ``count`` results, or raise TypeError or
+    ValueError. With ``may_be_none``, None in place of the list is the result of each request."""
+    if results is None and may_be_none:
+        return [None] * count
+    if not isinstance(results, list | tuple) and not _is_array(results):
+        kind = type(results).__name__
+        raise TypeError(f"batch() must return a list of results, not {kind}")
+    if len(results) != count:
+        raise ValueError(f"batch() returned {len(results)} results for {count} requests")
+    return [*results]
+
+
+def _is_array(value: Any) -> bool:
+    return hasattr(type(value), "__array_interface__") and getattr(value, "ndim", 0) > 0
 
 
 def _reply_to_part(

@@ -63,7 +63,7 @@ def test_methods_may_be_async_and_may_yield() -> None:
 
 
 def test_batch_may_be_async() -> None:
-    assert load(f"{JOBS}:AsyncTogether").handle_batch([1, 2], about) == [[1, 2], [2, 2]]
+    assert load(f"{JOBS}:AsyncTogether").handle([1, 2], about) == [[1, 2], [2, 2]]
 
 
 def test_none_means_the_same_as_for_plain_functions() -> None:

@@ -23,6 +23,7 @@ from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Pools
 from balancer.core.pools.routes import Routes
 from balancer.core.pools.session_affinity import Affinity, rate_answer
+from balancer.core.requests.error_texts import explain_last_attempt, explain_missed_deadline
 from balancer.core.requests.once_ids import OnceIds
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import TRANSITIONS, Phase, Request, Step
@@ -35,14 +36,6 @@ _NIL = WorkerReply(Outcome.ANSWER, 200, b"\xc0")
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _TRYING, _ANSWERED = Phase.TRYING, Step.ANSWERED
-
-
-def explain_empty_result(worker: str) -> str:
-    """Return the hint for a request that has failed because its handler returned nothing."""
-    return (
-        f"{worker} returned None or an empty text, which means 'not mine, ask the next'; if it is "
-        "a result, set --on-empty answer (on_empty='answer'), or return it in a list or a dict"
-    )
 
 
 class Requests:
@@ -196,15 +189,7 @@ class Requests:
         detail = ""
         if not request.pools and self.routes.patterns and not request.attempts:
             reason, detail = Reason.NO_ROUTE, self.routes.explain(request.route)
-        if request.is_final:
-            detail = "marked once: not sent to another worker"
-        elif request.returned_nothing:
-            detail = explain_empty_result(request.returned_nothing[-1])
-        elif request.tried and request.tried[-1].why is Why.TIMEOUT and not request.overrun:
-            detail = f"it took {request.tried[-1].worker} longer than try_timeout"
-        elif died := [one.worker for one in request.tried if one.why is Why.DIED]:
-            detail = f"{died[-1]} died while it had the request"
-        self.refuse(request, reason, now, detail)
+        self.refuse(request, reason, now, explain_last_attempt(request) or detail)
 
     def refuse(
         self,
@@ -218,7 +203,7 @@ class Requests:
         while request.phase is Phase.TRYING and request.worker is not None:
             self.record_failed_try(request, request.worker, Why.TIMEOUT, now)
         if reason is Reason.DEADLINE and not detail:
-            detail = self._deadline_detail(request)
+            detail = explain_missed_deadline(request, self.limits)
         elif request.overrun is not None:
             detail = "; ".join(filter(None, [detail, request.overrun.explain()]))
         self._close(request, Step.REFUSED)
@@ -234,17 +219,6 @@ class Requests:
                 request.arrived_at,
             )
         )
-
-    def _deadline_detail(self, request: Request) -> str:
-        """Return what would have helped the request to meet its deadline, or an empty string."""
-        if request.tried and request.tried[-1].why is Why.TIMEOUT:
-            longest = f"deadline_max, which is {self.limits.deadline_max_s:g} s"
-            if request.deadline >= request.arrived_at + self.limits.deadline_max_s:
-                return f"a worker was busy with it: no call gets more time than {longest}"
-            return f"a worker was busy with it: give the call a longer timeout, up to {longest}"
-        if not request.attempts and not any(pool.serving for pool in request.pools):
-            return "no worker was available: all are starting or busy for long"
-        return ""
 
     def drop(self, request: Request, *, is_cancelled: bool = False) -> None:
         """End the request without a reply. Its client has disconnected or cancelled it."""

@@ -11,13 +11,10 @@ and the queue is cut to the work of half a timeout.
 from balancer.core.events import Reason
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.pool_load import RECENT, SIMILAR, Estimates
+from balancer.core.requests.error_texts import OVERLOADED
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 
-OVERLOADED = (
-    "the workers are overloaded, and the request would not have ended within its timeout: "
-    "send fewer requests, or add workers"
-)
 RETRY_MIN_S = 0.001
 LOOK_PAUSE_S = 0.00002
 """For each waiting request, the pause between two looks through an overloaded queue. A look takes

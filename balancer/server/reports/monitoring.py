@@ -39,7 +39,7 @@ from balancer.core.events import (
     WorkerId,
 )
 from balancer.core.pools.worker_states import State
-from balancer.core.scheduling.overload import OVERLOADED
+from balancer.core.requests.error_texts import OVERLOADED
 from balancer.server.reports import log_messages
 from balancer.server.reports.log_messages import (
     UNLOGGED_REFUSALS,

@@ -1,0 +1,68 @@
+"""The error texts that clients get from the balancer, and the hints that it adds to them."""
+
+from balancer.core.events import Reason, Why
+from balancer.core.limits import Limits
+from balancer.core.requests.request_lifecycle import Request
+
+_SERVICE_UNAVAILABLE = "Error 503: Service Unavailable."
+ERRORS: dict[Reason, str] = {
+    Reason.MALFORMED: "Error 400: Bad Request. The message cannot be read.",
+    Reason.NO_ROUTE: "Error 404: Not Found. No pool serves this request.",
+    Reason.TOO_LARGE: "Error 413: Too Large. The payload is above the limit max_body.",
+    Reason.CLIENT_LIMIT: "Error 429: Too Many Requests. This client has too many open requests.",
+    Reason.DUPLICATE: "Error 409: Conflict. A once request with this id was already accepted.",
+    Reason.POISONED: "Error 500: Poisoned. This request killed or hung one worker after another.",
+    Reason.EXHAUSTED: f"{_SERVICE_UNAVAILABLE} No downstream server could process this frame.",
+    Reason.NO_WORKERS: f"{_SERVICE_UNAVAILABLE} No worker is up.",
+    Reason.QUEUE_FULL: f"{_SERVICE_UNAVAILABLE} The queue is full.",
+    Reason.QUEUE_TIMEOUT: f"{_SERVICE_UNAVAILABLE} No worker was free within queue_timeout.",
+    Reason.RETRY_BUDGET: f"{_SERVICE_UNAVAILABLE} Too many attempts failed recently to try again.",
+    Reason.DRAINING: f"{_SERVICE_UNAVAILABLE} The cluster is draining.",
+    Reason.DEADLINE: "Error 504: Deadline exceeded. The request's deadline has passed.",
+    Reason.STREAM_OVER: (
+        f"{_SERVICE_UNAVAILABLE} The stream is not open any more: its worker or its connection was "
+        "lost, or its client did not ask for the next chunk in time."
+    ),
+}
+UNREAD_ERROR = (
+    "Error 507: Answer Not Kept. The client left too many bytes of earlier replies unread. "
+    "Read replies as they arrive, or have fewer requests open at once."
+)
+
+
+OVERLOADED = (
+    "the workers are overloaded, and the request would not have ended within its timeout: "
+    "send fewer requests, or add workers"
+)
+
+
+def explain_empty_result(worker: str) -> str:
+    """Return the hint for a request that has failed because its handler returned nothing."""
+    return (
+        f"{worker} returned None or an empty text, which means 'not mine, ask the next'; if it is "
+        "a result, set --on-empty answer (on_empty='answer'), or return it in a list or a dict"
+    )
+
+
+def explain_last_attempt(request: Request) -> str:
+    """Return the hint for a request that has no worker left to try, or an empty string."""
+    if request.is_final:
+        return "marked once: not sent to another worker"
+    if request.returned_nothing:
+        return explain_empty_result(request.returned_nothing[-1])
+    if request.tried and request.tried[-1].why is Why.TIMEOUT and not request.overrun:
+        return f"it took {request.tried[-1].worker} longer than try_timeout"
+    died = [one.worker for one in request.tried if one.why is Why.DIED]
+    return f"{died[-1]} died while it had the request" if died else ""
+
+
+def explain_missed_deadline(request: Request, limits: Limits) -> str:
+    """Return what would have helped the request to meet its deadline, or an empty string."""
+    if request.tried and request.tried[-1].why is Why.TIMEOUT:
+        longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
+        if request.deadline >= request.arrived_at + limits.deadline_max_s:
+            return f"a worker was busy with it: no call gets more time than {longest}"
+        return f"a worker was busy with it: give the call a longer timeout, up to {longest}"
+    if not request.attempts and not any(pool.serving for pool in request.pools):
+        return "no worker was available: all are starting or busy for long"
+    return ""
