@@ -28,7 +28,7 @@ if TYPE_CHECKING:
         TooLarge,
         Unavailable,
     )
-    from balancer.executor.call_future import CallTimedOut, WorkerDied
+    from balancer.executor.errors import CallTimedOut, WorkerDied
     from balancer.executor.executor import Executor
     from balancer.values.registry import register_type
     from balancer.worker.handler import BadRequest, Current, Decline, Retry, current, replace_worker
@@ -64,7 +64,7 @@ __all__ = [
 _MODULES = {
     "client": ("AsyncClient", "Client"),
     "embedded.cluster": ("Cluster",),
-    "executor.call_future": ("CallTimedOut", "WorkerDied"),
+    "executor.errors": ("CallTimedOut", "WorkerDied"),
     "executor.executor": ("Executor",),
     "values.registry": ("register_type",),
     "worker.handler": ("BadRequest", "Current", "Decline", "Retry", "current", "replace_worker"),

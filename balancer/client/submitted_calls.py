@@ -12,8 +12,9 @@ from concurrent.futures import InvalidStateError, wait
 from functools import partial
 from typing import Any
 
-from balancer.client.calls import DEFAULT_PRIORITY, IN_FLIGHT_MAX, PRIORITIES, UNSENT, Call, Request
+from balancer.client.calls import DEFAULT_PRIORITY, IN_FLIGHT_MAX, PRIORITIES, Call, Request
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
+from balancer.client.error_replies import UNSENT
 from balancer.client.guarded_callbacks import GuardedFuture
 from balancer.client.interruptible_lock import InterruptibleLock
 from balancer.errors import error_for

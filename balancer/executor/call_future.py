@@ -1,52 +1,12 @@
-"""The future of an ``Executor``'s call, and the errors ``WorkerDied`` and ``CallTimedOut``."""
+"""The future of an ``Executor``'s call, which can be cancelled or killed."""
 
-from concurrent.futures.process import BrokenProcessPool
-from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from balancer.client.guarded_callbacks import GuardedFuture
-
-if TYPE_CHECKING:
-    from balancer.core.executor_pool import Call
-    from balancer.wire.reply import Try
+from balancer.executor.errors import CallTimedOut, WorkerDied
 
 T = TypeVar("T")
 POLLS_MAX = 3
-
-
-class WorkerDied(BrokenProcessPool):
-    """The worker process that ran the call has died. The text says how, and where in the code.
-
-    It is a BrokenProcessPool for programs that catch that. But the Executor is not broken: other
-    calls go on, and it takes new ones.
-    """
-
-    _failed_tries: tuple[tuple[int, str, float], ...] = ()
-
-    @cached_property
-    def tries(self) -> tuple["Try", ...]:
-        """The failed attempts of the call: the worker, the cause and the duration of each."""
-        from balancer.wire.reply import Try
-
-        return tuple(Try(f"executor-{slot}", why, ms) for slot, why, ms in self._failed_tries)
-
-
-class CallTimedOut(WorkerDied, TimeoutError):
-    """The call ran for longer than its ``timeout``, so its worker was killed."""
-
-
-def error_of(call: "Call", cause: str, stack: str, abort: BaseException | None) -> WorkerDied:
-    """Return the WorkerDied or CallTimedOut for a call whose last attempt has failed. ``abort`` is
-    the reason if the Executor has ended all workers."""
-    tries = call.failed_tries
-    kind, text = WorkerDied, f"the worker process that ran the call {cause}"
-    if tries[-1][1] == "timeout":
-        kind, text = CallTimedOut, f"the call did not end within {call.timeout_s:g} s"
-    elif call.is_killed or abort is not None:
-        text = str(abort or "the program killed the call")
-    error = kind(f"{text}{f' (try {len(tries)})' if tries[1:] else ''}\n{stack}".rstrip())
-    error._failed_tries = tries
-    return error
 
 
 class CallFuture(GuardedFuture[T]):

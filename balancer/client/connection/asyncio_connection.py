@@ -10,16 +10,10 @@ from heapq import heappop, heappush
 from time import monotonic
 from typing import Any
 
-from balancer.client.calls import (
-    DEFAULT_PRIORITY,
-    IN_FLIGHT_MAX,
-    UNSENT,
-    USED_AFTER_CLOSE,
-    Call,
-    Request,
-)
+from balancer.client.calls import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, Request
 from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dialer import KeyPath
+from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE
 from balancer.wire.reply import Reply
 
 AsyncCall = Call[Any]

@@ -8,16 +8,14 @@ from typing import Any, Generic
 
 from balancer.client.calls import (
     DEFAULT_TIMEOUT_S,
-    LOST,
     Call,
     DefaultTimeout,
     Owner,
     Request,
     hello_frames,
-    lost_reply,
-    too_large_reply,
 )
 from balancer.client.connection.dealer import Dealer
+from balancer.client.error_replies import LOST, lost_reply, too_large_reply
 from balancer.wire.reply import Reply, Welcome
 
 HELLO_INTERVAL_S = 1.0
@@ -93,9 +91,9 @@ class CallQueue(Generic[Owner]):
         cluster_run_id, max_body = self._welcome.cluster_run_id, self._welcome.max_body
         for call in list(self.held.values()):
             if max_body is not None and len(call.request.payload) > max_body:
-                yield call, too_large_reply(call, max_body)
+                yield call, too_large_reply(call.may_have_run, len(call.request.payload), max_body)
             elif call.request.once and call.may_have_run and call.cluster_run_id != cluster_run_id:
-                yield call, lost_reply(call, LOST)
+                yield call, lost_reply(call.may_have_run, LOST)
             else:
                 call.cluster_run_id = cluster_run_id
                 self.unsent[call.id] = call

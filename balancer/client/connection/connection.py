@@ -24,24 +24,19 @@ from collections.abc import Sequence
 from os import getpid
 from typing import Generic
 
-from balancer.client.calls import (
+from balancer.client.calls import DRAINING, HELLO_ID, REFUSAL_BYTES, Call, Owner, Request
+from balancer.client.connection.call_queue import CallDeadlines, CallQueue
+from balancer.client.connection.dealer import HEARTBEAT_INTERVAL_S, Dealer, PlainDealer
+from balancer.client.connection.dialer import Dialer, KeyPath
+from balancer.client.error_replies import (
     CLOSED,
-    DRAINING,
-    HELLO_ID,
     LOST,
-    REFUSAL_BYTES,
-    Call,
-    Owner,
-    Request,
     cancelled_reply,
     lost_reply,
     refused_reply,
     timed_out_reply,
     unreachable_reply,
 )
-from balancer.client.connection.call_queue import CallDeadlines, CallQueue
-from balancer.client.connection.dealer import HEARTBEAT_INTERVAL_S, Dealer, PlainDealer
-from balancer.client.connection.dialer import Dialer, KeyPath
 from balancer.wire.reply import Reply, read_welcome
 
 BURST_S = 0.001
@@ -167,7 +162,7 @@ class Connection(Generic[Owner]):
         if call.id in self._calls:
             if call.is_sent:
                 self._queue.cancelled.append(call)
-            self._end(call, cancelled_reply(call))
+            self._end(call, cancelled_reply(call.may_have_run))
 
     def advance(self, now: float) -> None:
         """Do all pending work without blocking: read replies, reconnect, send requests and apply
@@ -209,7 +204,7 @@ class Connection(Generic[Owner]):
         """Close the sockets and end all open calls."""
         self.is_closed = True
         for call in list(self._calls.values()):
-            self._end(call, lost_reply(call, CLOSED))
+            self._end(call, lost_reply(call.may_have_run, CLOSED))
         plain = [dealer for dealer in self._dealers() if isinstance(dealer, PlainDealer)]
         self._retired, self._dealer, self.blocked = {}, None, ()
         self.generation += 1
@@ -228,7 +223,7 @@ class Connection(Generic[Owner]):
             self._receive(dealer)
             if self._dialer.record_end(dealer, now):
                 for call in [call for call in self._calls.values() if call.dealer is None]:
-                    self._end(call, refused_reply(call, self._dialer.refusals))
+                    self._end(call, refused_reply(call.may_have_run, self._dialer.refusals))
             self._handle_loss(dealer)
         elif drains:
             self._reconnect.schedule_after_refusal(now)
@@ -287,8 +282,10 @@ class Connection(Generic[Owner]):
         if call.refusal is not None and not call.is_sent:
             return call.refusal
         if call.is_sent or (self._dealer is not None and self._dealer.is_ready):
-            return timed_out_reply(call)
-        return unreachable_reply(call, self._reconnect.addresses, self._dialer.refusals)
+            return timed_out_reply(call.may_have_run, call.timeout_s)
+        return unreachable_reply(
+            call.may_have_run, self._reconnect.addresses, self._dialer.refusals
+        )
 
     # --- connecting -----------------------------------------------------------------------------
 
@@ -314,7 +311,7 @@ class Connection(Generic[Owner]):
         for call in [call for call in self._calls.values() if call.dealer is dealer]:
             self._end_or_requeue(call)
             if call.losses >= call.request.losses_max:
-                self._end(call, lost_reply(call, LOST))
+                self._end(call, lost_reply(call.may_have_run, LOST))
         if dealer is self._dealer:
             self._queue.reset(self._calls.values())
         self._close_dealer(dealer)
@@ -326,7 +323,7 @@ class Connection(Generic[Owner]):
         call.losses += 1
         can_recognize = call.cluster_run_id and call.request.request_id is not None
         if call.request.once and not can_recognize:
-            self._end(call, lost_reply(call, LOST))
+            self._end(call, lost_reply(call.may_have_run, LOST))
         else:
             self._queue.add(call)
 

@@ -9,8 +9,8 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from balancer.client.calls import describe_refusals
 from balancer.client.connection.dealer import Dealer, PlainDealer, SocketAddress
+from balancer.client.error_replies import describe_refusals
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted
 
 if TYPE_CHECKING:

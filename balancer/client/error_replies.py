@@ -1,0 +1,91 @@
+"""The errors that a client reports on its own, such as a timeout or a lost connection."""
+
+import os
+from collections.abc import Mapping, Sequence
+
+from balancer.wire.reply import Reply
+
+LOST = "The connection to the balancer was lost."
+USED_AFTER_CLOSE = (
+    "the client is closed: read the results of map() and stream() before that, for example inside "
+    "the `with` block"
+)
+CLOSED = "The client was closed."
+UNSENT = Reply(503, error=f"Error 503: Service Unavailable. {CLOSED}", reason="connection_lost")
+"""The reply to a call that was not sent before its client was closed."""
+_REFUSALS = {
+    "wrong_key": "has refused the key, which is wrong or old: copy its key file to the client",
+    "missing_key": "needs a key: give the client its key file, with key= or --key",
+    "unexpected_key": "has no key: start it with --key, or give the client no key",
+}
+
+
+def cancelled_reply(may_have_run: bool) -> Reply:
+    """Return the reply to a call that its own client has cancelled. Callers do not see it."""
+    text = "Error 499: Cancelled. The client has cancelled the call."
+    return Reply(499, error=text, reason="cancelled", may_have_run=may_have_run)
+
+
+def timed_out_reply(may_have_run: bool, timeout_s: float) -> Reply:
+    """Return the reply to a call that timed out while a balancer was connected."""
+    text = f"Error 504: Deadline exceeded. No answer within {timeout_s:g} s."
+    return Reply(504, error=text, reason="deadline", may_have_run=may_have_run)
+
+
+def describe_refusals(refusals: Mapping[str, str]) -> str:
+    """Return an error text that tells, for each address, why the client's key did not fit."""
+    return " ".join(f"The cluster at {at} {_REFUSALS[reason]}." for at, reason in refusals.items())
+
+
+def refused_reply(may_have_run: bool, refusals: Mapping[str, str]) -> Reply:
+    """Return the error reply for a call when every address has refused the key handshake."""
+    text = describe_refusals(refusals)
+    if may_have_run:
+        return lost_reply(may_have_run, f"The connection was lost. {text}")
+    return Reply(
+        401, error=f"Error 401: Unauthorized. {text}", reason=next(iter(refusals.values()))
+    )
+
+
+def unreachable_reply(
+    may_have_run: bool, addresses: Sequence[str], refusals: Mapping[str, str]
+) -> Reply:
+    """Return the reply to a call that timed out while no balancer was connected."""
+    no_answer = f"No balancer answers at {' or '.join(addresses)}."
+    if any(map(_is_forbidden, addresses)):
+        no_answer = f"{no_answer[:-1]} (permission denied: see its option ipc_access)."
+    elif not refusals:
+        no_answer += " Start the cluster, or correct the address."
+    if refusals:
+        no_answer += f" {describe_refusals(refusals)}"
+    if may_have_run:
+        return lost_reply(may_have_run, f"The connection was lost. {no_answer}")
+    return Reply(503, error=f"Error 503: Service Unavailable. {no_answer}", reason="unreachable")
+
+
+def _is_forbidden(address: str) -> bool:
+    """Return True if the address is a Unix socket that this user has no permission to use."""
+    path = address.removeprefix("ipc://")
+    return path != address and os.path.exists(path) and not os.access(path, os.W_OK)
+
+
+def too_large_reply(may_have_run: bool, size_bytes: int, max_body: int) -> Reply:
+    """Return the reply to a call with a payload above the balancer's ``max_body``."""
+    text = f"The payload of {size_bytes} bytes is above the limit max_body of {max_body} bytes."
+    return Reply(
+        413,
+        error=f"Error 413: Too Large. {text} Send less, or start the cluster with a higher "
+        "max_body.",
+        reason="too_large",
+        may_have_run=may_have_run,
+    )
+
+
+def lost_reply(may_have_run: bool, text: str) -> Reply:
+    """Return the reply to a call that lost its connection."""
+    return Reply(
+        503,
+        error=f"Error 503: Service Unavailable. {text}",
+        reason="connection_lost",
+        may_have_run=may_have_run,
+    )
