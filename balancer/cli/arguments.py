@@ -9,11 +9,11 @@ from typing import Any, NamedTuple, NoReturn
 
 from balancer.cli import compiled_check
 from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, USAGE, describe, with_operands
-from balancer.config.checked_values import ConfigError
+from balancer.config.config_error import ConfigError
 from balancer.config.file_and_environment import read_settings
 from balancer.config.options import GROUPS, OPTIONS, Option
 from balancer.config.pools import POOL_KEYS
-from balancer.config.value_types import SWITCH
+from balancer.config.value_types_and_ranges import SWITCH
 from balancer.control.discovery import look_first_in
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, short_message
 from balancer.text.run_and_install_commands import PROGRAM, PYTHON, TO_TYPE, how_to_install

@@ -20,7 +20,7 @@ from balancer.cli.arguments import (
 from balancer.cli.events_and_trace import print_json, show_events, show_traces
 from balancer.config.cluster import Config
 from balancer.control.discovery import hidden_directory_of, other_user_of
-from balancer.control.queries import (
+from balancer.control.queries_and_readiness import (
     NotRunning,
     ask,
     running_names,

@@ -17,8 +17,8 @@ from balancer.cli.arguments import (
 )
 from balancer.cli.check_and_key import check_handlers, print_key
 from balancer.cli.help_texts import COMMANDS
-from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, load, to_toml
+from balancer.config.config_error import ConfigError
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.text.run_and_install_commands import how_to_get_dependencies
 

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 
 from balancer.cli.arguments import OK, parse_cluster
 from balancer.cli.cluster_commands import STOP_MARGIN_S
-from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, load
+from balancer.config.config_error import ConfigError
 from balancer.config.options import VARIABLES
 from balancer.control.discovery import user_name
 from balancer.text.printable_text import quoted

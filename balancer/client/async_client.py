@@ -18,10 +18,10 @@ from time import monotonic
 from types import TracebackType
 from typing import Any, Unpack
 
-from balancer.client.calls import CallOptions, Request
+from balancer.client.calls_and_resending import CallOptions, Request
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, BaseClient
 from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, LoopConnection
-from balancer.client.connection.dialer import KeyPath
+from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.map_window import WINDOW, Plan, prepare_map
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import StreamSteps, async_chunks_of

@@ -7,9 +7,9 @@ from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, NoReturn, Unpack
 
-from balancer.client.calls import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
-from balancer.client.calls import Call, CallOptions, Request
-from balancer.client.connection.dialer import KeyPath
+from balancer.client.calls_and_resending import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
+from balancer.client.calls_and_resending import Call, CallOptions, Request
+from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.map_window import WINDOW, Plan, prepare_map
 from balancer.client.named_calls import CallableByName

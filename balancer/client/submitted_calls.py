@@ -12,7 +12,13 @@ from concurrent.futures import InvalidStateError, wait
 from functools import partial
 from typing import Any
 
-from balancer.client.calls import DEFAULT_PRIORITY, IN_FLIGHT_MAX, PRIORITIES, Call, Request
+from balancer.client.calls_and_resending import (
+    DEFAULT_PRIORITY,
+    IN_FLIGHT_MAX,
+    PRIORITIES,
+    Call,
+    Request,
+)
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.error_replies import UNSENT
 from balancer.client.guarded_callbacks import GuardedFuture

@@ -7,11 +7,11 @@ from dataclasses import asdict, dataclass, fields
 from typing import Any
 
 from balancer.config.addresses import check_is_local, is_loopback
-from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
+from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
 from balancer.config.options import FILE_KINDS, OPTIONS, Settings
 from balancer.config.pools import POOL_KEYS, Pool, Variables, build_pools, check_weights, read_pool
-from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX
+from balancer.config.value_types_and_ranges import DURATION_MIN_S, HANDLER, WORKERS_MAX
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy
 from balancer.net.keys.key_file import read_secrets

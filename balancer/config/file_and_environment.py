@@ -4,10 +4,10 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
+from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
 from balancer.config.options import FILE_KINDS, OPTIONS, VARIABLE_PREFIX, VARIABLES
 from balancer.config.pools import POOL_KEYS, read_pool
-from balancer.config.value_types import HANDLER
+from balancer.config.value_types_and_ranges import HANDLER
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
 from balancer.text.text_files import check_line, lookalike_hint, read_lines
 from balancer.text.units import format_size_bytes

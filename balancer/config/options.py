@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from balancer.config.value_types import (
+from balancer.config.value_types_and_ranges import (
     ADDRESS,
     BATCH,
     COUNT,

@@ -8,9 +8,10 @@ from itertools import cycle, islice
 from typing import Any
 
 from balancer.config.addresses import is_dns_name
-from balancer.config.checked_values import ConfigError, check_keys, read_all, read_value
+from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
+from balancer.config.cpus_and_thread_limits import usable_cpus
 from balancer.config.options import FILE_KINDS, ON_EMPTY
-from balancer.config.value_types import (
+from balancer.config.value_types_and_ranges import (
     ENDPOINT,
     HANDLER,
     NAME,
@@ -21,7 +22,6 @@ from balancer.config.value_types import (
     WORKERS_MAX,
     choice,
 )
-from balancer.config.worker_count import usable_cpus
 from balancer.core.pool_settings import NO_ROUTE, Policy, PoolSettings
 from balancer.text.printable_text import quoted
 

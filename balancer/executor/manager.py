@@ -20,7 +20,7 @@ from typing import Any
 from balancer.client.interruptible_lock import InterruptibleLock
 from balancer.core.executor_pool import EXIT_S, Call, ExecutorPool, State, Worker
 from balancer.executor.call_future import CallFuture
-from balancer.executor.call_sender import CallSender
+from balancer.executor.call_pickling import CallSender
 from balancer.executor.errors import WorkerDied, error_of
 from balancer.executor.pickling import loads
 from balancer.executor.worker_process import ExecutorWorker, Start

@@ -24,8 +24,8 @@ from typing import Any
 
 from balancer.executor import worker_globals
 from balancer.executor.channel import Channel, Message
+from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Reducers, loads
-from balancer.executor.sender import Sender
 from balancer.process import parent_death
 from balancer.worker.exception_text import describe
 

@@ -13,7 +13,7 @@ from operator import getitem, methodcaller
 from typing import Any, NamedTuple
 
 from balancer.executor import worker_main
-from balancer.executor.call_sender import CallSender, how_to_import_main
+from balancer.executor.call_pickling import CallSender, how_to_import_main
 from balancer.executor.channel import NO_SIGPIPE, SMALL_BYTES, Channel, Message
 from balancer.executor.pickling import Deferred, Reducers
 from balancer.executor.worker_main import DUMP_SIGNAL, TICKET

@@ -7,8 +7,8 @@ import json
 import socket
 import sys
 
-from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config, from_json
+from balancer.config.config_error import ConfigError
 from balancer.launcher.launcher import run
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from balancer.config.cluster import Config, from_json
-from balancer.config.value_types import WORKERS_MAX
+from balancer.config.value_types_and_ranges import WORKERS_MAX
 from balancer.control.channel import Channel, Message
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from balancer.client.connection import dialer, thread_connection
+from balancer.client.connection import dial_and_reconnect, thread_connection
 from tests.support.waiting import NEVER_S
 
 
@@ -24,4 +24,4 @@ def no_periodic_wakeup(monkeypatch):
 def both_sockets(request, monkeypatch):
     """Run a test with the socket of a local ``Client``, and with that of a remote one."""
     if request.param == "libzmq":
-        monkeypatch.setattr(dialer, "_local_address", lambda address: None)
+        monkeypatch.setattr(dial_and_reconnect, "_local_address", lambda address: None)

@@ -7,10 +7,10 @@ from time import monotonic
 import pytest
 import zmq
 
-from balancer.client.calls import GRACE_S, Request
+from balancer.client.calls_and_resending import GRACE_S, Request
 from balancer.client.connection.call_queue import CallQueue
 from balancer.client.connection.connection import Connection
-from balancer.client.connection.dialer import FORGET_DRAINING_S, ReconnectPolicy
+from balancer.client.connection.dial_and_reconnect import FORGET_DRAINING_S, ReconnectPolicy
 from balancer.core.events import Reason
 from tests.client.fake_balancer import balancing, refused, silence
 from tests.support.waiting import NEVER_S, wait_until

@@ -11,7 +11,7 @@ import pytest
 import zmq
 
 from balancer.client import Client
-from balancer.client.calls import Request
+from balancer.client.calls_and_resending import Request
 from balancer.client.connection import thread_connection
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dealer import PlainDealer

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from balancer.cli.arguments import select_cluster
-from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import (
     Config,
     from_json,
@@ -14,9 +13,10 @@ from balancer.config.cluster import (
     to_json,
     to_toml,
 )
+from balancer.config.config_error import ConfigError
+from balancer.config.cpus_and_thread_limits import usable_cpus
 from balancer.config.options import OPTIONS, Option
 from balancer.config.pools import Pool
-from balancer.config.worker_count import usable_cpus
 from balancer.core.limits import Limits
 from balancer.net.keys.curve import new_secret
 from balancer.text.run_and_install_commands import TO_TYPE

@@ -2,8 +2,8 @@
 
 import pytest
 
-from balancer.config import worker_count
-from balancer.config.worker_count import quota_cpus, usable_cpus
+from balancer.config import cpus_and_thread_limits
+from balancer.config.cpus_and_thread_limits import quota_cpus, usable_cpus
 
 
 def quota_in(root, files, groups="", mounts=""):
@@ -37,5 +37,5 @@ def test_version_1_is_read_wherever_it_is_mounted(tmp_path, top, folder, quota_u
 
 
 def test_the_quota_limits_the_workers(monkeypatch):
-    monkeypatch.setattr(worker_count, "quota_cpus", lambda: 1)
+    monkeypatch.setattr(cpus_and_thread_limits, "quota_cpus", lambda: 1)
     assert usable_cpus() == 1

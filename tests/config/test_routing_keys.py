@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import load
+from balancer.config.config_error import ConfigError
 
 
 def refusal(tmp_path: Path, text: str) -> str:

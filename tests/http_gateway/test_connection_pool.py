@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from balancer.client.calls import Request
+from balancer.client.calls_and_resending import Request
 from balancer.web.gateway.connection_pool import ConnectionPool
 from tests.client.fake_balancer import balancing
 from tests.support.cluster import Cluster

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import Config
+from balancer.config.config_error import ConfigError
 from balancer.config.pools import Pool
 from balancer.core.limits import Limits
 from balancer.launcher.reload.config_reload import refuse_what_cannot_change

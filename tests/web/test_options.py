@@ -2,8 +2,8 @@
 
 import pytest
 
-from balancer.config.checked_values import ConfigError
 from balancer.config.cluster import load
+from balancer.config.config_error import ConfigError
 from tests.web.conftest import TOKEN, write_files
 
 

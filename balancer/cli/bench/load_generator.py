@@ -10,7 +10,7 @@ from time import monotonic
 
 from balancer.cli.bench.results import RunStats
 from balancer.cli.bench.schedule import Plan, schedule_of
-from balancer.client.calls import Call, Request
+from balancer.client.calls_and_resending import Call, Request
 from balancer.client.connection.connection import Connection
 
 TICK_S = 0.1

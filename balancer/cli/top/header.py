@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from rich.text import Text
 
-from balancer.cli.top.model import Model
+from balancer.cli.top.state_and_keys import Model
 from balancer.cli.top.styled_text import (
     GAP,
     MARGIN,
@@ -19,7 +19,7 @@ from balancer.cli.top.styled_text import (
     pair,
 )
 from balancer.control.chart_points import Point
-from balancer.control.queries import IN_ROTATION
+from balancer.control.queries_and_readiness import IN_ROTATION
 from balancer.control.status_text import pool_lines
 from balancer.text.number_format import age, count, latency, plural, rate
 

@@ -10,9 +10,9 @@ from heapq import heappop, heappush
 from time import monotonic
 from typing import Any
 
-from balancer.client.calls import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, Request
+from balancer.client.calls_and_resending import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, Request
 from balancer.client.connection.connection import BURST_S, Connection
-from balancer.client.connection.dialer import KeyPath
+from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE
 from balancer.wire.reply import Reply
 

@@ -24,10 +24,17 @@ from collections.abc import Sequence
 from os import getpid
 from typing import Generic
 
-from balancer.client.calls import DRAINING, HELLO_ID, REFUSAL_BYTES, Call, Owner, Request
+from balancer.client.calls_and_resending import (
+    DRAINING,
+    HELLO_ID,
+    REFUSAL_BYTES,
+    Call,
+    Owner,
+    Request,
+)
 from balancer.client.connection.call_queue import CallDeadlines, CallQueue
 from balancer.client.connection.dealer import HEARTBEAT_INTERVAL_S, Dealer, PlainDealer
-from balancer.client.connection.dialer import Dialer, KeyPath
+from balancer.client.connection.dial_and_reconnect import Dialer, KeyPath
 from balancer.client.error_replies import (
     CLOSED,
     LOST,

@@ -6,10 +6,10 @@ Each returns a text that says what was done. It changes nothing if the result is
 from dataclasses import replace
 from typing import NamedTuple
 
-from balancer.config.checked_values import ConfigError, read_all
 from balancer.config.cluster import check_workers
+from balancer.config.config_error import ConfigError, read_all
 from balancer.config.pools import Pool
-from balancer.config.value_types import ENDPOINT, WORKERS_MAX
+from balancer.config.value_types_and_ranges import ENDPOINT, WORKERS_MAX
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.shutdown import Shutdown

@@ -5,9 +5,9 @@ import signal
 import sys
 
 from balancer.config.cluster import Config
+from balancer.config.cpus_and_thread_limits import thread_limits
 from balancer.config.options import OPTIONS
 from balancer.config.pools import Pool
-from balancer.config.worker_count import thread_limits
 
 STOP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
 """Signal that tells a worker to stop. It is not SIGTERM, because a service manager sends that to

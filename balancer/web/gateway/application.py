@@ -6,7 +6,7 @@ from starlette.requests import ClientDisconnect
 from starlette.requests import Request as HttpRequest
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from balancer.client.calls import PlainRequest, Request
+from balancer.client.calls_and_resending import PlainRequest, Request
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool
 from balancer.web.gateway.documentation import Documentation

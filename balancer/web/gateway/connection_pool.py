@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, contextmanager
 
-from balancer.client.calls import Request
+from balancer.client.calls_and_resending import Request
 from balancer.client.connection.asyncio_connection import LoopConnection
 from balancer.client.streams import END, StreamSteps, async_chunks_of
 from balancer.errors import ClusterError

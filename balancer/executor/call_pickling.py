@@ -10,8 +10,8 @@ from typing import Any, cast
 
 from balancer.executor import pickling
 from balancer.executor.channel import Message
+from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Deferred, Reducers, has_cloudpickle, to_message
-from balancer.executor.sender import Sender
 from balancer.executor.worker_globals import fingerprint
 
 
