@@ -1,7 +1,7 @@
-"""The entry point of the core: ``step(event, now)`` and ``expire(now)`` return actions.
+"""The entry point of the balancer's decision logic: events go in, and actions come out.
 
 Nothing else changes the core's state. Requests are handled in ``scheduler``, ``attempts``,
-``failover`` and ``requests``, workers in ``workers`` and ``timeouts``.
+``failover_and_retry`` and ``requests``, workers in ``workers`` and ``timeouts``.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -30,7 +30,7 @@ Handler = Callable[[Any, float], None]
 
 
 class Dispatcher:
-    """Turn events into actions, which must be performed in order and before the next event.
+    """Turns events, such as a new request, into actions to perform before the next event.
 
     This class is not thread-safe, and time must not run backwards.
     """
@@ -93,8 +93,7 @@ class Dispatcher:
         self._handlers = self._choose_handlers()
 
     def _choose_handlers(self) -> dict[type[Event], Handler]:
-        """Return the method for each type of event. It checks for overflow only if a pool has
-        one."""
+        """Map each type of event to the method that handles it."""
         if not self.pools.have_overflow:
             return self._usual_handlers
         return {
@@ -116,7 +115,7 @@ class Dispatcher:
     # --- events in, actions out ----------------------------------------------------------------
 
     def step(self, event: Event, now: float) -> list[Action]:
-        """Handle the event, and return the actions that follow from it."""
+        """Handle an event, such as a worker's reply, and return what the balancer must do."""
         self._handlers[type(event)](event, now)
         actions = self._actions.copy()
         self._actions.clear()
@@ -141,13 +140,13 @@ class Dispatcher:
         return actions
 
     def next_deadline(self) -> float | None:
-        """Return the instant at which ``expire`` has something to do, or None."""
+        """Return when the next timer is due and ``expire`` must be called, or None."""
         return self._deadlines.next()
 
     @property
     def has_no_idle_worker(self) -> bool:
-        """Return True if a new request could only be queued, so reading it can be put off. Return
-        False during a drain or an open stream, because such messages need no idle worker."""
+        """Return True if a new request could only be queued, so reading from clients can wait.
+        Return False during a shutdown or a streamed result, whose messages need no idle worker."""
         for pool in self.pools.order:
             if pool.idle:
                 return False
@@ -159,7 +158,7 @@ class Dispatcher:
 
     @property
     def drained(self) -> bool:
-        """Return True if no new requests are accepted and every accepted one is over."""
+        """Return True if the balancer is stopping and has finished all accepted requests."""
         return self._requests.is_draining and not self._requests and not self._streams.are_open
 
     @property
@@ -240,7 +239,7 @@ class Dispatcher:
         self._overflow.serve(now)
 
     def _reroute(self) -> None:
-        """Find the pools of all open requests again."""
+        """Work out again which pools serve each open request, after the pools have changed."""
         self._requests.reroute()
         self._streams.keep_to_workers()
 

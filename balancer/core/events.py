@@ -1,4 +1,4 @@
-"""All events (what happened, timers included) and all actions (what to do) of the core."""
+"""The inputs (events) and the outputs (actions) of the balancer's decision logic."""
 
 from collections.abc import Mapping
 from dataclasses import field
@@ -16,14 +16,14 @@ StreamId = bytes | str
 
 
 class WorkerId(NamedTuple):
-    """One process of a worker. A restarted process has the same slot and a higher number."""
+    """Identifies a worker process: the worker's name (slot), and a number that restarts raise."""
 
     slot: str
     incarnation: int
 
 
 class Outcome(StrEnum):
-    """How the core classifies a worker's reply."""
+    """The kind of a worker's reply: an answer, declined, invalid, expired and so on."""
 
     ANSWER = "answer"
     EMPTY = "empty"
@@ -51,7 +51,7 @@ class Batching(StrEnum):
 
 
 class Sticky(StrEnum):
-    """Which worker answered a request with a key. Clients get these words in ``sticky``."""
+    """Whether a request with a session key was answered by that key's usual worker."""
 
     HIT = "hit"
     """The key's home: the first of all workers of the pool in the key's own order."""
@@ -116,7 +116,7 @@ END_STATUS = 204
 
 @record
 class WorkerReply:
-    """A worker's reply to one request. The core reads only ``outcome`` and passes on the rest."""
+    """A worker's reply to one request: its kind, its status, and its value or error text."""
 
     outcome: Outcome
     status: int = 200
@@ -182,8 +182,8 @@ class RequestUnreadable:
 
 @record
 class OnceIdsRestored:
-    """The ids of ``once`` requests that may have run under an earlier balancer process, oldest
-    first. This event must come before the first request."""
+    """Event: the ids of at-most-once requests that may have run before the balancer restarted,
+    oldest first. It must come before the first request."""
 
     ids: tuple[bytes | str, ...]
 
@@ -227,7 +227,7 @@ class StreamClosed:
 
 @record
 class SlotAdded:
-    """A slot for a worker exists in ``pool``, whether or not it has a process already."""
+    """Event: a pool has a new place (slot) for a worker, with or without a process yet."""
 
     slot: str
     pool: str
@@ -237,14 +237,14 @@ class SlotAdded:
 
 @record
 class SlotRemoved:
-    """A slot was removed from its pool at once. The attempts of its worker have failed."""
+    """Event: a worker's place in its pool was removed at once, so its running attempts fail."""
 
     slot: str
 
 
 @record
 class SlotRetired:
-    """The slot is no longer needed. Its worker gets nothing new, and is released when idle."""
+    """Event: a pool needs this worker no more. It finishes its requests and gets no new ones."""
 
     slot: str
 
@@ -274,7 +274,7 @@ class WorkerConnected:
 
 @record
 class WorkerReady:
-    """A connected worker can take requests. The other fields are from its reply to the ping."""
+    """Event: a worker has answered its first ping with what it supports, and can take requests."""
 
     worker: WorkerId
     batching: Batching = Batching.NONE
@@ -284,8 +284,7 @@ class WorkerReady:
 
 @record
 class WorkerLost:
-    """A worker has died or cannot be reached, as its link, its heartbeat or the launcher
-    reports."""
+    """Event: a worker has died or cannot be reached."""
 
     worker: WorkerId
     cause: str = ""
@@ -305,8 +304,8 @@ class ReplyArrived:
 
 @record
 class ChunkArrived:
-    """The worker replied with a chunk and keeps the stream open, or says that the stream has ended.
-    The status of the reply is CHUNK_STATUS or END_STATUS."""
+    """Event: a worker sent the next chunk of a streamed result (CHUNK_STATUS), or says that there
+    is no more (END_STATUS)."""
 
     worker: WorkerId
     reply: WorkerReply
@@ -352,7 +351,7 @@ class RetryDue:
 
 @record
 class GraceEnded:
-    """Timer: the request has waited ``revive_grace`` for a dead worker to come back."""
+    """Timer: a request has waited as long as it may for a dead worker to come back."""
 
     request: RequestId
 
@@ -367,15 +366,14 @@ class DeferralEnded:
 
 @record
 class StickyWaitEnded:
-    """Timer: the request has waited ``sticky_wait`` for the worker that its key prefers."""
+    """Timer: a request has waited long enough for the usual worker of its session key."""
 
     request: RequestId
 
 
 @record
 class TryTimedOut:
-    """Timer: check whether the worker's attempt has timed out. It may have a later attempt by
-    now."""
+    """Timer: check whether the request that a worker now runs has exceeded its time limit."""
 
     worker: WorkerId
 
@@ -518,7 +516,7 @@ class CloseStream:
 
 @record
 class Answer:
-    """Send the worker's reply to the client. The request is over."""
+    """Action: send a worker's reply to the client, which ends the request."""
 
     request: RequestId
     worker: WorkerId
@@ -562,7 +560,7 @@ class Forget:
 
 @record
 class Kill:
-    """Kill the worker and log its stack. It hangs in one of these requests, or in its first ping.
+    """Action: kill a worker that hangs in a request or in its first ping, and log its stack.
 
     The core treats the worker as dead from now on. Otherwise a late reply could free it, and it
     would be killed with its next request.
@@ -579,8 +577,8 @@ class Kill:
 
 @record
 class Replace:
-    """Start another process for the slot of this worker, which has been busy for longer than an
-    attempt should take. The worker may finish. It is retired when the new process is ready."""
+    """Action: start a replacement for a worker that has been busy for too long. The slow worker may
+    finish its request, but gets no more once the replacement is ready."""
 
     worker: WorkerId
     requests: tuple[RequestId, ...]
@@ -599,8 +597,7 @@ class Spoilt:
 
 @record
 class Released:
-    """Close the link to a retired worker that is now idle, and stop it if our launcher started
-    it."""
+    """Action: disconnect from an idle, unneeded worker, and stop it if the cluster started it."""
 
     worker: WorkerId
 
@@ -618,7 +615,7 @@ class Ejected:
 
 @record
 class Readmitted:
-    """A notice for logs and metrics: an ejected worker gets requests again."""
+    """A notice for logs and metrics: a worker that was paused for failures gets requests again."""
 
     worker: WorkerId
     after_errors: bool = False

@@ -33,7 +33,7 @@ class State(Enum):
 
 
 class Call:
-    """A submitted call that has not finished. The pool only stores its future, job and message."""
+    """A function call that was submitted to an Executor and has not finished."""
 
     def __init__(self, timeout_s: float, future: Any, job: Any) -> None:
         self.timeout_s, self.future, self.job = timeout_s, future, job
@@ -46,7 +46,7 @@ class Call:
 
 
 class Worker:
-    """The state of one worker process of an Executor. Its replacement gets the same slot."""
+    """The state of one worker process of an Executor, with the calls that were sent to it."""
 
     def __init__(self, slot: int, calls_left: float) -> None:
         self.slot, self.state = slot, State.STARTING
@@ -102,7 +102,7 @@ class ExecutorPool:
         return not self._failed_starts or all(w.state is not State.STARTING for w in self.workers)
 
     def add_worker(self, open_calls: float, now: float) -> Worker | None:
-        """Return a new worker in the lowest free slot, if one should start now."""
+        """Add and return the record of a new worker, if a process should start now."""
         if now < self._start_at or not self.needs_worker(open_calls):
             return None
         slot = min({*range(1, len(self.workers) + 2)} - {worker.slot for worker in self.workers})
@@ -114,8 +114,8 @@ class ExecutorPool:
         self._has_served, self._failed_starts, self._start_at = True, 0, 0.0
 
     def on_failed_start(self, worker: Worker, now: float, may_be_chance: bool) -> None:
-        """Remove a worker that never became ready. Pass ``may_be_chance`` if another process killed
-        it."""
+        """Remove a worker that never became ready, and delay the next start. ``may_be_chance``
+        means that it was killed from outside, so another start may succeed."""
         self.workers.remove(worker)
         backoff_s = BACKOFF_FIRST_S * 2 ** min(self._failed_starts, 10)
         self._start_at = now + min(backoff_s, BACKOFF_MAX_S)
@@ -164,7 +164,7 @@ class ExecutorPool:
     # --- time -----------------------------------------------------------------------------------
 
     def withdraw_at(self, worker: Worker) -> float:
-        """Return when the queued calls of the worker should go to others."""
+        """Return when to give other workers the calls that this one has not begun."""
         if len(worker.calls) < 2:
             return inf
         idle = (one.state is State.SERVING and not one.calls for one in self.workers)
@@ -199,7 +199,7 @@ class ExecutorPool:
         worker.state, worker.kill_at = State.ENDING, min(worker.kill_at, now + grace_s)
 
     def on_stopped(self, worker: Worker, now: float) -> None:
-        """Record that the worker was told to report its stack and die."""
+        """Record that a worker whose call timed out was told to print its stack and exit."""
         worker.is_stopped = True
         self.on_ending(worker, now, STACK_DUMP_S)
 

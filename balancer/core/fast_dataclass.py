@@ -9,7 +9,7 @@ Record = TypeVar("Record")
 
 @dataclass_transform(frozen_default=True)
 def record(cls: type[Record]) -> type[Record]:
-    """Make the class a frozen dataclass for the type checker.
+    """Turn a class into a fast dataclass with slots, which only type checkers see as frozen.
 
     At run time the class is not frozen: that would make each record three times as expensive, some
     microseconds for each request. Comparison and repr are not generated for each class, because

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """The limits that the core decides by, with the defaults of the command line."""
+    """The balancer's configurable timeouts, queue sizes and retry limits, with their defaults."""
 
     deadline_s: float = 30.0
     """Total time of a request from arrival to answer, unless the client asks for another."""
@@ -68,7 +68,7 @@ class Limits:
 
     @property
     def reclaim_after_s(self) -> float:
-        """Return how long a worker may be busy or silent before another process takes its slot."""
+        """Return how long a worker may be busy or silent before it is replaced."""
         return self.try_timeout_s + self.hang_kill_after_s
 
     @property

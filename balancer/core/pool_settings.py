@@ -11,7 +11,7 @@ NO_ROUTE = ""
 
 
 class Policy(StrEnum):
-    """Which idle worker of a pool is asked first."""
+    """The rule by which a pool chooses among its idle workers."""
 
     RECENT = "recent"
     """The one that has become idle last: its memory is in the caches."""
@@ -23,7 +23,7 @@ class Policy(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PoolSettings:
-    """The settings of one pool."""
+    """The settings that decide which requests a pool gets, and which worker it asks first."""
 
     routes: tuple[str, ...] = ()
     """The patterns of the routes that the pool serves. Empty: requests without a route."""
@@ -37,7 +37,7 @@ class PoolSettings:
     """Whether an empty reply excludes the whole pool. None: as ``Limits`` says."""
 
     def is_left_after_empty(self, limits: Limits) -> bool:
-        """Return True if no other worker of the pool is asked after an empty reply."""
+        """Return True if a request that one worker declines skips the rest of this pool."""
         own = self.on_empty_next_pool
         return limits.on_empty_next_pool if own is None else own
 

@@ -18,7 +18,7 @@ _TIDY_FROM = 512
 
 
 class Alarm:
-    """One timer in the heap. Cancelling it costs nothing until the heap is cleaned up."""
+    """One timer: when it is due, and the event that it then fires. It is cheap to cancel."""
 
     __slots__ = ("event", "when")
 
@@ -33,8 +33,8 @@ class Alarm:
 
 
 class Deadlines:
-    """All timers, ordered by time. Equal ones fire in the order in which they were set, after the
-    deadlines of requests."""
+    """All timers of the balancer, ordered by time. At equal times the deadlines of requests fire
+    first, then the other timers in the order in which they were set."""
 
     def __init__(self, open_requests: Container[RequestId]) -> None:
         """Create an empty heap. A deadline fires only if its request is still in
@@ -97,14 +97,14 @@ class Deadlines:
         return self._requests[0][0] if self._requests else inf
 
     def _tidy(self) -> None:
-        """Remove the deadlines of requests that are over. They pile up behind a long request."""
+        """Remove the timers of ended requests, which pile up while an older one is still open."""
         is_open = self._open_requests.__contains__
         self._requests = deque([entry for entry in self._requests if is_open(entry[1])])
         self._tidy_at = max(_TIDY_FROM, 2 * len(self._requests))
 
     def pop_due(self, now: float) -> Timer | None:
-        """Return the earliest event that is due, or None. Handle it before the next call, because
-        it may cancel the next one."""
+        """Remove the earliest timer that is due and return its event, or None. Handle the event
+        before the next call, because it may cancel the next timer."""
         when = self.next()
         if when is None or when > now:
             return None

@@ -26,7 +26,7 @@ if TYPE_CHECKING:  # Each worker loads this package, and must start without data
 
 
 class ClusterError(Exception):
-    """Base class of all errors that the reply to a call can mean.
+    """Base class of the exceptions that a client's call raises if it gets an error reply.
 
     ``str(error)`` is the error text of the reply. The attributes are:
 

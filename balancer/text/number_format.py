@@ -1,4 +1,4 @@
-"""Write rounded numbers, durations, sizes and plurals for people. ``units`` writes exact ones."""
+"""Format numbers, durations, sizes and plurals for people to read, rounded."""
 
 from collections.abc import Callable
 
@@ -57,7 +57,7 @@ def log_duration(duration_s: float) -> str:
 
 
 def latency(duration_ms: float | None) -> str:
-    """Format a duration for a narrow column: ``0.10ms``, ``12ms``, ``1.0s``; None as NOTHING."""
+    """Format a duration for a narrow column: ``0.10ms``, ``12ms``, ``1.0s``; None as ``·``."""
     if duration_ms is None:
         return NOTHING
     if duration_ms >= 999.5:

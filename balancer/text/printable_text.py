@@ -46,6 +46,6 @@ def quoted(value: object) -> str:
 
 def short_message(text: str) -> str:
     """Return an error message as one line of limited length. This is for messages that may repeat
-    their input without ``quoted``, such as those of argparse and tomllib."""
+    long user input, such as those of argparse and tomllib."""
     words = [excerpt(one) if len(one) > PATH_CHARACTERS_MAX else one for one in text.split(" ")]
     return excerpt(printable_line(" ".join(words)), MESSAGE_CHARACTERS_MAX)

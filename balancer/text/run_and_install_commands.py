@@ -22,8 +22,8 @@ def command_name(program: str, module: str | None) -> str:
 
 
 def _to_type(program: str, module: str | None) -> str:
-    """Return the shell command that starts the cluster's program: as it was typed, or, in a worker
-    or a client, one that this installation has."""
+    """Return the shell command that starts a cluster, for hints in messages: as the user typed it
+    or, in a worker or a client process, one that works in this installation."""
     if module == "run_cluster":
         return f"{PYTHON} -m run_cluster"
     if os.path.basename(program) == "run_cluster.py":
@@ -59,8 +59,8 @@ def how_to_install(packages: str) -> str:
 
 
 def how_to_get_dependencies(arguments: str) -> str:
-    """Return the shell commands that install pyzmq and msgpack and, in a checkout, run Python again
-    with these arguments."""
+    """Return the shell commands to suggest if pyzmq or msgpack is missing. In a git checkout they
+    also run Python again with these arguments."""
     if not os.path.exists(_CHECKOUT_SCRIPT):
         return how_to_install("pyzmq msgpack")
     install = f".venv/bin/pip install -e {shlex.quote(os.path.relpath(_ROOT))}"

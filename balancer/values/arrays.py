@@ -59,7 +59,7 @@ def write_array(array: Any) -> tuple[bytes | bytearray, list[Any]]:
 
 
 def _text_options(dtype: Any) -> dict[str, Any]:
-    """Return the arguments of a StringDType that are not the default. Raise Unsendable."""
+    """Return the non-default arguments of a NumPy ``StringDType``, or raise Unsendable."""
     options: dict[str, Any] = {} if dtype.coerce else {"coerce": False}
     if hasattr(dtype, "na_object"):
         if not _can_mean_missing(dtype.na_object):
@@ -76,7 +76,7 @@ def _can_mean_missing(value: Any) -> bool:
 
 
 def _text_dtype(options: Any, items: list[Any]) -> Any:
-    """Return the StringDType for the options of a peer. Raise ValueError or TypeError."""
+    """Build a NumPy ``StringDType`` from received options, or raise ValueError or TypeError."""
     if options is None:  # an older writer sends missing values, but no options
         missing = [item for item in items if not isinstance(item, str)]
         options = {"na_object": missing[0]} if missing else {}
@@ -113,7 +113,7 @@ def _numbers_in(packed: Any, shape: Sequence[int], prefix: bytes, number: str) -
 
 
 def checked_size_bytes(dtype: Any, shape: Any) -> int:
-    """Return the size of an array of a peer's dtype and shape, or raise ValueError."""
+    """Validate the dtype and shape of a received array, and return its size in bytes."""
     if not isinstance(dtype, str) or not _DTYPE.fullmatch(dtype):
         raise ValueError("the dtype is not supported")
     _check_shape(shape)

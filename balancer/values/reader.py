@@ -1,4 +1,4 @@
-"""Read a plain msgpack value as the types that its description names.
+"""Rebuild Python values, such as dates and dataclasses, from msgpack and their type names.
 
 Both come from a peer. Each step reads a part of the value, so time and memory are bounded by its
 size. A name selects a type from a fixed table or from the registry, and is never imported.
@@ -52,7 +52,7 @@ class _Reader:
         elsewhere they arrive as lists."""
 
     def read(self, description: Any, depth: int) -> Any:
-        """Read the next part of the payload as the type that ``description`` names."""
+        """Read the next msgpack value, and convert it to the type that ``description`` names."""
         if description is None:
             return decode_payload(self._next_packed())
         if depth > DEPTH_MAX:

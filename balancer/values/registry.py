@@ -1,4 +1,4 @@
-"""``register_type`` and the registered classes, the only user classes that a peer can send."""
+"""``register_type``: the user's classes that may be sent in requests and results."""
 
 from collections.abc import Callable
 from enum import Enum
@@ -73,6 +73,6 @@ def has_default_form(cls: type) -> bool:
 
 
 def is_same_definition(one: type, other: type) -> bool:
-    """Return True if both are one class, even if its module was loaded twice or as a script."""
+    """Return True if two classes come from the same definition, as when a module loads twice."""
     modules = {one.__module__, other.__module__} - {"__main__", "__mp_main__"}
     return one.__qualname__ == other.__qualname__ and len(modules) <= 1

@@ -1,4 +1,4 @@
-"""The error for a value that cannot be sent. It names the place and what to send instead."""
+"""The error for a value that cannot be serialised, with where it is and what to send instead."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -20,7 +20,8 @@ _METHODS = {
 
 
 class Unsendable(Exception):
-    """Raised if part of a value cannot be serialised. A client raises ``kind`` in its place."""
+    """Raised if a request or a result contains a value that cannot be serialised. A client turns it
+    into the built-in exception ``kind``."""
 
     def __init__(self, problem: str, kind: type[Exception] = TypeError) -> None:
         super().__init__(problem)

@@ -151,7 +151,7 @@ class _Writer:
 
 
 def _entry_for(cls: type) -> registry.Registered | None:
-    """Return a class's registry entry, a default one for dataclasses and the like, or None."""
+    """Return how a class is serialised: as registered, by default for dataclasses, or None."""
     if cls in _ALL_PLAIN:
         return None
     for base in cls.__mro__:

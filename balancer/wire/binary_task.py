@@ -1,4 +1,4 @@
-"""``Task``, a request as a worker gets it, and its binary header for local workers.
+"""A request as a worker gets it (``Task``), and its fast binary header for local workers.
 
 For a single task, ``struct`` unpacks this header together with the head of its message, in a
 quarter of the time that msgpack and a check of each field take. For a task in a batch it makes no
@@ -28,7 +28,7 @@ _ID_SEPARATOR = "\0"
 
 
 class Task(NamedTuple):
-    """A request as a worker gets it. ``payload`` is still packed."""
+    """A request as a worker gets it: its payload, still in msgpack, and its header fields."""
 
     payload: Blob
     id: str = ""
@@ -48,13 +48,13 @@ class Task(NamedTuple):
 
 
 def pack_task(id: str, attempt: int, remaining_s: float, expires_at: float, flags: int) -> bytes:
-    """Return the header of a single task."""
+    """Encode the binary header of one request from the balancer to a local worker."""
     return _pack_lone(FIXED, flags, attempt, remaining_s, expires_at) + id.encode()
 
 
 def unpack_task(frames: Sequence[Blob]) -> Task | None:
-    """Return the task if this is a single task with a fixed header, else None. Raise WireError if
-    the fixed header is too short."""
+    """Decode the frames of a request to a worker if it has the binary header, else return None.
+    Raise WireError if that header is too short."""
     header = frames[0]
     if len(frames) != 2 or type(header) is not bytes or header[:1] != FIXED:
         return None
@@ -80,7 +80,7 @@ def unpack_task(frames: Sequence[Blob]) -> Task | None:
 
 
 def task_of(message: bytes) -> Task:
-    """Return the single task in a complete message from the Unix stream."""
+    """Decode the one request in a complete message from the balancer's Unix socket."""
     payload_at = HEADER_AT + unpack_head(message)[1]
     task = unpack_task((message[HEADER_AT:payload_at], message[payload_at:]))
     assert task is not None
@@ -90,7 +90,7 @@ def task_of(message: bytes) -> Task:
 def pack_message(
     id: str, attempt: int, remaining_s: float, expires_at: float, flags: int, payload: bytes
 ) -> bytes:
-    """Return a single task as a complete message for the Unix stream."""
+    """Encode one request as a complete message for a local worker's Unix socket."""
     name = id.encode()
     return b"".join(
         (
@@ -111,13 +111,13 @@ def pack_message(
 
 
 def pack_tasks(ids: Iterable[str], numbers: Iterable[tuple[Any, ...]], flags: int = 0) -> bytes:
-    """Return the header of a batch. ``numbers`` has attempt, remaining_s and expires_at of each."""
+    """Encode the binary header of a batch of requests, with each one's id, attempt and times."""
     packed = starmap(_pack_entry, numbers)
     return b"".join((_HEAD.pack(FIXED, flags), *packed, _ID_SEPARATOR.join(ids).encode()))
 
 
 def unpack_tasks(header: bytes, payloads: Sequence[Blob]) -> list[Task]:
-    """Return the tasks of a batch. Raise WireError if the header does not match the payloads."""
+    """Decode a batch of requests that has the binary header. Raise WireError if it is invalid."""
     names_at = _HEAD_BYTES + len(payloads) * _ENTRY_BYTES
     ids = str(header[names_at:], "latin-1").split(_ID_SEPARATOR)
     if len(header) < names_at or len(ids) != len(payloads):

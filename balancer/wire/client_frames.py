@@ -1,4 +1,4 @@
-"""The frames of a client's message: its envelope, and placeholders for oversized frames.
+"""The return address (envelope) of a client's ZeroMQ message, and its oversized frames.
 
 The envelope leads the reply back through proxies. An oversized frame is read to its end and
 discarded. Its placeholder is recognized by identity (``is``), so a client cannot send one.
@@ -32,7 +32,7 @@ class FrameTooLarge(WireError):
 
 
 def count_frames(sizes: Sequence[int]) -> int:
-    """Return the length of a message's envelope, given the sizes of its frames; 0 if it has none.
+    """Return how many leading frames of a message are its return address (envelope), or 0.
 
     A proxy with a REQ socket puts an envelope of its own before that of its client. So the last
     empty frame counts that has a routing id before it and a body behind it.

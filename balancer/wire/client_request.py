@@ -24,7 +24,7 @@ ClientRequestId = bytes | str | None
 
 @record
 class Header:
-    """The options of a request. All are optional."""
+    """The options that a client sends with a request, such as its timeout and its route."""
 
     timeout_s: float | None = None
     try_timeout_s: float | None = None
@@ -105,8 +105,8 @@ def _is_surely_header(frame: Blob) -> bool:
 
 
 def _find_too_large(body: Sequence[Any]) -> Unreadable | None:
-    """Return the error for a message with an oversized frame, or None. It has the id if that is
-    readable."""
+    """Return the error for a client's message with an oversized frame, with the request's id if
+    that is readable. Return None if no frame is too large."""
     if not any(frame is TOO_LARGE for frame in body):
         return None
     try:
@@ -151,7 +151,7 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
 
 
 def is_cancellation(frames: Sequence[Any]) -> bool:
-    """Return True if this hello also cancels the request with the same envelope and id.
+    """Return True if a client's control message (``hello``) cancels one of its requests.
 
     Only hellos are asked this, because each further field of a header costs time in every request.
     Balancers that do not know the field answer the hello.
@@ -174,7 +174,7 @@ def _readable_id(fields: Mapping[str, Any]) -> ClientRequestId:
 
 
 def encode_request(payload: Any, **header: Any) -> list[bytes]:
-    """Return the body frames of a request. Header fields that are None are left out."""
+    """Encode a client's request as a header frame, without None fields, and a payload frame."""
     return [encode_header(**header), encode_payload(payload)]
 
 
@@ -185,6 +185,6 @@ def encode_payload(payload: Any) -> bytes:
 
 
 def encode_header(**header: Any) -> bytes:
-    """Return only the header, to send the same payload again with less time left."""
+    """Encode a request's header alone, so that a resend can reuse the encoded payload."""
     fields = {name: value for name, value in header.items() if value is not None}
     return bytes(msgpack.packb({"v": VERSION, **fields}))

@@ -36,8 +36,8 @@ UnpackError: type[Exception] = msgpack.UnpackException
 
 
 def decode_payload(payload: Blob | memoryview) -> Any:
-    """Return the value of a payload, or raise WireError. Map keys may have any hashable type. An
-    array that is a key becomes a tuple."""
+    """Decode the msgpack payload of a request or a result, or raise WireError. Map keys may have
+    any hashable type. An array that is a key becomes a tuple."""
     try:
         return unpack(payload, strict_map_key=False)
     except Exception as error:
@@ -71,7 +71,7 @@ def _to_map(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
 
 
 def to_key(key: Any) -> Any:
-    """Return a decoded value with tuples in place of lists. Raise WireError if it has a map."""
+    """Make a decoded value usable as a dict key: lists become tuples, maps raise WireError."""
     if type(key) is list:
         return tuple([to_key(part) for part in key])
     if type(key) is dict:
@@ -134,15 +134,15 @@ def decode_result(payload: memoryview) -> Any:
 
 
 def unpacker_of(packed: bytes | memoryview) -> Any:
-    """Return an unpacker that reads these bytes part by part."""
+    """Return a msgpack ``Unpacker`` that decodes these bytes one value at a time."""
     unpacker = msgpack.Unpacker(max_buffer_size=max(1, len(packed)))
     unpacker.feed(packed)
     return unpacker
 
 
 def decode_map_except(name: str, frame: bytes) -> dict[Any, Any]:
-    """Decode the map in a frame, but leave one field packed, as a memoryview. Raise WireError if
-    the rest is invalid."""
+    """Decode a msgpack map, but leave the named field undecoded, as a memoryview. Raise WireError
+    if the rest is invalid."""
     unpacker = unpacker_of(frame)
     fields: dict[Any, Any] = {}
     try:
@@ -162,7 +162,7 @@ def decode_map_except(name: str, frame: bytes) -> dict[Any, Any]:
 
 
 def decode_map(frame: Blob, bytes_max: int = HEADER_BYTES_MAX) -> dict[str, Any]:
-    """Return the map in a header frame, or raise WireError."""
+    """Decode a message header, which is a msgpack map, or raise WireError."""
     if len(frame) > bytes_max:
         raise WireError(f"{len(frame)} bytes, the limit is {bytes_max}")
     try:
@@ -176,8 +176,7 @@ def decode_map(frame: Blob, bytes_max: int = HEADER_BYTES_MAX) -> dict[str, Any]
 
 
 def read_field(fields: Mapping[str, Any], name: str, kind: type, default: Any) -> Any:
-    """Return the field, or the default if it is missing or nil. Raise WireError if it has another
-    type."""
+    """Return a header field, or the default if it is unset. Raise WireError for a wrong type."""
     value = fields.get(name)
     if value is None:
         return default
@@ -187,7 +186,7 @@ def read_field(fields: Mapping[str, Any], name: str, kind: type, default: Any) -
 
 
 def read_duration_s(fields: Mapping[str, Any], name: str) -> float | None:
-    """Return a field, sent in milliseconds, in seconds. Return None if it is missing or nil."""
+    """Return a header field that holds milliseconds as seconds, or None if it is unset."""
     return to_duration_s(fields.get(name), name)
 
 

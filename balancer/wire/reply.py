@@ -89,7 +89,7 @@ _GARBLED = "Error 502: Bad Gateway."
 
 @dataclass(frozen=True, slots=True)
 class Welcome:
-    """The balancer's answer to a hello."""
+    """What the balancer tells a client that connects: the cluster's id and its limits."""
 
     cluster_run_id: str = ""
     """The id of the cluster run. Empty if the answer has none."""
@@ -100,7 +100,7 @@ class Welcome:
 
 
 def read_welcome(frame: bytes) -> Welcome:
-    """Read an answer to a hello. Ignore its invalid parts."""
+    """Decode the id and limits that the balancer sends a new client. Ignore invalid fields."""
     try:
         body = decode_reply(frame).body
     except WireError:

@@ -23,8 +23,7 @@ def encode_answer(
     id: ClientRequestId,
     sticky: Sticky | None = None,
 ) -> bytes:
-    """Encode a worker's reply. Its value is copied as it is, without decoding and packing it
-    again."""
+    """Encode the client's reply from a worker's reply. The result is copied, not decoded."""
     value = reply.value
     if reply.status == 200 and not tried and id is None and value[0] != MARK:
         head, tail = _around_body(worker, attempts, sticky)
@@ -48,7 +47,7 @@ def encode_answer(
 
 @lru_cache(maxsize=8192)
 def _around_body(worker: str, attempts: int, sticky: Sticky | None) -> tuple[bytes, bytes]:
-    """Return the cached bytes before and after the body in a successful reply of this worker."""
+    """Return the cached bytes that surround the result in a successful reply to a client."""
     return _split({"status": 200, "worker": worker, "attempts": attempts} | _sticky(sticky))
 
 
@@ -83,8 +82,8 @@ def encode_refusal(refuse: Refuse, id: ClientRequestId) -> bytes:
 def encode_unread(
     worker: str, attempts: int, id: ClientRequestId, *, may_have_run: bool = True
 ) -> bytes:
-    """Encode the error that replaces a reply if the client has left too much unread. It is below
-    1 KiB: such replies are always kept for the client."""
+    """Encode the 507 error that a client gets in place of a reply if it has left too many earlier
+    replies unread. It is below 1 KiB, so it can always be kept for the client."""
     fields: dict[str, Any] = {
         "status": UNREAD_STATUS,
         "error": UNREAD_ERROR,
@@ -126,8 +125,8 @@ def encode_welcome(
     max_body_bytes: int | None = None,
     deadline_s: float | None = None,
 ) -> bytes:
-    """Encode the answer to a hello, with the id of the cluster run. The client learns the size
-    limit before it sends a larger request, and the deadline for calls without a timeout."""
+    """Encode what the balancer tells a client that connects: the id of this run of the cluster, the
+    size limit for requests, and the deadline for calls without a timeout."""
     body: dict[str, Any] = {"life": cluster_run_id}
     if max_body_bytes is not None:
         body["max_body"] = max_body_bytes

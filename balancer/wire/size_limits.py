@@ -19,7 +19,7 @@ def frame_bytes_max(max_body_bytes: int) -> int:
 
 
 def batch_header_bytes_max(count: int) -> int:
-    """Return the size limit for the header of a batch, of tasks or of replies."""
+    """Return the size limit for the header of a batch of ``count`` requests or replies."""
     return HEADER_BYTES_MAX + count * BATCH_ENTRY_BYTES_MAX
 
 

@@ -5,5 +5,5 @@ This module is not compiled, because mypyc cannot compile a class that inherits 
 
 
 class StreamedPayload(bytes):
-    """A payload whose type marks it as the start of a stream, so other requests need no such
-    field."""
+    """The payload of a request that wants its result in chunks. The class itself is the flag, so
+    other requests need no field for it."""

@@ -1,4 +1,4 @@
-"""A typed payload: a plain msgpack value, and a description of the Python types of its parts.
+"""The format of a payload that carries the Python types of its values beside plain msgpack.
 
 It is the msgpack map ``{"types": bytes, "body": value}`` with MARK in place of the first byte. The
 balancer cuts it at known offsets and decodes neither part, so every peer can get the plain value.
@@ -22,13 +22,12 @@ def view_of(payload: Blob | memoryview) -> memoryview:
 
 
 def head_for(types: bytes) -> bytes:
-    """Return what precedes the plain value in a payload with these packed types."""
+    """Return the prefix that attaches this encoded type description to a msgpack payload."""
     return b"".join((_HEAD, len(types).to_bytes(4, "big"), types, _BODY_KEY))
 
 
 def split(payload: Blob) -> tuple[bytes | None, Blob]:
-    """Return the packed types and the plain value. Return None and the payload itself if it is not
-    a typed payload."""
+    """Split a payload into its description of Python types (or None) and its plain msgpack."""
     if isinstance(payload, bytes) and not payload.startswith(_HEAD):
         return None, payload
     view = view_of(payload)
@@ -42,15 +41,15 @@ def split(payload: Blob) -> tuple[bytes | None, Blob]:
 
 
 def decode_task_header(header: Blob, bytes_max: int) -> dict[str, Any]:
-    """Decode the header of a task, or raise WireError. It may exceed the size limit if it begins
-    with the types of a typed payload."""
+    """Decode the header of a request to a worker, or raise WireError. The size limit does not apply
+    if the header begins with a description of the payload's Python types."""
     if len(header) > bytes_max and view_of(header)[1 : 1 + len(TYPES_KEY)] == TYPES_KEY:
         bytes_max = len(header)
     return decode_map(header, bytes_max)
 
 
 def join(types: object, plain: Blob) -> Blob:
-    """Return the payload that ``split`` has cut. Raise WireError if the types are not bytes."""
+    """Attach a description of Python types to a msgpack payload. WireError if it is not bytes."""
     if types is None:
         return plain
     if not isinstance(types, bytes):

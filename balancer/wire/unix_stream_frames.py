@@ -17,7 +17,7 @@ _NUMBER = Struct("<Q")
 
 @cache
 def _head(count: int) -> Struct:
-    """Return the format of a head: the number of frames and their lengths."""
+    """Return the ``struct`` format of a message's prefix: its frame count and frame lengths."""
     return Struct(f"<{1 + count}Q")
 
 
@@ -29,13 +29,13 @@ _pack_two, _unpack_two = _OF_TWO.pack, _OF_TWO.unpack_from
 
 
 def encode_head(frames: Sequence[bytes]) -> bytes:
-    """Return the head that precedes the frames."""
+    """Encode the prefix of a message on a Unix socket: its frame count and frame lengths."""
     count = len(frames)
     return _head(count).pack(count, *map(len, frames))
 
 
 def encode(frames: Sequence[bytes]) -> bytes:
-    """Return a complete message. Its frames must be small enough to be copied."""
+    """Encode frames as one message for a Unix socket. They are copied, so they must be small."""
     if len(frames) == 2:  # almost all tasks: this takes half the time
         first, second = frames
         return b"".join((_pack_two(2, len(first), len(second)), first, second))
@@ -43,7 +43,7 @@ def encode(frames: Sequence[bytes]) -> bytes:
 
 
 def frame_of(message: bytes) -> bytes | None:
-    """Return the frame of a complete message with one frame. Return None for anything else."""
+    """Return the content of a complete message that has exactly one frame, otherwise None."""
     if len(message) < _ONE_AT:
         return None
     count, frame_bytes = _unpack_one(message)
@@ -64,8 +64,8 @@ class Assembler:
         self._missing_bytes = 0
 
     def take(self, chunk: bytes) -> list[bytes] | None:
-        """Return the frames if this chunk completes a message, else None. Raise WireError if the
-        message is invalid or a frame is too long. The stream cannot be used after that."""
+        """Add bytes read from the socket. Return a message's frames once it is complete, else None.
+        Raise WireError for an invalid or oversized message; the connection is then unusable."""
         if not self._chunks:
             size_bytes = len(chunk)
             if size_bytes >= _TWO_AT:
@@ -93,7 +93,7 @@ class Assembler:
         return [data] if len(lengths) == 1 else _split(data, 0, lengths)
 
     def _begin(self) -> bool:
-        """Read and remove the head. Return False if it is not complete."""
+        """Consume the next message's frame count and lengths. Return False if bytes are missing."""
         data = self._take_all()
         self._lengths = lengths = _read_head(data)
         start = _head(len(lengths)).size if lengths else 0
@@ -111,14 +111,14 @@ class Assembler:
 
 
 def _read_whole(data: bytes) -> list[bytes] | None:
-    """Return the frames if this is exactly one message."""
+    """Return the frames if the received bytes are exactly one complete message."""
     lengths = _read_head(data)
     start = _head(len(lengths)).size
     return _split(data, start, lengths) if lengths and start + sum(lengths) == len(data) else None
 
 
 def _read_head(data: bytes) -> Sequence[int]:
-    """Return the lengths of the frames, or nothing if the head is not complete."""
+    """Return the frame lengths that begin a message, or nothing if bytes are missing."""
     if len(data) < _NUMBER.size:
         return ()
     (count,) = _NUMBER.unpack_from(data)

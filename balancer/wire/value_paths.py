@@ -9,7 +9,7 @@ NAME_CHARS_MAX = 30
 
 
 def at_place(steps: Sequence[Any], problem: str) -> str:
-    """Return the text of a problem, preceded by the path that these keys and indexes form."""
+    """Prefix an error text with the position in a nested value, such as ``rows[3].when``."""
     names = [_name(step) for step in steps]
     if len(names) > STEPS_MAX:
         names = [*names[: STEPS_MAX // 2], "…", *names[-STEPS_MAX // 2 :]]
@@ -23,7 +23,7 @@ def _name(step: Any) -> str:
 
 
 def find_problem(value: Any, problem_of: Callable[[Any, bool], str]) -> str:
-    """Return the first problem in a decoded value with its place, or an empty string.
+    """Check each item of a nested value. Return the first error text with its position, or "".
 
     ``problem_of`` gets each part, and whether it is a key. It returns "" for a valid part.
     """

@@ -1,4 +1,4 @@
-"""Balancer → worker: encode and decode tasks, and encode the replies of our own workers.
+"""Encode and decode the balancer's requests to workers, and encode the workers' replies.
 
 Every worker imports this module. Code that workers do not need, or that imports slowly, is in other
 modules.
@@ -73,9 +73,9 @@ def encode_task(
     declined: int = 0,
     keeps_empty: bool = False,
 ) -> list[Any]:
-    """Encode a single task. Pass ``expires_at`` only for our own workers on this machine, which
-    share the balancer's clock. They get the fixed binary header, which has no room for a route and
-    for ``declined``, the number of earlier attempts that did no work."""
+    """Encode one request for a worker. Pass ``expires_at`` only for the cluster's local workers,
+    which share the balancer's clock. They get a faster binary header, unless the request has a
+    route or earlier attempts that were ``declined``."""
     is_streamed = type(payload) is StreamedPayload
     if expires_at is not None and route is None and not declined and not is_streamed:
         flags = int(wants_time) | KEEPS_EMPTY * keeps_empty
@@ -102,7 +102,7 @@ def encode_task(
 
 
 def encode_next(id: str, remaining_s: float, expires_at: float | None) -> list[bytes]:
-    """Encode the question for the next chunk of the worker's stream."""
+    """Encode the message that asks a worker for the next chunk of a streamed result."""
     header: dict[str, Any] = {"id": id, "remaining_ms": int(remaining_s * 1000), "stream": NEXT}
     if expires_at is not None:
         header["expires_at"] = expires_at
@@ -120,9 +120,9 @@ def encode_batch(
     declined: Sequence[int] = (),
     keeps_empty: bool = False,
 ) -> list[Any]:
-    """Encode two or more tasks as one message. Each header has the first four arguments of
-    ``encode_task``. Either all of them have an ``expires_at`` or none. ``routes`` is empty if no
-    request has a route, and ``declined`` if no earlier attempt did no work."""
+    """Encode two or more requests as one message to a worker. Each header has the first four
+    arguments of ``encode_task``; all or none have an ``expires_at``. ``routes`` and ``declined``
+    are empty if no request needs them."""
     if headers[0][3] is not None and not routes and not declined:
         ids = [header[0] for header in headers]
         numbers = [header[1:] for header in headers]
@@ -147,8 +147,7 @@ def encode_batch(
 
 
 def decode_task(frames: Sequence[Blob]) -> Task:
-    """Decode a single task. A message of one frame is only a payload. Raise WireError if it is
-    invalid."""
+    """Decode one request to a worker, with or without a header. Raise WireError if invalid."""
     if len(frames) == 1:
         return Task(frames[0])
     if len(frames) != 2:
@@ -176,7 +175,7 @@ def decode_task(frames: Sequence[Blob]) -> Task:
 
 
 def decode_batch(frames: Sequence[Blob]) -> list[Task]:
-    """Decode a batch of tasks. Raise WireError if it is invalid."""
+    """Decode a message with several requests to a worker. Raise WireError if it is invalid."""
     header, payloads = frames[0], frames[1:]
     count = len(payloads)
     if not 2 <= count <= BATCH_MAX:
@@ -229,8 +228,8 @@ def _task(
     declined: Any = 0,
     keeps_empty: bool = False,
 ) -> Task:
-    """Create a Task from decoded header fields. All are checked inline, because a call for each
-    would cost more than the unpacking."""
+    """Validate the header fields of a request to a worker, and return it as a Task. The checks are
+    inline, because a call for each would cost more than the decoding."""
     if type(id) is not str:
         raise WireError("id must be of type str")
     if type(attempt) is not int:  # not isinstance: True is an int
@@ -284,7 +283,7 @@ def encode_error(status: int, error: str) -> list[bytes]:
 
 
 def encode_retry(error: str, delay_s: float) -> list[bytes]:
-    """Encode the reply that asks for a later attempt. With a delay of 0 the balancer chooses it."""
+    """Encode a worker's reply that asks for a retry after ``delay_s``; 0 means the default."""
     fields = {"status": RETRY_STATUS, "error": error, "retry_after_ms": math.ceil(delay_s * 1000)}
     return [_pack_header(fields), _NIL]
 
@@ -293,8 +292,8 @@ RETRY_STATUS = 503
 
 
 def encode_batch_reply(replies: Sequence[list[bytes]], took_s: float = 0.0) -> list[bytes]:
-    """Encode the replies to a batch as one message. Each is what would be sent for a single task.
-    If none is an error, include their total duration."""
+    """Encode a worker's replies to a batch of requests as one message. If none is an error, include
+    their total duration."""
     values = [reply[-1] for reply in replies]
     if sum(map(len, replies)) == len(replies):
         return [_pack_header({"batch": len(values), "took_us": max(1, int(took_s * 1e6))}), *values]
@@ -322,15 +321,15 @@ _STR_BYTES = 2
 
 
 def mark_as_last(reply: list[bytes]) -> list[bytes]:
-    """Return the reply with a mark which says that this process takes no further task. A balancer
-    that does not know the mark reads the same reply."""
+    """Add a flag to a worker's reply that tells the balancer to send it no more requests. An older
+    balancer ignores the flag."""
     if len(reply) == 1:
         return [_pack_header({"took_us": None, "last": True}), reply[0]]
     return [msgpack.packb({**msgpack.unpackb(reply[0]), "last": True}), *reply[1:]]
 
 
 def encode_pong(batching: str, task_timeouts_s: dict[str, float]) -> list[bytes] | None:
-    """Return a reply to a ping with the limits of tasks. Return None if it is too long."""
+    """Encode a worker's reply to a ping, with its ``@task`` timeouts; None if that is too long."""
     packed: bytes = msgpack.packb({"batch": batching, "try_timeouts": task_timeouts_s})
     return [packed] if len(packed) <= HEADER_BYTES_MAX else None
 
@@ -342,7 +341,7 @@ CLEANUP_TIMEOUT_S = 30.0
 
 
 def time_limit_s(frames: Sequence[Blob]) -> float:
-    """Return how long the sender waits for its reply; infinite if the message does not tell."""
+    """Return how long a worker has to answer this message; infinite if it names no limit."""
     fields = _header(frames)
     try:
         if "batch" in fields:

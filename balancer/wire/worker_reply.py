@@ -33,7 +33,7 @@ _WITHOUT_VALUE = {
 
 
 def decode_pong(worker: WorkerId, frames: Sequence[Blob]) -> WorkerReady:
-    """Return the event for a worker's reply to a ping. Invalid fields in it are ignored."""
+    """Decode a worker's reply to a ping into a WorkerReady event. Ignore invalid fields."""
     try:
         fields = decode_map(frames[0]) if len(frames) == 1 else {}
     except WireError:
@@ -52,8 +52,8 @@ _PONGS = {kind.value: kind for kind in (Batching.EACH, Batching.WHOLE)}
 def decode_worker_reply(
     frames: Sequence[Blob], max_body_bytes: int, is_trusted: bool
 ) -> WorkerReply:
-    """Classify a worker's reply. Only our own runtime is trusted to send valid msgpack. The replies
-    of other workers are checked, because one invalid value would make the client's reply
+    """Decode a worker's reply as an answer, declined, invalid and so on. The msgpack from workers
+    of other programs is validated, because one invalid value would make the client's reply
     unreadable."""
     value = frames[-1]
     if len(frames) > 2 or len(value) > max_body_bytes:
@@ -74,9 +74,8 @@ def decode_worker_reply(
 def decode_batch_reply(
     frames: Sequence[Blob], count: int, max_body_bytes: int, is_trusted: bool
 ) -> tuple[tuple[WorkerReply, ...], float | None]:
-    """Classify the reply to a batch, and return one result for each of its ``count`` requests. If
-    any part is invalid, all of them are garbled. Also return the total duration if the worker
-    reports it."""
+    """Decode a worker's reply to a batch into one reply for each of ``count`` requests, and the
+    total duration if it is reported. If one reply is invalid, all count as invalid."""
     header, values = frames[0], frames[1:]
     if len(values) != count or max(map(len, values)) > max_body_bytes:
         return (_GARBLED,) * count, None
@@ -88,7 +87,7 @@ def decode_batch_reply(
 
 
 def decode_took_s(frames: Sequence[Blob]) -> float | None:
-    """Return the duration that the worker reports, or None."""
+    """Return how long the handler took according to a worker's reply, or None."""
     try:
         return _took_s(decode_map(frames[0]))
     except WireError:
@@ -96,7 +95,7 @@ def decode_took_s(frames: Sequence[Blob]) -> float | None:
 
 
 def is_marked_as_last(frames: Sequence[Blob]) -> bool:
-    """Return True if the worker says with this reply that it takes no further task."""
+    """Return True if the worker says with this reply that it takes no more requests."""
     header = frames[0]
     if len(frames) == 1 or (isinstance(header, bytes) and b"last" not in header):
         return False

@@ -44,13 +44,13 @@ MAX_BODY_BYTES = 16 * 1024 * 1024
 
 
 class Launcher:
-    """Report to the launcher in JSON lines on ``fd``, or to a user on stderr."""
+    """Reports the worker's state to the process that started it, as JSON lines, or on stderr."""
 
     def __init__(self, fd: int | None) -> None:
         self._fd = fd
 
     def report(self, event: str, text: str, **fields: str) -> None:
-        """Report the event with its fields; ``text`` is what a person reads instead."""
+        """Report an event such as "ready": as JSON to the launcher, or as ``text`` on stderr."""
         if self._fd is None:
             print(text, file=sys.stderr, flush=True)
             return
@@ -119,7 +119,8 @@ def main() -> int:
 
 
 def _become_supervisor(options: argparse.Namespace) -> None:
-    """Replace this process, so that the supervisor keeps neither libzmq nor our modules loaded."""
+    """Exec the supervisor, which starts and restarts a worker that has ``--key``. The exec frees
+    the memory of libzmq and of the worker's modules."""
     runner = os.path.join(os.path.dirname(parent_death.__file__), "run_module.py")
     module = "balancer.remote.supervisor"
     supervisor = [sys.executable, "-P", runner, module, json.dumps(vars(options))]
@@ -206,8 +207,8 @@ def _report_ready(
 
 
 def _prepare_for(handler: Handler) -> Poll | None:
-    """Make the signals that end the worker print its stack. Return the poll object for an async
-    handler."""
+    """Make the signals that kill the worker print its stack first. For an async handler, return a
+    ``select.poll()`` substitute that runs the event loop while it waits."""
     has_timer = handler.has_try_timeout and current_request.has_task_timer
     poll = None
     if handler.uses_event_loop:

@@ -30,7 +30,7 @@ STDERR = 2
 
 
 def run_async(call: Callable[..., Any]) -> Callable[..., Any]:
-    """Return a function that calls ``call`` and waits on the event loop for its result."""
+    """Wrap an async function in a plain one that runs it on the worker's event loop."""
 
     def call_and_wait(*arguments: Any) -> Any:
         result = call(*arguments)
@@ -40,8 +40,7 @@ def run_async(call: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def chunks_of(generator: AsyncGenerator[Any, None]) -> Iterator[Any]:
-    """Yield what an asynchronous generator yields. It runs on the event loop, and is closed with
-    this one."""
+    """Wrap an async generator in a plain one that runs it on the worker's event loop."""
     loop = process_loop()
     try:
         while True:
@@ -101,7 +100,7 @@ class EventLoop:
                 self._loop.remove_reader(descriptor)
 
     def tasks(self) -> list[asyncio.Task[Any]]:
-        """Return the tasks that have not ended, that of the current request first."""
+        """Return the unfinished asyncio tasks, with that of the current request first."""
         found = asyncio.all_tasks(self._loop)
         return sorted(found, key=lambda task: (task is not self.request_task, task.get_name()))
 
@@ -184,8 +183,7 @@ class LoopPoll:
 
 
 def print_tasks_on(number: signal.Signals) -> None:
-    """Have a signal that ends this process print where each task waits, beside the stacks of the
-    threads."""
+    """Make this fatal signal print where each asyncio task waits, beside the threads' stacks."""
     # faulthandler prints the stacks, even if C code holds the GIL, and then calls the handler that
     # was set before it. The stack of a thread does not show what a task waits for.
     faulthandler.disable()

@@ -13,7 +13,7 @@ _MADV_WIPEONFORK = 18
 
 
 class _Pid:
-    """Detects a forked child with getpid(), on systems that cannot clear pages in a child."""
+    """Detects a forked child by getpid(), on systems without the cheaper MADV_WIPEONFORK."""
 
     def __init__(self) -> None:
         self._pid = os.getpid()

@@ -1,4 +1,4 @@
-"""Load the handler, and call it.
+"""Load the handler, the user's function or class that answers requests, and call it.
 
 A handler is a function that takes one request, or a class. A class is instantiated once per
 process; ``setup()`` is then called if it exists. The instance is called for each request, and
@@ -49,7 +49,7 @@ class Current(NamedTuple):
     """How many earlier attempts may have done work. In ``batch()``: the highest number."""
 
     def remaining_s(self) -> float:
-        """Return the seconds until this worker is given up, at least 0."""
+        """Return the seconds that the handler has left for this attempt, at least 0."""
         return max(0.0, self.deadline - time.monotonic())
 
 
@@ -103,7 +103,7 @@ def replace_worker(reason: object = "") -> None:
 
 
 class Handler:
-    """A loaded handler, ready to be called."""
+    """The user's function or class that answers requests, loaded and ready to be called."""
 
     def __init__(
         self,
@@ -141,8 +141,7 @@ class Handler:
         """True in a worker with a key. Each balancer with a key knows all kinds of replies."""
 
     def for_route(self, route: str) -> "Handler":
-        """Return the handler for this route: the method named by its last part, or else this
-        handler."""
+        """Return the user's method that a request's route names, or else this handler."""
         return self.methods.get(route.rpartition("/")[2], self)
 
     def handle(self, request: Any, make_current: Callable[[], Current]) -> Any:
@@ -157,7 +156,7 @@ class Handler:
             current_request.make_current = None
 
     def end_stream(self) -> None:
-        """Close the generator of the open stream, if there is one."""
+        """Close the handler's generator, if it is in the middle of a streamed result."""
         stream, self.stream = self.stream, None
         if stream is not None:
             stream.close()
@@ -195,7 +194,7 @@ def load(spec: str, *, keeps_limits: bool = True) -> Handler:
 
 
 def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bool) -> Handler:
-    """Load a function, or an instance with ``__call__`` or ``batch``."""
+    """Wrap a user's function, or an instance with ``__call__`` or ``batch``, in a Handler."""
     is_batch_handler = takes_batches(target)
     call = target.batch if is_batch_handler else target
     limits = (limits_of(call) if keeps_limits else None) or NO_LIMITS
@@ -214,8 +213,8 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
 
 
 def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: TaskLimits) -> None:
-    """Set up a generator handler, so that an ordinary call gets a list and a stream gets single
-    chunks."""
+    """Set up a handler that yields: a normal call gets a list of all it yields, and a streaming
+    call gets one value at a time."""
     handler.call = _limited(collecting(run), limits)
     handler.begin_stream = run if limits.retries is None else _within_retries(run, limits.retries)
     if limits.try_timeout_s is not None:
@@ -249,7 +248,7 @@ def _awaited(call: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _limited(call: Callable[[Any], Any], limits: TaskLimits) -> Callable[[Any], Any]:
-    """Return a function that calls ``call`` within the limits of its task."""
+    """Wrap a function so that the ``try_timeout`` and ``retries`` of its ``@task`` apply."""
     if limits.try_timeout_s is not None:
         call = _within_try_timeout(call, limits.try_timeout_s)
     return call if limits.retries is None else _within_retries(call, limits.retries)

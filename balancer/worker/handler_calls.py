@@ -30,19 +30,18 @@ _NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 
 
 
 class _SpoiltBatch(Exception):
-    """``batch()`` has failed for several requests, and has called ``replace_worker``."""
+    """Raised if a handler's ``batch()`` has failed and has asked for its worker to be replaced."""
 
 
 def pong(handler: Handler) -> list[bytes]:
-    """Return the reply to a ping. It says whether the handler takes whole batches, and how long its
-    tasks may take."""
+    """Return the worker's reply to the balancer's ping: how it takes batches, and its timeouts."""
     usual = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
     return pong_with_task_timeouts(handler) or usual
 
 
 def pong_with_task_timeouts(handler: Handler) -> list[bytes] | None:
-    """Return a reply to a ping that lets the balancer enforce the ``try_timeout`` of each task.
-    Return None if no task has one, or if there are too many for one reply."""
+    """Return a reply to the balancer's ping that lists each ``@task(try_timeout=…)``, so that the
+    balancer enforces them. Return None if there are none, or too many for one reply."""
     tasks = {name: one.limits for name, one in (handler.methods or {"": handler}).items()}
     timeouts_s = {name: one.try_timeout_s for name, one in tasks.items() if one.try_timeout_s}
     if not timeouts_s:
@@ -54,7 +53,8 @@ def pong_with_task_timeouts(handler: Handler) -> list[bytes] | None:
 
 
 def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> list[bytes]:
-    """Return the reply to one message. Only exceptions that must end the process are raised."""
+    """Run the handler on a message from the balancer, and return the encoded reply. Raise only
+    exceptions that must end the process."""
     try:
         if len(frames) > worker_messages.LONE_FRAMES_MAX:
             batch = worker_messages.decode_batch(frames)
@@ -135,8 +135,8 @@ def _respond(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
 def _respond_to_batch(
     batch: list[Task], handler: Handler, max_body_bytes: int, logged: set[str] | None = None
 ) -> list[list[bytes]]:
-    """Answer all tasks with one call of ``batch()``. Tracebacks in ``logged`` are not logged
-    again."""
+    """Answer all requests with one call of the handler's ``batch()``. Tracebacks in ``logged`` are
+    not logged again."""
     replies = [worker_messages.EMPTY_REPLY] * len(batch)
     requests: dict[int, Any] = {}
     """By their number in the batch, without those that were refused."""
@@ -187,8 +187,9 @@ def _call_batch(
 
 
 def _checked_results(results: Any, count: int, may_be_none: bool) -> list[Any]:
-    """Return what ``batch()`` returned as a list of ``count`` results, or raise TypeError or
-    ValueError. With ``may_be_none``, None in place of the list is the result of each request."""
+    """Check that a handler's ``batch()`` returned ``count`` results, and return them as a list.
+    Raise TypeError or ValueError if not. With ``may_be_none``, a lone None is each request's
+    result."""
     if results is None and may_be_none:
         return [None] * count
     if not isinstance(results, list | tuple) and not _is_array(results):
@@ -206,8 +207,7 @@ def _is_array(value: Any) -> bool:
 def _reply_to_part(
     task: Task, result: Any, handler: Handler, max_body_bytes: int, logged: set[str]
 ) -> list[bytes]:
-    """Return the reply for one entry of the list of ``batch()``. An exception counts as raised for
-    this request."""
+    """Encode one of the results of a handler's ``batch()``. An exception becomes an error reply."""
     if isinstance(result, BaseException):
         return reply_to_error(task, result, logged)
     if isinstance(result, type) and issubclass(result, BaseException):
@@ -248,7 +248,7 @@ def _respond_one_by_one(
 
 
 def _current_for_batch(batch: list[Task], began_at: float) -> Current:
-    """Describe a batch for ``current()``."""
+    """Return what ``current()`` tells a handler in ``batch()``: id, attempt and deadline."""
     each = [current_for(task, began_at) for task in batch]
     return Current(
         each[0].id,
@@ -276,7 +276,7 @@ else:
 
 
 class Stopwatch:
-    """Measures the time of a handler, from its creation and in the thread that created it."""
+    """Measures how long a handler call takes, starting when the stopwatch is created."""
 
     __slots__ = ("_began_at", "_cpu_s", "_waits")
 
@@ -286,7 +286,7 @@ class Stopwatch:
         self._began_at = time.monotonic()
 
     def needed_s(self) -> float:
-        """Return the seconds since the start.
+        """Return how many seconds the handler has needed since the stopwatch was created.
 
         If the thread has never waited, except for a processor, return only its processor time. The
         result decides how many requests share a batch. That must not depend on other processes:

@@ -1,4 +1,4 @@
-"""Report once that this worker should be replaced, because of ``max_requests`` or ``max_rss``."""
+"""Ask for this worker to be replaced once it has served too many requests or grown too large."""
 
 import os
 import random
@@ -31,7 +31,7 @@ class RecycleLimits:
         self._is_reported = False
 
     def record_requests(self, count: int) -> None:
-        """Count requests and check the limits."""
+        """Count handled requests, and ask for a new worker at the request or memory limit."""
         if self._is_reported:
             return
         self._served += count
@@ -41,7 +41,7 @@ class RecycleLimits:
             self._report(reason)
 
     def _exceeded_limit(self) -> str:
-        """Return the limit that was exceeded as text, or an empty string."""
+        """Return a text that names the exceeded request or memory limit, or an empty string."""
         if self._max_requests is not None and self._served >= self._max_requests:
             return f"served {self._served} requests"
         if self._max_rss_bytes is not None and (rss := rss_bytes()) > self._max_rss_bytes:

@@ -24,7 +24,7 @@ from balancer.worker.handler import BadRequest, Current, Decline, Handler, Retry
 
 
 def current_for(task: Task, began_at: float) -> Current:
-    """Return the description of this request that ``current()`` gives to the handler."""
+    """Return a request's id, attempt and deadline, as ``current()`` gives them to a handler."""
     remaining_s = math.inf if task.remaining_s is None else task.remaining_s
     earlier_runs = task.attempt - 1 - task.declined
     return Current(task.id, task.attempt, began_at + remaining_s, earlier_runs)
@@ -56,7 +56,7 @@ def encode_reply(task: Task, result: Any, handler: Handler, max_body_bytes: int)
 
 
 def reply_to_unpackable(task: Task, result: Any, error: BaseException) -> list[bytes]:
-    """Log that packing ``result`` raised ``error``, and return the error reply."""
+    """Log that a handler's result could not be serialised, and return the error reply."""
     _let_child_exit(error)
     problem = packing_problem(result, error)
     cause = error.__cause__ if isinstance(error, Unsendable) else error
@@ -93,8 +93,8 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
 
 
 def _is_bad_request(error: BaseException) -> bool:
-    """Return True if the handler says that its request is wrong. An error with a reply is that of
-    another cluster, which the handler has called itself."""
+    """Return True if the handler raised BadRequest about its own request, and did not just pass on
+    that error from another cluster that it called."""
     return isinstance(error, BadRequest) and not hasattr(error, "reply")
 
 
@@ -105,7 +105,7 @@ def _let_child_exit(error: BaseException) -> None:
 
 
 def log_problem(task: Task, problem: str, others: int = 0) -> None:
-    """Log what went wrong with a task, and with this number of others in its batch."""
+    """Log an error of a request, and say how many ``others`` of its batch it affects."""
     others_text = f" and {others} more in its batch" if others else ""
     problem = printable_block(problem)
     # User code may have closed or replaced stderr. The reply must be sent even then.
@@ -117,7 +117,7 @@ def log_problem(task: Task, problem: str, others: int = 0) -> None:
 
 
 def pack_result(task: Task, result: Any) -> list[bytes]:
-    """Return the frame for a result. Raise Unsendable, or what user code raises."""
+    """Serialise a handler's result. Raise Unsendable, or what a user's encoder raises."""
     try:
         return encode_value(result, new_packer[0])
     except NOT_PLAIN:
@@ -129,7 +129,7 @@ def pack_result(task: Task, result: Any) -> list[bytes]:
 
 
 def packing_problem(result: Any, error: BaseException) -> str:
-    """Return the text for the error that packing this result has raised."""
+    """Return the error text for a handler's result that could not be serialised."""
     if isinstance(result, CoroutineType):
         result.close()  # It has not begun. Python would warn about that.
         return (

@@ -74,7 +74,7 @@ def serve(
 def answer_single(
     message: bytes, handler: Handler, max_body_bytes: int
 ) -> bytes | list[bytes] | None:
-    """Answer a message that is one complete, ordinary request from the Unix stream.
+    """Run the handler on one ordinary request from the local balancer, on a fast path.
 
     Return the reply as bytes ready for the stream, or as frames if it is large. Return None if the
     message is anything else or has expired. Nothing has then been done; pass it on to ``answer``.

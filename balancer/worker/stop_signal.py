@@ -44,7 +44,7 @@ os.register_at_fork(after_in_child=_reset_in_child)
 
 
 class StopSignal:
-    """The signals that stop a worker, with a descriptor that wakes a poll.
+    """Notes that a signal told the worker to stop, and wakes its poll through a pipe.
 
     The descriptor becomes readable after any signal that this process handles. Call ``clear``, then
     check ``is_given``.
@@ -69,7 +69,8 @@ class StopSignal:
         return self._wakeup_read_fd
 
     def clear(self) -> None:
-        """Empty the pipe, but keep ``is_given``. Raises OSError if user code has closed it."""
+        """Empty the pipe that signals wake the worker through, but remember a stop signal. Raise
+        OSError if user code has closed the pipe."""
         with contextlib.suppress(BlockingIOError):
             if not os.read(self._wakeup_read_fd, 4096):
                 raise OSError(EBADF, "the signal pipe was closed")

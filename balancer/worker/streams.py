@@ -29,19 +29,18 @@ from balancer.worker.replies import (
 
 
 class OpenStream:
-    """A generator of the handler that has not ended."""
+    """A handler's running generator, whose values go to a client one chunk at a time."""
 
     def __init__(self, task: Task, chunks: Iterator[Any], take: Callable[[Any], Any]) -> None:
-        """Wrap a generator. ``take`` gets its next chunk like ``next``, within the task's time
-        limit."""
+        """Wrap a handler's generator. ``take`` works like ``next``, but with a time limit."""
         self._task = task
         self._chunks = chunks
         self._take = take
         self._has_begun = False
 
     def next_reply(self, task: Task, max_body_bytes: int) -> tuple[list[bytes], bool]:
-        """Return the reply to this task: the next chunk, the end or an error. Also return whether
-        more may follow."""
+        """Advance the handler's generator, and return the reply (a chunk, the end or an error) and
+        whether more may follow."""
         about = self._task._replace(remaining_s=task.remaining_s)
         current_request.make_current = partial(current_for, about, time.monotonic())
         try:
@@ -77,8 +76,8 @@ class OpenStream:
 
 
 def answer(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | None:
-    """Return the reply to a task for a stream. Return None if the handler does not yield its
-    results, and so answers the task like any other."""
+    """Answer a message that begins, continues or ends a streamed result. Return None if the handler
+    is no generator, so that the request is answered like any other."""
     if task.stream == worker_messages.NEXT and handler.stream is not None:
         if task.expires_at is None or time.monotonic() < task.expires_at:
             return _next_reply(handler.stream, task, handler, max_body_bytes)

@@ -1,4 +1,4 @@
-"""The files that a worker with a key shares with its supervisor, in a private directory."""
+"""The files that a worker with ``--key`` shares with the process that supervises it."""
 
 import math
 import mmap
@@ -9,13 +9,14 @@ _DOUBLE_BYTES = 8
 
 
 def socket_path(directory: str, secret: bytes) -> str:
-    """Return the path of the worker's socket for this secret. It does not reveal the secret."""
+    """Return the path of the worker's socket for one secret key, without revealing that key."""
     return os.path.join(directory, blake2b(secret, digest_size=6).hexdigest())
 
 
 class SharedDeadline:
-    """When the worker must have answered, by ``time.monotonic()``; infinite while it is idle.
-    Shared memory costs a request no system call, and can be read while C code holds the GIL."""
+    """The deadline of a worker's current request (``time.monotonic()``, infinite if idle), shared
+    with its supervisor. Shared memory needs no system call, and is readable while C code holds the
+    GIL."""
 
     def __init__(self, directory: str) -> None:
         with open(os.path.join(directory, "deadline"), "a+b", buffering=0) as file:

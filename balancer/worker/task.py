@@ -14,7 +14,7 @@ TRY_TIMEOUT_MAX_S = 1e8
 
 
 class TaskLimits(NamedTuple):
-    """The options of a task."""
+    """The timeout and the number of retries that ``@task(...)`` sets for a function."""
 
     try_timeout_s: float | None
     """Seconds after which a worker that still runs the function is killed."""
@@ -64,7 +64,7 @@ def task(
 
 
 def limits_of(call: Any) -> TaskLimits | None:
-    """Return the limits of a function or method that is marked as a task, otherwise None."""
+    """Return the timeout and retries that ``@task`` set on a function; None without ``@task``."""
     for place in (call, type(call).__call__):
         limits = getattr(place, _ATTRIBUTE, None)
         if isinstance(limits, TaskLimits):  # some objects have every attribute

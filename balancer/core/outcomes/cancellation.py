@@ -35,8 +35,8 @@ class Cancellation:
             self._scheduler.reschedule_all(now)
 
     def _holders(self, request: Request) -> list[Member]:
-        """Return the workers that are busy with this request alone and can be killed. There are
-        several if the request was hedged or if attempts have timed out."""
+        """Return the killable workers that run the cancelled request and no other. There are
+        several if a slow attempt still runs beside a later one."""
         beside = (request.beside.worker,) if request.beside is not None else ()
         # Some of these have left their slots, and finish what they hold.
         trying = [

@@ -41,8 +41,8 @@ class Failover:
         is_overdue: bool = False,
         is_silent: bool = False,
     ) -> None:
-        """End the request's attempt, then send the request to the next worker, queue it or end it.
-        If it was hedged, the other attempt goes on instead.
+        """End a request's failed attempt, then send the request to the next worker, queue it or
+        refuse it. If a second worker runs it already, that attempt goes on instead.
 
         With ``is_overdue`` the attempt has timed out, but the worker may still answer. The request
         then stays open if nothing else can be done for it. With ``is_silent`` the worker's host was
@@ -87,8 +87,8 @@ class Failover:
             self._scheduler.schedule(request, now, is_joining=True)
 
     def answer_if_done(self, request: Request, pools: Set[str], now: float) -> bool:
-        """Answer with nil, because a handler without a return value has done the work. Return False
-        instead if a handler outside ``pools`` has the request or can still be asked."""
+        """Answer a request with None after a handler that never returns a value has run it. Return
+        False instead if a pool other than ``pools`` may still give a result."""
         self._requests.recall_overdue(request, pools)
         self._suspects.restart_deferral(request, now)
         holder = self._pools.find(request.worker) if request.worker is not None else None
@@ -121,8 +121,8 @@ class LaterRetries:
         self._scheduler = scheduler
 
     def add(self, request: Request, member: Member, reply: RetryLater, now: float) -> None:
-        """End the attempt, and set the time of the next one. Refuse the request if that would be
-        too late, or if the request must not run twice."""
+        """End an attempt whose handler raised ``Retry``, and set the time of the next one. Refuse
+        the request if that would be too late, or if it must not run twice."""
         self._requests.record_failed_try(request, member.worker, Why.RETRY, now)
         if request.worker is not None:
             return  # it was hedged, and the other attempt goes on
@@ -135,7 +135,7 @@ class LaterRetries:
             request.grace_alarm = self._requests.deadlines.set(due_at, RetryDue(request.id))
 
     def on_due(self, event: RetryDue, now: float) -> None:
-        """Schedule the request again, because its delay is over."""
+        """Schedule a request again when the delay after its handler's ``Retry`` is over."""
         request = self._requests[event.request]
         request.grace_alarm = None
         self._scheduler.schedule(request, now, is_joining=True)

@@ -21,7 +21,7 @@ PROBE_WAIT_FACTOR = 4
 
 
 class SpoiltWorkers:
-    """Detects workers whose handlers raise more than their peers, and ejects or replaces them."""
+    """Detects workers whose handlers raise more than their peers, and pauses or replaces them."""
 
     def __init__(self, pools: Pools, deadlines: Deadlines, actions: list[Action]) -> None:
         self._pools = pools
@@ -36,8 +36,8 @@ class SpoiltWorkers:
         limits: Limits,
         now: float,
     ) -> bool:
-        """Update the pool's error streaks with a worker's replies to one attempt. Return True if
-        that has readmitted an ejected worker. ``request`` is the first one of the attempt."""
+        """Update the workers' counts of consecutive errors with one worker's replies. Return True
+        if a worker that was paused for its errors gets requests again."""
         is_success = any(map(_is_success, replies))
         is_error = not is_success and any(map(_is_error, replies))
         if limits.ejection_s is None or member.state is State.DOWN or not (is_success or is_error):
@@ -85,8 +85,8 @@ class SpoiltWorkers:
         self._actions.append(eject(member, duration_s, self._pools, self._deadlines, now, True))
 
     def _probe(self, member: Member, streak: ErrorStreak) -> bool:
-        """Let a worker with errors in a row take one request as a test. Return True if it was
-        ejected."""
+        """Let a worker with consecutive errors take one request as a test. Return True if that ends
+        a pause in which it got no requests."""
         was_ejected = member.state is State.EJECTED and not member.bad_tries
         if was_ejected:
             streak.successes_since_ejection += 1
@@ -100,7 +100,7 @@ class SpoiltWorkers:
 
 
 def record_attempt(chosen: Member, pools: Pools) -> None:
-    """Count a request that this worker has got in each error streak of its pool."""
+    """Note which worker got a request, to time the next test of each worker that keeps failing."""
     for member, streak in chosen.pool.streaks.items():
         if member.state is not State.EJECTED:
             streak.record_attempt(is_own=member is chosen)
@@ -121,7 +121,7 @@ def _is_error(reply: WorkerReply) -> bool:
 
 
 def _source_of(request: Request | None) -> object:
-    """Return who has sent the request: its session, or else its connection."""
+    """Return what identifies a request's sender: its session key, else its connection."""
     if request is None:
         return None
     if request.affinity is not None:

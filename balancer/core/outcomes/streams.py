@@ -39,7 +39,7 @@ ENDED_KEPT_MAX = 64
 
 
 class Stream:
-    """A stream with at least one chunk, and the worker that has it."""
+    """The state of a result that a worker is sending to a client chunk by chunk."""
 
     __slots__ = ("alarm", "held", "member")
 
@@ -89,7 +89,7 @@ class Streams:
             self._scheduler.schedule(request, now, is_joining=True)
 
     def on_chunk_asked(self, event: ChunkAsked, now: float) -> None:
-        """Ask the worker of the stream for its next chunk. Refuse if there is none to ask."""
+        """Pass a client's request for the next chunk to the stream's worker, or refuse it."""
         arrival = event.arrival
         stream = self._streams.get((arrival.client, event.stream))
         if stream is None or not stream.is_open or stream.alarm is None:
@@ -112,7 +112,7 @@ class Streams:
         self._end((event.client, event.stream), now)
 
     def on_client_gone(self, event: ClientGone, now: float) -> None:
-        """End all streams of this client. Its requests have been dropped."""
+        """End all streamed results of a client that has disconnected."""
         for key in [key for key in self._streams if key[0] == event.client]:
             self._end(key, now)
 
@@ -134,8 +134,8 @@ class Streams:
         self._requests.must_read_clients = self._requests.is_draining or self._alarms > 0
 
     def keep_to_workers(self) -> None:
-        """Keep the requests for further chunks out of all pools after a change of routes. Only the
-        worker of their stream can answer them."""
+        """After a change of routes, keep requests for a stream's next chunk away from the pools,
+        because only the worker that began the stream can answer them."""
         for stream in self._streams.values():
             for request in self._requests.open_of(stream.held):
                 request.pools = ()
@@ -147,8 +147,8 @@ class Streams:
     # --- workers ----------------------------------------------------------------------------------
 
     def on_chunk(self, event: ChunkArrived, now: float) -> None:
-        """Answer the request with this chunk, and keep the worker for the next one. If no client
-        waits for it, have the worker end the stream."""
+        """Send a worker's chunk to the client, and reserve the worker for the next chunk. If the
+        client no longer waits, have the worker end the stream."""
         member = self._pools.find(event.worker)
         if member is None or member.held is None:
             return

@@ -18,7 +18,7 @@ process may take its slot by now."""
 
 
 class Timeouts:
-    """Handles the timers of attempts: it fails them, and kills or replaces their workers."""
+    """Fails the attempts that take too long, and kills or replaces their workers."""
 
     def __init__(
         self, requests: Requests, scheduler: Scheduler, failover: Failover, workers: Workers
@@ -32,8 +32,8 @@ class Timeouts:
         self._actions = requests.actions
 
     def on_try_timed_out(self, event: TryTimedOut, now: float) -> None:
-        """Fail the worker's attempt if its time is over. Otherwise set the timer again, and request
-        another process if the slot is needed before that."""
+        """Fail a worker's attempt if its time is over. Otherwise set the timer again, and request a
+        replacement for a worker that is unusually slow."""
         member = self._pools.find(event.worker)
         assert member is not None
         held, member.try_alarm = member.held, None
@@ -61,8 +61,8 @@ class Timeouts:
             member.try_alarm = self._deadlines.set(due_at, event)
 
     def _end_task(self, member: Member, held: Assignment, now: float) -> None:
-        """Fail the attempt at the ``try_timeout`` of its task, and kill the worker. A remote worker
-        has a timer that ends it."""
+        """Fail an attempt that exceeds its ``@task(try_timeout=…)``, and kill the worker. A remote
+        worker ends itself by its own timer."""
         for request in self._requests.open_of(held):
             request.overrun = Overrun(member.slot, held.task_timeout_s)
         if member.is_ours:
@@ -104,7 +104,7 @@ class Timeouts:
             held.alarm = self._deadlines.set(now + LOOK_AGAIN_S, event)
 
     def _replace(self, member: Member, held: Assignment, now: float) -> None:
-        """Request another process for the slot of a worker that takes too long, once.
+        """Request a replacement for a worker that takes too long, unless that was done.
 
         A pool has at most one such worker for each slot. If it has that many, the second run of a
         request is given up. If none runs twice, the worker keeps its slot.
@@ -128,13 +128,13 @@ class Timeouts:
         return len(self._pools.replaced(pool)) < len(pool.members)
 
     def _is_second_run(self, member: Member) -> bool:
-        """Return True if an earlier worker is still busy with each request of this one."""
+        """Return True if this worker only repeats requests that an earlier worker still runs."""
         requests = self._requests.open_of(member.held) if member.held is not None else []
         return all(request.is_second_run(member.worker) for request in requests)
 
     def _give_up_run(self, member: Member, now: float) -> None:
-        """Kill a worker that repeats what an earlier worker still runs. Allow no second run
-        again."""
+        """Kill a worker that repeats a request which an earlier worker still runs, and let that
+        request run on only one worker at a time from now on."""
         assert member.held is not None
         for request in self._requests.open_of(member.held):
             request.runs_max = 1

@@ -1,6 +1,6 @@
-"""Handle what happens to workers: they connect, reply, are ejected, retire and die.
+"""Handle what happens to workers: they connect, reply, are paused for failures, stop and die.
 
-What becomes of its requests is decided in ``requests`` and ``failover``.
+What becomes of its requests is decided in ``requests`` and ``failover_and_retry``.
 """
 
 from collections.abc import Sequence
@@ -53,7 +53,7 @@ _FASTEST = Policy.FASTEST
 
 
 class Workers:
-    """Handles the events of workers: connections, replies, deaths and the end of an ejection."""
+    """Updates the balancer's state when a worker connects, replies, dies or ends a pause."""
 
     def __init__(self, requests: Requests, scheduler: Scheduler, failover: Failover) -> None:
         self.limits = requests.limits
@@ -125,7 +125,7 @@ class Workers:
         self._scheduler.reschedule_all(now)
 
     def lose(self, member: Member, why: Why, now: float, *, is_silent: bool = False) -> None:
-        """Mark the worker as dead, and fail the attempts that it held."""
+        """Mark a worker as dead, and fail the attempts that it was running."""
         if member.state is State.DOWN:
             return
         self._pools.move(member, Signal.LOST)
@@ -151,7 +151,7 @@ class Workers:
         self.promote_successor(member.slot)
 
     def _retire(self, member: Member) -> None:
-        """Send the worker nothing new, and release it when it has finished what it holds."""
+        """Send a worker no new requests, and let it go when it has finished its current ones."""
         if member.state is State.DOWN:
             return
         self._deadlines.cancel(member.alarm)
@@ -166,7 +166,7 @@ class Workers:
         self._actions.append(Released(member.worker))
 
     def promote_successor(self, slot: str) -> None:
-        """Give the slot of a dead worker to the newest replacement that is starting, if any."""
+        """Put the newest replacement that is starting, if any, in a dead worker's place."""
         current = self._pools.current(slot)
         if current is not None and current.state is State.DOWN:
             newest = max(self._pools.successors(slot), key=lambda m: m.worker, default=None)
@@ -225,8 +225,7 @@ class Workers:
         is_late: bool,
         now: float,
     ) -> None:
-        """Check the worker's replies for errors in a row, send them to the clients, and give it new
-        work."""
+        """Send a worker's replies to the clients, count its errors, and give it new work."""
         has_readmitted = False
         if replies[0].status != 200 or replies[0].outcome is not _ANSWER or member.pool.streaks:
             first = self._requests.find(held.requests[0])
@@ -272,7 +271,7 @@ class Workers:
     def _update_ejection(
         self, member: Member, outcomes: set[Outcome], is_late: bool, now: float
     ) -> None:
-        """Count the worker's invalid replies, and eject it after too many in a row."""
+        """Count a worker's invalid replies, and pause it after too many in a row."""
         update_record(member, outcomes, is_late=is_late)
         duration_s = ejection_s(member, self.limits)
         if duration_s is not None:
@@ -282,7 +281,7 @@ class Workers:
     def _apply_replies(
         self, member: Member, held: Assignment, replies: Sequence[WorkerReply], now: float
     ) -> None:
-        """Answer each request with its reply, even if that is late, unless the request is over."""
+        """Pass each reply of a worker, even a late one, to its request if that is still open."""
         find, answer = self._requests.find, self._requests.answer
         worker, started_at = member.worker, held.started_at
         for id, reply in zip(held.requests, replies, strict=True):

@@ -10,7 +10,7 @@ from balancer.core.timers import Alarm
 
 @dataclass(slots=True)
 class Assignment:
-    """The requests that a worker is busy with. Some of them may be over by now."""
+    """The request or batch that a worker is running, with its start time and its time limits."""
 
     requests: tuple[RequestId, ...]
     """One request, or those of a batch in their order."""
@@ -35,7 +35,7 @@ class Assignment:
 
     @property
     def task_ends_at(self) -> float:
-        """Return the instant at which the task has used up its own ``try_timeout``."""
+        """Return when the running function exceeds its ``@task(try_timeout=…)``."""
         return self.started_at + self.task_timeout_s
 
     @property
@@ -51,8 +51,7 @@ class Assignment:
 
     @property
     def reclaim_at(self) -> float:
-        """Return the instant from which the slot is needed for another process, because the worker
-        hangs or takes unusually long.
+        """Return when the worker is to be replaced if it is still busy with these requests.
 
         A client that waits for less than a usual attempt does not make this earlier. A client that
         names its own timeout for the attempt does.

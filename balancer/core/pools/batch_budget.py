@@ -1,4 +1,4 @@
-"""Estimate how long the requests of a pool take, to keep batches within their budget."""
+"""Estimate how long a pool's requests take, to choose how many fit into one batch."""
 
 _GAIN = 1 / 64
 """Weight of the latest request. A batch weighs as many times as much, at most a half."""
@@ -21,7 +21,7 @@ numbers, so cheap and expensive requests in turn are both seen."""
 
 
 class ServiceTime:
-    """A moving mean of the time for one request, as the workers measure it.
+    """A moving average of how long a pool's handler takes for one request.
 
     From dispatch to reply it may take many times as long on a loaded machine. By that measure no
     request would ever seem worth a batch, and nothing else would be learned. So a request that is
@@ -56,8 +56,8 @@ class ServiceTime:
         return True
 
     def record(self, took_s: float | None, requests: int, elapsed_s: float) -> None:
-        """Record that this many requests took ``took_s`` together, or None if that is unknown. The
-        reply came ``elapsed_s`` after they were sent, whatever part of that was work."""
+        """Update the average: this many requests took the handler ``took_s`` together (None if
+        unknown), and their reply came ``elapsed_s`` after they were sent."""
         gain = _GAIN
         self._busy_s += (elapsed_s - self._busy_s) * (gain if self._busy_s else 1.0)
         if took_s is None:
@@ -79,8 +79,9 @@ class ServiceTime:
         self._deviation_s += gain * (abs(error_s) - self._deviation_s)
 
     def requests_per_dispatch(self) -> int:
-        """Return how many requests are done in the time of one dispatch; 0 if nothing is known. The
-        slowest recent request counts, so that no request waits behind a long one without need."""
+        """Return how many requests a handler finishes in the time of one round trip to a worker, or
+        0 if unknown. It assumes the slowest recent request, so that none waits behind a long
+        one."""
         return int(DISPATCH_S / self._slowest_s) if self._slowest_s else 0
 
     def expected_busy_s(self, requests: int) -> float:
@@ -89,12 +90,12 @@ class ServiceTime:
         return max(self.mean_s * requests + DISPATCH_S, self._busy_s) if self.mean_s else 0.0
 
     def fit(self, budget_s: float) -> int:
-        """Return how many requests are expected to be done within this time, at least one. For two
-        the mean is enough, because deviations say little about so few."""
+        """Return how many requests a worker is expected to finish in ``budget_s``, at least one.
+        For two the mean is enough, because deviations say little about so few."""
         expected_s = self.mean_s + _DEVIATIONS * self._deviation_s
         fitting = int(budget_s / expected_s) if expected_s else 1
         return max(fitting, 2 if self.fits_two(budget_s) else 1)
 
     def fits_two(self, budget_s: float) -> bool:
-        """Return True if two requests take no longer than this on average."""
+        """Return True if a batch of two average requests takes at most ``budget_s``."""
         return 0 < 2 * self.mean_s <= budget_s

@@ -64,16 +64,16 @@ class ErrorStreak:
         return self.is_probe_due and not self._passes_left
 
     def record_attempt(self, *, is_own: bool) -> None:
-        """Record that this or another worker of the pool has got a request."""
+        """Count a request sent in the pool, to time the failing worker's next test request."""
         if is_own:
             self._has_probe = self.goes_first
         if self._passes_left and self.is_probe_due:
             self._passes_left -= 1
 
     def record_error(self, source: object) -> None:
-        """Record an error of this worker. Ignore it if its sender may send only bad requests. Once
-        others have failed too, count only test requests: a worker that is asked last gets the
-        quick, bad requests while the others are busy with the good ones."""
+        """Count a handler error as evidence that this worker is broken, unless bad requests may
+        explain it. Once other workers fail too, only test requests count: a worker that is asked
+        last gets the quick, bad requests while the others are busy with the good ones."""
         self.length += 1
         is_early = self.length <= DOUBTED_FROM
         if self._others_errors and not (self._has_probe or is_early):
@@ -88,7 +88,7 @@ class ErrorStreak:
         self._passes_left = int(self._rounds**2 * _GOLDEN_RATIO % 1 * choices)
 
     def record_other(self, source: object, *, is_error: bool) -> None:
-        """Record a reply of another worker."""
+        """Count another worker's success or error, to compare the failing worker with it."""
         if is_error:
             self._others_errors += 1
             return

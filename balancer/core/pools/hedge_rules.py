@@ -19,7 +19,7 @@ _NEVER = float("inf")
 
 
 class HedgeRules:
-    """The delay, the budget and the timer for the hedged requests of one pool."""
+    """Decides when and how often a pool may send a slow request to a second worker (hedging)."""
 
     __slots__ = ("_took_s", "_unspent", "_until_update", "after_s", "alarm", "tries_per_hedge")
 
@@ -36,26 +36,27 @@ class HedgeRules:
         """Due when the next attempt may have to be hedged, or earlier."""
 
     def begin_try(self, pool: str, now: float, deadlines: Deadlines) -> None:
-        """Add an ordinary attempt to the hedge budget, and set the timer that may hedge it."""
+        """Note a new attempt: it adds to the budget for sending slow requests to a second worker,
+        and sets the timer that checks whether it is slow."""
         self._unspent = min(self._unspent + 1, BURST * self.tries_per_hedge)
         self.watch(now + self.after_s, pool, deadlines)
 
     def watch(self, due_at: float, pool: str, deadlines: Deadlines) -> None:
-        """Set the pool's hedge timer to this instant, unless it is due earlier. One timer is enough
-        for all workers, because most attempts end before it is due."""
+        """Set the timer that looks for slow requests in the pool, unless it is due earlier. One
+        timer is enough for all workers, because most attempts end before it is due."""
         if due_at < _NEVER and (self.alarm is None or self.alarm.when > due_at):
             deadlines.cancel(self.alarm)
             self.alarm = deadlines.set(due_at, HedgeDue(pool))
 
     def spend(self) -> bool:
-        """Take one hedge from the budget, or return False if none is left."""
+        """Use up budget to send one slow request to a second worker; False if none is left."""
         if self._unspent < self.tries_per_hedge:
             return False
         self._unspent -= self.tries_per_hedge
         return True
 
     def record(self, took_s: float) -> None:
-        """Record how long a worker had a request."""
+        """Record a request's duration, to learn how long a request must run to count as slow."""
         if self._took_s is None:
             return
         self._took_s.append(took_s)

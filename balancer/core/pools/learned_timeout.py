@@ -22,7 +22,7 @@ class LearnedTimeout:
             self.longest_s, self._longest_at = max(elapsed_s, self.longest_s), now
 
     def timeout_s(self, now: float) -> float:
-        """Return how long an attempt may take. Return 0 if no request took long lately."""
+        """Return an attempt's timeout as learned from recent slow requests, or 0 if none was."""
         if not self.longest_s or now > self._longest_at + LONG_MEMORY_S:
             return 0.0
         return LONG_FACTOR * self.longest_s

@@ -22,8 +22,8 @@ def by_preference(pool: Pool) -> Iterable[Member]:
 
 
 def assume_slowest(member: Member) -> None:
-    """Give a new worker the slowest average of its pool, so that it is asked last. The earlier
-    processes of its slot may have died one after another."""
+    """Rate a new worker as slow as the slowest of its pool, so that it is asked last. The processes
+    that it replaces may have died one after another."""
     others = member.pool.members.values()
     member.mean_s = max([other.mean_s for other in others if other.state is not State.DOWN])
 

@@ -1,4 +1,4 @@
-"""The pools, their slots and the processes in them: which workers exist, and which are idle."""
+"""The balancer's record of its pools: which workers exist, and which of them are idle."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from math import inf
@@ -17,7 +17,7 @@ from balancer.core.timers import Alarm
 
 
 class Member:
-    """The core's state of one worker: its slot, its process, and the requests that it holds."""
+    """The balancer's record of one worker in a pool: its process, state and running requests."""
 
     __slots__ = (
         "alarm",
@@ -46,7 +46,7 @@ class Member:
         self.fill(WorkerId(slot, 0))
 
     def fill(self, worker: WorkerId) -> None:
-        """Put a new process into the slot, and reset the counts of failures and ejections."""
+        """Reset this record for a newly started worker process, with no failures counted."""
         self.worker = worker
         self.host = ""
         self.has_supervisor = False
@@ -68,7 +68,7 @@ class Member:
         """Average time for a request, if the pool prefers the fastest worker. 0: not known yet."""
 
     def task_timeout_s(self, route: str | None) -> float:
-        """Return the ``try_timeout`` of the worker's task for this route, or infinity."""
+        """Return the ``@task(try_timeout=…)`` of the function for this route, or infinity."""
         timeouts_s = self.task_timeouts_s or {}
         return timeouts_s.get((route or "").rpartition("/")[2], timeouts_s.get("", inf))
 
@@ -89,7 +89,7 @@ class OutOfRotation(NamedTuple):
 
 
 class Pool:
-    """The workers of one handler."""
+    """A group of workers that run the same handler, with its settings and statistics."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -133,7 +133,7 @@ class Pool:
         return tuple(member for member in self.members.values() if member.state in states)
 
     def invalidate_unavailable(self) -> None:
-        """Clear the cache of ``unavailable``, because the state of a worker has changed."""
+        """Clear the cached list of workers that get no requests, after one has changed state."""
         self._unavailable = None
 
 
@@ -182,8 +182,8 @@ class Pools:
         return sum(pool.serving for pool in self)
 
     def arrange(self, names: Iterable[str], settings: Mapping[str, PoolSettings]) -> None:
-        """Set the order and the settings of the pools. A pool that is not named stays at the end,
-        with its old settings, as long as it has slots."""
+        """Apply the configured order and settings of the pools. A pool that is no longer configured
+        stays at the end, with its old settings, as long as it has workers."""
         known, wanted = self._pools, dict.fromkeys(names)
         order = dict.fromkeys([*wanted, *known])
         self._pools = {name: known.get(name) or Pool(name) for name in order}
@@ -196,8 +196,8 @@ class Pools:
         self.have_overflow = any(pool.overflow is not None for pool in self.order)
 
     def update_order(self, leaving: str = "") -> bool:
-        """Drop the pools that are no longer configured and have no slot, not counting the slot
-        ``leaving``. Return True if the list of pools has changed."""
+        """Drop the pools that are no longer configured and have no worker but ``leaving``. Return
+        True if the list of pools has changed."""
         before = self.order
         self.order = tuple(
             pool
@@ -215,7 +215,7 @@ class Pools:
             pool.invalidate_unavailable()
 
     def remove(self, slot: str) -> list[Member]:
-        """Remove the slot, and return its worker and any replacements. The caller must end them."""
+        """Remove a worker from its pool. Return it and its replacements for the caller to end."""
         member = self._members.pop(slot, None)
         if member is None:
             return []
@@ -231,8 +231,8 @@ class Pools:
         return self._members.get(slot)
 
     def find_slot_for(self, worker: WorkerId) -> Member | None:
-        """Return the slot for a new worker process. Return None if the slot has seen a newer
-        process."""
+        """Return the record of the worker that a newly connected process belongs to. Return None if
+        the worker is unknown or already has a newer process."""
         member = self._members.get(worker.slot)
         if member is None or worker.incarnation <= self._newest.get(worker.slot, 0):
             return None
@@ -240,7 +240,7 @@ class Pools:
         return member if worker.incarnation > max(known, default=0) else None
 
     def successors(self, slot: str) -> Iterator[Member]:
-        """Return the processes that will take over the slot when they are ready."""
+        """Return the processes that are starting in order to replace the named worker."""
         if not self._aside:
             return iter(())
         return (
@@ -250,20 +250,20 @@ class Pools:
         )
 
     def add_beside(self, worker: WorkerId, older: Member) -> Member:
-        """Create a member for a new process while the older one of its slot lives on."""
+        """Create the record of a replacement process while the old worker still runs."""
         member = Member(older.slot, older.pool, older.is_ours)
         self.fill(member, worker)
         self._aside[worker] = member
         return member
 
     def fill(self, member: Member, worker: WorkerId) -> None:
-        """Assign a new worker process to this member, and remember it as the newest of its slot."""
+        """Reset a worker's record for a new process, and note that process as its newest."""
         member.fill(worker)
         self._newest[worker.slot] = worker.incarnation
 
     def take_over_slot(self, successor: Member) -> Member | None:
-        """Put a replacement into its slot, and return the older worker for the caller to end.
-        Return None if it has the slot already, or the slot is gone."""
+        """Put a replacement in the place of the old worker, and return the old one for the caller
+        to end. Return None if that was done already, or the place was removed."""
         if self._aside.get(successor.worker) is not successor:
             return None
         older = self._members[successor.slot]
@@ -273,7 +273,7 @@ class Pools:
         return older
 
     def keep_aside(self, member: Member) -> None:
-        """Keep a worker that has left its slot until it has finished what it holds."""
+        """Keep track of a worker that has left its pool until it has finished its requests."""
         self._aside[member.worker] = member
 
     def replaced(self, pool: Pool) -> list[Member]:
@@ -310,8 +310,8 @@ class Pools:
             pool.idle = others | own if is_first else own | others
 
     def _update_counts(self, member: Member, before: State, state: State) -> None:
-        """Update the counts of serving and ejected workers, and the index of live ones. A change
-        between idle and busy does not need this."""
+        """Update the pool's counts of usable and paused workers after a worker changed state. A
+        change between idle and busy does not need this."""
         pool = member.pool
         pool.invalidate_unavailable()
         pool.serving += (state in _SERVING) - (before in _SERVING)

@@ -32,7 +32,7 @@ class Estimates:
         """By route, for routes with enough samples."""
 
     def longest_s(self, timeout_s: float) -> float:
-        """Return the longest duration that fits into this timeout, or 0."""
+        """Return the longest recent request duration that fits well into this timeout, or 0."""
         fitting = bisect(self._sorted_s, FITTING * timeout_s)
         return self._sorted_s[fitting - 1] if fitting else 0.0
 
@@ -79,8 +79,8 @@ class PoolLoad:
             self._missed_at = self.refused_at = now
 
     def end_if_over(self, now: float) -> None:
-        """End the overload if the queue has run empty and nothing was refused for one timeout.
-        With jobs of mixed length, each of the two also happens under overload."""
+        """Stop counting the pool as overloaded once its queue is empty and no request was refused
+        for a while. With jobs of mixed length, either alone also happens under overload."""
         timeout_s = self.missed_timeout_s
         is_calm = self.is_drained and now >= self.refused_at + timeout_s
         if is_calm or now >= self._missed_at + PROOF_TIMEOUTS * timeout_s:

@@ -36,7 +36,7 @@ class Routes:
         self.update(pools)
 
     def update(self, pools: tuple[Pool, ...]) -> None:
-        """Use these pools and their settings from now on."""
+        """Rebuild the mapping from routes to pools after the configuration has changed."""
         self.pools = pools
         patterns = [pattern for pool in pools for pattern in pool.settings.routes]
         self.patterns = [one for one in dict.fromkeys(patterns) if one != NO_ROUTE]
@@ -64,7 +64,7 @@ class Routes:
         self, route: str | None, affinity: Affinity | None, pools: tuple[Pool, ...]
     ) -> tuple[Pool, ...]:
         """Return the pools that serve an open request after a change of the configuration. The
-        request keeps its first pool, unless that no longer serves its route or its key."""
+        request keeps its first pool if that may still serve it."""
         match = self._match(route)
         if affinity is None and pools and pools[0] in match.sharing:
             return _starting_with(pools[0], match)
@@ -76,7 +76,7 @@ class Routes:
         return match.sharing + match.others
 
     def explain(self, route: str | None) -> str:
-        """Return why no pool serves the request, and the fix."""
+        """Return the error text for a route that no pool serves, with the fix."""
         named = "it names no route" if route is None else f"its route is {route[:NAMED_MAX]!r}"
         fix = "name one with route= or call.NAME()"
         if route is not None:
@@ -110,7 +110,7 @@ def _find_match(route: str | None, pools: Sequence[Pool]) -> Match:
 
 
 def closeness(patterns: Sequence[str], route: str | None) -> int:
-    """Return a score for how well the best of these patterns matches the route; 0 if none does."""
+    """Return a score for how well a pool's route patterns match a route; 0 if none does."""
     if route is None:
         return int(not patterns or NO_ROUTE in patterns)
     if not patterns:

@@ -1,4 +1,4 @@
-"""Keep requests with the same key on the same worker, by rendezvous hashing.
+"""Send requests with the same session key to the same worker, by rendezvous hashing.
 
 Each slot of a pool has a weight for each key, computed from their names alone. The slots in the
 order of their weights are the key's own order, and the first one is the key's home. If the worker
@@ -21,7 +21,7 @@ _IN_ROTATION = {State.IDLE, State.BUSY}
 
 
 class Affinity:
-    """The key of a request, and the state of its wait for the worker that the key prefers."""
+    """A request's session key, and the state of its wait for the worker that usually serves it."""
 
     __slots__ = ("alarm", "awaited_slot", "key_hash", "may_wait")
 
@@ -31,7 +31,8 @@ class Affinity:
         self.reset(may_wait=may_wait)
 
     def reset(self, *, may_wait: bool) -> None:
-        """End the wait for the preferred worker. ``may_wait`` says whether a new wait may begin."""
+        """End a request's wait for the usual worker of its session key. ``may_wait`` says whether a
+        new wait may begin."""
         self.may_wait = may_wait
         """True until the request has waited long enough for the preferred worker."""
         self.awaited_slot: str | None = None
@@ -40,7 +41,7 @@ class Affinity:
         """Due when the request has waited long enough."""
 
     def allows(self, slot: str) -> bool:
-        """Return True if the worker in this slot may take the queued request."""
+        """Return True unless the request is reserved for another worker by its session key."""
         return self.awaited_slot in (None, slot)
 
 
@@ -56,8 +57,8 @@ def pool_of_key(affinity: Affinity, pools: Sequence[Pool]) -> Pool:
 
 
 def idle_by_key(affinity: Affinity, pool: Pool) -> list[Member]:
-    """Return the idle workers that may get an untried request now, in the key's own order. That is
-    only the preferred one, until the request has waited long enough for it."""
+    """Return the idle workers that may take a new request with a session key, best first. Until the
+    request has waited long enough, that is only the key's usual worker."""
     members = _in_rotation(affinity, pool)
     if affinity.may_wait:
         members = members[:1]
@@ -65,15 +66,14 @@ def idle_by_key(affinity: Affinity, pool: Pool) -> list[Member]:
 
 
 def await_preferred(affinity: Affinity, pool: Pool) -> None:
-    """Reserve a queued request for the worker that its key prefers, if it may still wait for that
-    one."""
+    """Reserve a queued request for the usual worker of its session key, if it may still wait."""
     if affinity.may_wait:
         members = _in_rotation(affinity, pool)
         affinity.awaited_slot = members[0].slot if members else None
 
 
 def _in_rotation(affinity: Affinity, pool: Pool) -> list[Member]:
-    """Return the workers in rotation, in the key's own order. The first one is preferred."""
+    """Return the pool's usable workers in the order in which a session key prefers them."""
     members = [pool.members[slot] for slot in own_order(affinity.key_hash, tuple(pool.members))]
     return [member for member in members if member.state in _IN_ROTATION]
 
@@ -81,9 +81,8 @@ def _in_rotation(affinity: Affinity, pool: Pool) -> list[Member]:
 def rate_answer(
     affinity: Affinity, slot: str, pools: Iterable[Pool], declined_by: Set[str]
 ) -> Sticky:
-    """Return HIT if the answering worker is the one that the key prefers, else MOVED. The preferred
-    worker is that of the first pool that has not declined the request, even if that pool was
-    down."""
+    """Return HIT if a request was answered by the usual worker of its session key, else MOVED. That
+    worker is in the first pool that has not declined the request, even if the pool was down."""
     for pool in pools:
         if slot in pool.members:
             is_home = own_order(affinity.key_hash, tuple(pool.members))[0] == slot
@@ -95,7 +94,7 @@ def rate_answer(
 
 @lru_cache(maxsize=1024)
 def own_order(key_hash: bytes, slots: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the slots in this key's order of preference, by rendezvous hashing."""
+    """Sort workers' names in the order that a session key prefers, by rendezvous hashing."""
     return tuple(sorted(slots, key=lambda slot: _hash(key_hash + slot.encode())))
 
 

@@ -1,4 +1,4 @@
-"""Decide which workers are taken out of rotation for a while, because their replies are bad.
+"""Decide which workers are ejected: they get no requests for a while, after bad replies.
 
 A worker is judged by its latest attempts. Each good reply clears its record, and a new process
 starts with a clean one.
@@ -23,7 +23,7 @@ def update_record(member: Member, outcomes: set[Outcome], *, is_late: bool) -> N
 
 
 def ejection_s(member: Member, limits: Limits) -> float | None:
-    """Return for how long to eject the worker, or None if it stays."""
+    """Return for how long a worker with bad replies gets no requests, or None to keep using it."""
     is_bad = member.bad_tries >= limits.ejection_tries
     if limits.ejection_s is None or not is_bad or not may_eject(member):
         return None
@@ -31,7 +31,7 @@ def ejection_s(member: Member, limits: Limits) -> float | None:
 
 
 def doubled_ejection_s(ejections: int, limits: Limits) -> float:
-    """Return the duration of an ejection after so many others. It doubles each time."""
+    """Return for how long a failing worker gets no requests. Each earlier pause doubles that."""
     assert limits.ejection_s is not None
     factor: int = 2 ** min(ejections, _EJECTIONS_COUNTED_MAX)
     return min(limits.ejection_max_s, limits.ejection_s * factor)
@@ -45,7 +45,7 @@ def eject(
     now: float,
     after_errors: bool = False,
 ) -> Ejected:
-    """Take the idle worker out of rotation, and return the action that reports it."""
+    """Give a failing worker no requests for ``duration_s``. Return the notice for the log."""
     ended = EjectionEnded(member.worker, after_errors)
     member.alarm = deadlines.set(now + duration_s, ended)
     pools.move(member, Signal.EJECTED)
@@ -53,8 +53,8 @@ def eject(
 
 
 def may_eject(member: Member) -> bool:
-    """Return True if the pool can do without this worker. At most half of a pool is ejected, and
-    never the last worker in rotation."""
+    """Return True if the pool can spare this failing worker for a while. At most half of a pool is
+    paused, and never its last usable worker."""
     pool = member.pool
     return (
         member.state is State.IDLE

@@ -41,14 +41,13 @@ class PoolQueue:
             part.clear()
 
     def all_for(self, slot: str | None) -> Iterator[Request]:
-        """Yield the waiting requests that the worker in this slot may take, in order. With None,
-        yield all."""
+        """Yield in order the waiting requests that the named worker may take; with None, all."""
         for part in self.order:
             if part.clients:
                 yield from part.all_for(slot)
 
     def first_for(self, slot: str) -> Request | None:
-        """Return the first request that the worker in this slot may have, or None."""
+        """Return the first waiting request that the named worker may take, or None."""
         for part in self.order:
             if part.clients:
                 for senders in part.clients.values():
@@ -60,15 +59,15 @@ class PoolQueue:
 
 
 def urgency(request: Request) -> int:
-    """Return the rank of a request. The lowest is served first: by priority, and retries before
-    untried requests. Deferred suspects that wait for workers are last."""
+    """Return a request's rank in the queue, lowest first: by priority, and retries before new
+    requests. Requests that are held back because they may kill workers come last."""
     if request.waits_last:
         return _LAST
     return 2 * request.priority + (not request.attempts)
 
 
 class RoundRobin:
-    """Waiting requests of the same urgency. A client that was served goes behind all others."""
+    """A queue of requests of equal priority in which the clients take turns."""
 
     __slots__ = ("_further", "clients")
 
@@ -83,8 +82,7 @@ class RoundRobin:
         self._further.clear()
 
     def all_for(self, slot: str | None) -> Iterator[Request]:
-        """Yield the waiting requests that the worker in this slot may take, in order. With None,
-        yield all."""
+        """Yield in order the waiting requests that the named worker may take; with None, all."""
         if len(self.clients) == 1 and not self._further:  # quick: batches ask for this all the time
             [senders] = self.clients.values()
             requests = senders.values()
@@ -95,13 +93,12 @@ class RoundRobin:
         )
 
     def _line(self, first: Request, slot: str | None) -> Iterator[Request]:
-        """Yield ``first`` and the other waiting requests of its sender, if this slot may take
-        them."""
+        """Yield one sender's waiting requests from ``first`` on, if the worker may take them."""
         own = chain((first,), self._further.get((first.client, first.sender), ()))
         return own if slot is None else _allowed(own, slot)
 
     def add(self, request: Request) -> None:
-        """Add the request behind all others of its sender."""
+        """Queue a request behind the other waiting requests of the same sender."""
         senders = self.clients.get(request.client)
         if senders is None:
             self.clients[request.client] = {request.sender: request}
@@ -109,7 +106,7 @@ class RoundRobin:
             self._further.setdefault((request.client, request.sender), []).append(request)
 
     def remove_served(self, requests: Sequence[Request]) -> None:
-        """Remove the requests of a batch, and move their clients behind the others."""
+        """Dequeue the requests that a worker got as a batch. Their clients' turns come last."""
         if len(self.clients) > 1 or self._further:
             for request in requests:
                 self.remove(request, True)
@@ -121,7 +118,7 @@ class RoundRobin:
             self.clients.clear()
 
     def remove(self, request: Request, is_served: bool) -> None:
-        """Remove the request. If it is served, its client and its sender go behind the others."""
+        """Dequeue a request. If a worker got it, its client's next turn comes last."""
         clients, client, sender = self.clients, request.client, request.sender
         senders = clients[client]
         if self._further and (further := self._further.get((client, sender))):
@@ -142,7 +139,7 @@ class RoundRobin:
 
 
 def _allowed(requests: Iterable[Request], slot: str) -> Iterator[Request]:
-    """Yield the requests that the worker in this slot may take."""
+    """Yield those of the requests that the named worker may take."""
     for request in requests:
         # The first two conditions are enough for almost all requests, and save them a call.
         if (not request.excluded and request.affinity is None) or request.may_go_to(slot):

@@ -1,4 +1,4 @@
-"""Remember the ids of requests marked ``once``, so that none of them is accepted twice."""
+"""Remember the ids of at-most-once requests (``once=True``), so that none is accepted twice."""
 
 from collections.abc import Iterable
 
@@ -8,7 +8,7 @@ from balancer.core.requests.request_lifecycle import Request
 
 
 class OnceIds:
-    """The ids of the latest ``once`` requests that are open or may have run.
+    """The ids of recent at-most-once requests that may have run, kept to refuse duplicates.
 
     The launcher keeps a copy of these ids for the next balancer process. It is not told when an id
     is forgotten here. The worst result is that the next process refuses a request that this one
@@ -21,7 +21,7 @@ class OnceIds:
         """None stands for a request of an earlier balancer process. Its id cannot be removed."""
 
     def learn(self, names: Iterable[bytes | str]) -> None:
-        """Add ids of earlier requests that may have run, the oldest first."""
+        """Add the ids of requests that may have run before the balancer restarted."""
         for name in names:
             self._store(name, None)
 

@@ -35,7 +35,7 @@ class Queue:
         self.add_all((request,), pool)
 
     def add_all(self, requests: Sequence[Request], pool: Pool | None) -> None:
-        """Queue the requests in this order."""
+        """Queue several requests for one pool, keeping their order."""
         name = pool.name if pool is not None else None
         queue, places = self._queues.get(name), self.places
         if queue is None:
@@ -51,14 +51,14 @@ class Queue:
         self.size_bytes = size_bytes
 
     def remove(self, request: Request) -> None:
-        """Remove a request without serving it. Its client keeps its place in the round robin."""
+        """Dequeue a request that no worker got. Its client does not lose its turn."""
         part = self.places.pop(request.id)
         part.remove(request, False)
         self._holder(part).length -= 1
         self.size_bytes -= request.size_bytes
 
     def take(self, request: Request, pool: Pool) -> None:
-        """Remove a request that a worker of this pool gets now."""
+        """Dequeue a request because a worker of this pool gets it now."""
         self.places.pop(request.id).remove(request, True)
         self.size_bytes -= request.size_bytes
         queue = self._queues[pool.name]
@@ -80,14 +80,14 @@ class Queue:
         queue.order = next(queue.orders)
 
     def pass_turn(self, pool: Pool) -> None:
-        """Advance the pool's rotation of priorities, as ``take`` does, for a request that was not
-        queued."""
+        """Count a request that went straight to a worker as served, like a queued one, so that
+        lower priorities still get their regular turn."""
         queue = self._queues.get(pool.name)
         if queue is not None:
             queue.order = next(queue.orders)
 
     def reorder(self, request: Request) -> None:
-        """Move a request whose priority rank has changed to the end of its new rank."""
+        """Move a queued request whose urgency has changed behind the others of that urgency."""
         part = self.places[request.id]
         part.remove(request, False)
         self.places[request.id] = part = self._holder(part).by_urgency[urgency(request)]
@@ -102,7 +102,7 @@ class Queue:
         return queue.first_for(member.slot) if queue is not None else None
 
     def first_with_room(self, requests: list[Request], limits: Limits) -> list[Request]:
-        """Return as many of these new requests as may join the queue, in their order."""
+        """Return as many of these new requests as fit within the queue's limits, in order."""
         places = limits.queue_limit - len(self.places)
         if places <= 0:
             return []
@@ -118,7 +118,7 @@ class Queue:
         return requests[:fitting]
 
     def has_room_for(self, request: Request, limits: Limits, pools: Pools) -> bool:
-        """Return True if the request may join the queue."""
+        """Return True if the queue's limits leave room for this request."""
         size_bytes = self.size_bytes + request.size_bytes
         if len(self.places) < limits.queue_limit and size_bytes <= limits.queue_limit_bytes:
             return True

@@ -64,21 +64,21 @@ RUNS_MAX = 2
 
 
 class Try(NamedTuple):
-    """One of the two simultaneous attempts of a hedged request."""
+    """The worker and start time of an attempt, for a request that two workers run at once."""
 
     worker: WorkerId
     started_at: float
 
 
 class Done(NamedTuple):
-    """Where and when a handler without a return value did the work of a request."""
+    """Records which worker ran a request, and when, if its handler never returns a value."""
 
     worker: WorkerId
     started_at: float
 
 
 class Overrun(NamedTuple):
-    """An attempt that took longer than the ``try_timeout`` of its task."""
+    """An attempt that took longer than the function's ``@task(try_timeout=…)`` allows."""
 
     slot: str
     task_timeout_s: float
@@ -223,8 +223,8 @@ class Request:
         return self.strikes > 1 or self.has_hung
 
     def may_go_to(self, slot: str) -> bool:
-        """Return True if the worker in this slot may take the queued request: it has not failed
-        there, and does not wait for the worker of its key."""
+        """Return True if the named worker may take this request: it has not failed or declined it,
+        and the request's session key does not reserve it for another worker."""
         is_allowed = self.affinity is None or self.affinity.allows(slot)
         return is_allowed and slot not in self.excluded
 
@@ -232,7 +232,7 @@ class Request:
         self.phase = TRANSITIONS[self.phase, signal]
 
     def forwarded_to(self, worker: WorkerId, now: float, was_batched: bool) -> int:
-        """Begin an attempt, and return its number."""
+        """Record that the request was sent to this worker. Return the number of the attempt."""
         self.phase = TRANSITIONS[self.phase, _FORWARDED]
         self.was_batched = was_batched
         self.tried_at = now
@@ -242,15 +242,15 @@ class Request:
 
     @property
     def may_be_hedged(self) -> bool:
-        """Return True if the request may go to a second worker while its first one goes on. It must
-        not have been hedged before, have failed a worker, be ``once``, have a key or continue a
-        stream."""
+        """Return True if this request may go to a second worker while the first still runs it. That
+        is allowed one time, and not with ``once``, a session key, an open stream or a failed
+        worker."""
         is_first = not self.overdue and all(one.why is not Why.HEDGED for one in self.tried)
         is_harmless = not (self.strikes or self.has_hung or self.once)
         return is_first and is_harmless and self.affinity is None and len(self.pools) > 0
 
     def note_slow(self, worker: WorkerId, slow_s: float) -> None:
-        """Record that this worker's attempt is being hedged, and goes on beside the next one."""
+        """Record that this worker is slow with the request, so a second one gets it, too."""
         self.beside = Try(worker, self.tried_at)
         self.tried = (*self.tried, FailedTry(worker.slot, Why.HEDGED, slow_s))
 
@@ -259,7 +259,7 @@ class Request:
         return worker == self.worker or (self.beside is not None and worker == self.beside.worker)
 
     def select_try(self, worker: WorkerId) -> None:
-        """Make this worker's attempt the current one, if the request is hedged and has two."""
+        """If two workers run this request at once, make this worker's attempt the current one."""
         if self.beside is not None and self.beside.worker == worker and self.worker is not None:
             other = Try(self.worker, self.tried_at)
             (self.worker, self.tried_at), self.beside = self.beside, other
@@ -280,8 +280,8 @@ class Request:
 
     @property
     def awaits_overdue(self) -> bool:
-        """Return True if no further worker may get the request until one that has timed out
-        ends."""
+        """Return True if the request may not be retried until a timed-out worker that still runs it
+        has ended."""
         return bool(self.overdue) and (self.is_final or len(self.overdue) >= self.runs_max)
 
     def is_second_run(self, worker: WorkerId) -> bool:
@@ -298,9 +298,9 @@ class Request:
         is_overdue: bool = False,
         is_silent: bool = False,
     ) -> None:
-        """Record a failed attempt, and update the strikes and the excluded slots. The caller
-        changes the phase. Two failures are no strike: a timeout of a worker that may still answer
-        (``is_overdue``), and the loss of a host (``is_silent``)."""
+        """Record a failed attempt: which worker to avoid, and whether the request may have killed
+        or hung it. The request is not blamed if the worker may still answer (``is_overdue``) or its
+        host was lost (``is_silent``). The caller changes the phase."""
         self.tried = (*_without_hedge(self.tried, worker.slot), FailedTry(worker.slot, why, took_s))
         self.may_have_run = self.may_have_run or why in MAY_HAVE_RUN
         if is_overdue:
@@ -333,8 +333,8 @@ class Request:
             self.excluded_pools |= pools
 
     def record_overdue_ended(self, worker: WorkerId, why: Why, *, is_alone: bool) -> None:
-        """Record that a worker whose attempt had timed out has ended without an answer. Its death
-        is a strike only if it had no other request (``is_alone``)."""
+        """Record that a worker whose attempt had timed out has ended without an answer. The request
+        is blamed for its death only if the worker had no other request (``is_alone``)."""
         self.overdue = tuple([other for other in self.overdue if other != worker])
         if why not in STRIKES:
             return
@@ -346,11 +346,11 @@ class Request:
 
 
 def _without_hedge(tried: tuple[FailedTry, ...], slot: str) -> list[FailedTry]:
-    """Return the failed attempts without this slot's ``hedged`` entry."""
+    """Return a request's failed attempts without the entry that marks this worker as slow."""
     return [one for one in tried if one.why is not Why.HEDGED or one.worker != slot]
 
 
 def _died(tried: FailedTry, slot: str) -> FailedTry:
-    """Return the failed attempt as a death if it is a timeout of this slot, else unchanged."""
+    """Change a failed attempt's cause from timeout to death, if it was at the named worker."""
     is_its_own = tried.worker == slot and tried.why is Why.TIMEOUT
     return FailedTry(slot, Why.DIED, tried.took_s) if is_its_own else tried

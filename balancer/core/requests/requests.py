@@ -88,13 +88,12 @@ class Requests:
         return list(self._clients.get(client, {}).values())
 
     def open_of(self, held: Assignment) -> list[Request]:
-        """Return the requests of this assignment that are still open."""
+        """Return those of a worker's current requests that have not ended yet."""
         requests = map(self._open.get, held.requests)
         return [request for request in requests if request is not None]
 
     def tried_by(self, worker: WorkerId, held: Assignment) -> list[Request]:
-        """Return the open requests of this assignment for which the worker's attempt has not timed
-        out."""
+        """Return those of a worker's current requests that have neither ended nor timed out."""
         return [request for request in self.open_of(held) if request.is_tried_by(worker)]
 
     # --- how a request begins -----------------------------------------------------------------
@@ -133,8 +132,8 @@ class Requests:
         return request
 
     def admit_next(self, event: RequestArrived, now: float) -> Request:
-        """Accept a request for the next chunk of a stream, even while the balancer drains. No pool
-        serves it, because only the worker of the stream can answer."""
+        """Accept a request for the next chunk of a stream, even during a shutdown. It gets no pool,
+        because only the worker of the stream can answer."""
         limits = self.limits
         timeout_s = limits.deadline_s if event.timeout_s is None else event.timeout_s
         deadline = now + min(timeout_s, limits.deadline_max_s)
@@ -159,7 +158,7 @@ class Requests:
     def answer(
         self, request: Request, worker: WorkerId, reply: WorkerReply, started_at: float
     ) -> None:
-        """End the request with this reply of a worker that has had it since ``started_at``."""
+        """End a request by sending a worker's reply to its client."""
         self._close(request, _ANSWERED)
         sticky = None
         if request.affinity is not None:
@@ -180,8 +179,8 @@ class Requests:
         )
 
     def give_up(self, request: Request, now: float) -> None:
-        """End a request for which no worker is left: with a 503, or with nil if its work was
-        done."""
+        """End a request that has no worker left to try: with a 503, or with the result None if a
+        handler without a return value has run it."""
         if request.done is not None:
             self.answer(request, request.done.worker, _NIL, request.done.started_at)
             return
@@ -226,7 +225,7 @@ class Requests:
         self.actions.append(Forget(request.id, request.arrived_at, is_cancelled))
 
     def _close(self, request: Request, signal: Step) -> None:
-        """Remove the request and its timers. A worker that is busy with it keeps its assignment."""
+        """Remove an ended request and its timers. A worker that still runs it stays busy."""
         was_trying = request.phase is _TRYING
         if not was_trying:
             if request.id in self.queue:
@@ -273,7 +272,7 @@ class Requests:
         is_overdue: bool = False,
         is_silent: bool = False,
     ) -> None:
-        """Record how the request's attempt ended. The caller changes the phase."""
+        """Record and report a request's failed attempt. The caller decides what happens next."""
         request.select_try(worker)
         took_s = now - request.tried_at
         request.record_failed_try(worker, why, took_s, is_overdue=is_overdue, is_silent=is_silent)

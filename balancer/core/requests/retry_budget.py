@@ -6,8 +6,7 @@ from balancer.core.requests.request_lifecycle import STRIKES, Request
 
 
 class RetryBudget:
-    """The number of retries that a time window allows: a share of its *first* attempts, plus some
-    for each worker.
+    """Limits the retries in a time window to a share of the new requests, plus some per worker.
 
     The window is counted in whole seconds. The share is taken of first attempts and not of open
     requests, because those vanish when all fail at once
@@ -52,8 +51,8 @@ class RetryBudget:
 
 
 def costs_budget(request: Request, why: Why) -> bool:
-    """Return True if a retry after this failure counts against the retry budget. That is so for
-    timeouts, and for deaths except a request's first. The timeout of a task counts as a death.
+    """Return True if a retry after this failure counts against the cluster's limit on retries.
+    Timeouts count, and worker deaths except a request's first. A ``@task`` timeout is like a death.
 
     The death of one worker must never cost an answer, however many workers other requests have
     killed lately. The requests of a failed batch are retried alone and cost no budget.

@@ -1,4 +1,4 @@
-"""Defer suspects: requests that may have killed or hung their workers.
+"""Hold back "suspects", requests that may have killed or hung workers, so others go first.
 
 A suspect has hung one worker or killed two. Other retries are served ahead of untried requests. If
 suspects were, too, a few could hold a whole pool, because each takes one worker after another.
@@ -36,7 +36,7 @@ def first_for_last_worker(requests: Iterable[Request], pool: Pool, now: float) -
 
 
 class Deferral:
-    """The time for which a suspect request lets other requests go first."""
+    """How long a request that may have killed or hung workers must let other requests go first."""
 
     __slots__ = ("alarm", "deferred_until", "request", "spares_last_worker_until")
 
@@ -50,7 +50,8 @@ class Deferral:
 
 
 class Troubles(NamedTuple):
-    """The counts of a pool's workers that are unavailable or busy with suspect requests."""
+    """Counts of a pool's workers that may be about to hang or die. If there are too many, requests
+    that have already killed or hung a worker must wait."""
 
     suspects: int
     unusual: int
@@ -70,7 +71,7 @@ class Suspects:
         """A cache for each pool, cleared when its workers' requests change."""
 
     def add(self, request: Request, now: float) -> None:
-        """Defer a suspect request, as long as it has time left for a full attempt."""
+        """Hold back a request that may kill or hang workers, if its deadline leaves time."""
         if request.last_chance_at > now:
             deferral = Deferral(request, now + self.limits.hang_kill_after_s / 2)
             self.waiting[request.id] = deferral
@@ -78,8 +79,8 @@ class Suspects:
             self._begin_deferral(deferral, now)
 
     def record_failure(self, request: Request, now: float) -> list[Request]:
-        """Record that this suspect has killed or hung one more worker, and restart the deferral of
-        all suspects. Return those that must move back in the queue."""
+        """Record that a request has killed or hung one more worker, and restart the wait of all
+        such requests. Return those that must move back in the queue."""
         self._open.add(request.id)
         self.clear_troubles()
         overtaken = [one.request for one in self.waiting.values() if not one.request.waits_last]
@@ -96,8 +97,8 @@ class Suspects:
         deferral.alarm = self._deadlines.set(deferral.deferred_until, DeferralEnded(request.id))
 
     def on_deferral_ended(self, request: Request, now: float) -> None:
-        """Relax a suspect's deferral: it stops waiting for unavailable workers, and near its
-        deadline for other suspects, too."""
+        """Relax the wait of a request that may kill or hang workers: it stops waiting for failed
+        workers to return, and near its deadline it stops waiting altogether."""
         request.waits_last = False
         if now < request.last_chance_at:
             deferral = self.waiting[request.id]
@@ -106,7 +107,7 @@ class Suspects:
             self.stop_deferring(request)
 
     def stop_deferring(self, request: Request) -> None:
-        """Treat a suspect like any other request until its next failure."""
+        """Stop holding back a request that may kill or hang workers, until it fails again."""
         request.is_deferred = request.waits_last = False
         self.clear_troubles()
         deferral = self.waiting.pop(request.id, None)
@@ -114,19 +115,18 @@ class Suspects:
             self._deadlines.cancel(deferral.alarm)
 
     def restart_deferral(self, request: Request, now: float) -> None:
-        """Compute the request's deferral again, if it has one, after a timed-out worker has
-        ended."""
+        """Restart the wait of a held-back request, after a worker that it hung has ended."""
         if request.is_deferred:
             self.stop_deferring(request)
             self.add(request, now)
 
     def forget(self, request: Request) -> None:
-        """Remove a request that has ended from the suspects."""
+        """Remove an ended request from those that are suspected of killing or hanging workers."""
         self._open.discard(request.id)
         self.stop_deferring(request)
 
     def should_defer(self, request: Request, pool: Pool, now: float) -> bool:
-        """Return True if this suspect request should stay queued for now.
+        """Return True if a request that may kill or hang workers should stay queued for now.
 
         It may run only while fewer than a quarter of the pool's workers (at least one) are in
         trouble. Workers that run other suspects, or are overdue and may finish, always count. Until
@@ -153,7 +153,7 @@ class Suspects:
         return troubled >= max(1, len(pool.members) // SHARE)
 
     def clear_troubles(self) -> None:
-        """Clear the cached counts of unavailable workers, because the pools may have changed."""
+        """Clear the cached counts of workers that may be about to hang or die."""
         self._troubles.clear()
 
     def _troubles_of(self, pool: Pool, now: float) -> Troubles:
@@ -173,8 +173,8 @@ class Suspects:
 
 
 def _overdue_with_others(request: Request, pool: Pool) -> int:
-    """Return how many workers keep their slots in overtime. They may do so for as long as their
-    clients wait."""
+    """Return how many workers of the pool still run other requests past their timeout. They may do
+    so for as long as their clients wait."""
     members = [member for member in pool.members.values() if member.state is State.OVERDUE]
     held = [member.held for member in members if member.is_ours]  # others may hang for ever
     return sum(
@@ -183,8 +183,8 @@ def _overdue_with_others(request: Request, pool: Pool) -> int:
 
 
 def _own_victims_unavailable(request: Request, pool: Pool) -> int:
-    """Return how many of the unavailable workers this request has tried, if it has failed only
-    one."""
+    """Return how many workers are unavailable after trying this request. Return 0 unless the
+    request has killed or hung exactly one."""
     if request.strikes + len(request.overdue) != 1:
         return 0
     members = (pool.members.get(slot) for slot in request.excluded)

@@ -61,7 +61,7 @@ class Attempts:
             member.pool.hedge_rules.begin_try(member.pool.name, now, self._deadlines)
 
     def hedge(self, request: Request, slow: Member, member: Member, now: float) -> None:
-        """Send the request to a second worker, while the attempt of the ``slow`` one goes on."""
+        """Send a request to a second worker, too, while the ``slow`` worker still runs it."""
         slow_s = now - request.tried_at
         request.note_slow(slow.worker, slow_s)
         [forward] = self._begin_tries((request,), member, now)
@@ -101,7 +101,7 @@ class Attempts:
     def _begin_tries(
         self, requests: Sequence[Request], member: Member, now: float, wants_time: bool = False
     ) -> list[Forward]:
-        """Begin an attempt for each request, and return what is to be sent."""
+        """Record a new attempt for each request, and return the actions that send them."""
         worker, was_batched = member.worker, len(requests) > 1
         usual_s, learned = 0.0, member.pool.learned_timeout
         if learned.longest_s and self.limits.overtime:
@@ -180,8 +180,8 @@ class Attempts:
 
 
 def _count_declined(request: Request, pool: Pool) -> int:
-    """Return how many earlier attempts did no work. An attempt that returned None counts as work if
-    its worker belongs to this pool."""
+    """Return how many of a request's earlier attempts did no work, as when a worker declined. An
+    attempt that returned None counts as work if its worker belongs to this pool."""
     ran = [slot for slot in request.returned_nothing if slot in pool.members]
     return sum(
         one.why in _WITHOUT_WORK and not (one.why is Why.EMPTY and one.worker in ran)

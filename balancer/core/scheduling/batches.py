@@ -36,7 +36,7 @@ def may_share(requests: Sequence[Request], pool: Pool, limits: Limits) -> bool:
 def rest_of_batch(
     first: Request, member: Member, queue: Queue, limits: Limits, now: float
 ) -> list[Request]:
-    """Return the requests that are sent together with ``first``, in their order.
+    """Return the waiting requests that join ``first`` in one batch for a worker, in order.
 
     The queue is not searched. The batch ends before the first request that cannot join it, so no
     request overtakes another.
@@ -112,5 +112,5 @@ def should_wait_for_batch(
 
 
 def batch_wait_deadline(request: Request, limits: Limits) -> float:
-    """Return the instant at which the request stops waiting for others."""
+    """Return when a queued request stops waiting for others to fill a batch."""
     return request.wait_ends_at(request.arrived_at, limits.batch_wait_s)

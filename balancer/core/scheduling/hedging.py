@@ -31,7 +31,7 @@ class Hedging:
         self.reconfigure(requests.limits, 0.0)
 
     def reconfigure(self, limits: Limits, now: float) -> None:
-        """Apply new hedging limits, also to the attempts that are running."""
+        """Apply new limits for sending slow requests to a second worker, to running ones too."""
         for pool in self._pools:
             if pool.hedge_rules is not None:
                 self._deadlines.cancel(pool.hedge_rules.alarm)
@@ -48,8 +48,8 @@ class Hedging:
                 self._look(pool, pool.hedge_rules, now)
 
     def _look(self, pool: Pool, rules: HedgeRules, now: float) -> None:
-        """Hedge the requests that have been with their workers for long enough, the slowest first,
-        and set the timer for the next one."""
+        """Send each request that has run for too long to a second worker, the slowest first, and
+        set the timer for the next check."""
         rules.alarm = None
         busy = [member for member in pool.members.values() if member.state in _BUSY]
         for member in sorted(busy, key=_started_at):
@@ -75,7 +75,7 @@ class Hedging:
         return request if member.pool.name not in request.excluded_pools else None
 
     def _hedge(self, request: Request, slow: Member, rules: HedgeRules, now: float) -> bool:
-        """Send the request to an idle worker, too. Return False if that is not possible now."""
+        """Send a slow request to a second, idle worker. Return False if that is not possible."""
         pool, left_s = slow.pool, request.deadline - now
         if self._queue.count_in(pool) or left_s < self._attempts.limits.try_start_min_s:
             return False

@@ -15,7 +15,7 @@ from balancer.core.scheduling.worker_choice import choose, other_hosts_first
 
 
 class Overflow:
-    """Sends the waiting requests of a busy pool to idle workers of its overflow pool."""
+    """Sends the waiting requests of a busy pool to idle workers of its configured fallback pool."""
 
     def __init__(self, pools: Pools, queue: Queue, attempts: Attempts) -> None:
         self._pools = pools
@@ -23,7 +23,7 @@ class Overflow:
         self._attempts = attempts
 
     def serve(self, now: float) -> None:
-        """Give the idle workers of each overflow pool the requests that wait for a busy pool."""
+        """Give requests that wait for a busy pool to idle workers of its fallback pool."""
         for full in self._pools.order:
             if full.overflow is not None:
                 self._serve_full(full, full.overflow, now)
@@ -35,8 +35,7 @@ class Overflow:
             self._attempts.start(request, member, now)
 
     def _next_of(self, full: Pool) -> tuple[Request, Member] | None:
-        """Return the first waiting request of this pool that an overflow worker can take, and that
-        worker."""
+        """Return a busy pool's first request that its fallback pool can take, and the worker."""
         for request in self._queue.all_in(full):
             member = idle_elsewhere(request, full)
             # A request may also wait to share a batch, although a worker of its pool is idle.
@@ -46,7 +45,7 @@ class Overflow:
 
 
 def idle_elsewhere(request: Request, full: Pool) -> Member | None:
-    """Return an idle worker of this pool's overflow pool that may take the request, or None.
+    """Return an idle worker for the request from a busy pool's fallback pool, or None.
 
     A request with a key first waits for the worker of that key. A deferred suspect stays where it
     is, so that it does not take down the workers of two pools.

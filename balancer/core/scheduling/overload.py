@@ -67,8 +67,8 @@ class Overload:
                 self._refuse(late, line, member.pool, now)
 
     def _line_of(self, member: Member, now: float) -> list[Request]:
-        """Return the waiting requests that the worker could take, in order. After a timeout, that
-        includes those that wait for any worker to come back."""
+        """Return the waiting requests that a worker could take, in order, followed by those that
+        wait because no worker was available for them."""
         pool = member.pool
         parked = [
             one

@@ -100,8 +100,8 @@ class Scheduler:
             left = left[len(joining) :]
 
     def _shared_queue_for(self, requests: list[Request], choice: Choice) -> Pool | None:
-        """Return the pool in which these requests should be queued together. Return None if the
-        first one should be scheduled by itself."""
+        """Return the pool in whose queue these new requests can all wait, or None if the first
+        request must be scheduled separately."""
         if isinstance(choice, Pool):
             return choice
         if isinstance(choice, Member) and choice.state is _IDLE:
@@ -165,7 +165,7 @@ class Scheduler:
                 break  # what waits is for none of the idle workers
 
     def _serve_behind_deferred(self, pool: Pool, now: float) -> None:
-        """Give the pool's idle workers the requests that are queued behind deferred suspects.
+        """Give idle workers the requests queued behind those held back as a risk to workers.
 
         An idle worker that a deferred suspect may not have yet is for the requests behind it. No
         request changes its pool by that.
@@ -184,7 +184,8 @@ class Scheduler:
                     return
 
     def _may_run_now(self, request: Request, pool: Pool, now: float) -> bool:
-        """Return True if a worker is idle for the request and it need not be deferred."""
+        """Return True if a worker is idle for the request, and the request is not held back because
+        it may kill or hang workers."""
         is_wanted = isinstance(choose(request, request.pools), Member)
         return is_wanted and not self._suspects.should_defer(request, pool, now)
 
@@ -196,8 +197,8 @@ class Scheduler:
                     self.serve(member, now, skip_deferred=True)
 
     def _first_ready_to_batch(self, member: Member, now: float) -> Request | None:
-        """Return the first request that this worker could take, if one there need not wait any
-        longer to share a batch. Deferred suspects are passed over."""
+        """Return the first request that this worker could take, once the wait for a batch to fill
+        is over. Skip requests that are held back because they may kill or hang workers."""
         first: Request | None = None
         for request in self._queue.all_for(member):
             if request.is_deferred:
@@ -216,7 +217,7 @@ class Scheduler:
     def apply_choice(
         self, choice: Choice, request: Request, now: float, *, is_joining: bool
     ) -> None:
-        """Act on the result of ``choose``: send the request to that worker, queue it or end it."""
+        """Carry out the decision for a request: send it to a worker, queue it or end it."""
         if isinstance(choice, Member):
             if request.is_deferred or self.limits.batch_wait_s:
                 self._wait_or_forward(request, choice, now, is_joining=is_joining)
@@ -241,8 +242,8 @@ class Scheduler:
             self._alarms.set(request, now, is_alive=is_alive)
 
     def _move_or_refuse(self, choice: Choice, request: Request, now: float) -> None:
-        """Handle a request for which the queue is full: refuse it, unless an overflow worker or a
-        worker other than that of its key can take it at once."""
+        """Refuse a request because the queue is full, unless a worker that is not its first choice
+        can take it at once: one of a fallback pool, or one that its session key does not prefer."""
         affinity = request.affinity
         member = idle_elsewhere(request, choice) if isinstance(choice, Pool) else None
         if member is not None:
@@ -256,8 +257,8 @@ class Scheduler:
     def _wait_or_forward(
         self, request: Request, member: Member, now: float, *, is_joining: bool
     ) -> None:
-        """Send the request to this idle worker, unless it should wait for a batch or as a
-        suspect."""
+        """Send a request to this idle worker, or queue it if it should wait for a batch to fill or
+        is held back because it may kill or hang workers."""
         if is_joining and not self._queue.has_room_for(request, self.limits, self._pools):
             self._attempts.start(request, member, now)
         elif self._suspects.should_defer(request, member.pool, now):
@@ -276,14 +277,14 @@ class Scheduler:
         return is_worth_it and is_whole and not request.must_run_alone
 
     def end_deferral(self, request: Request, now: float) -> None:
-        """Schedule the suspect again, because it has waited long enough for others."""
+        """Schedule a request that was held back as a risk to workers, now that its wait ends."""
         self._suspects.on_deferral_ended(request, now)
         if request.id in self._queue:
             self._queue.remove(request)
             self.schedule(request, now)
 
     def end_sticky_wait(self, request: Request, now: float) -> None:
-        """Let any worker take a request that has waited long enough for the worker of its key."""
+        """Let any worker take a request that has waited too long for its session's worker."""
         assert request.affinity is not None
         request.affinity.reset(may_wait=False)
         choice = choose(request, request.pools)
@@ -320,8 +321,8 @@ class WaitAlarms:
         self._deadlines = requests.deadlines
 
     def set(self, request: Request, now: float, *, is_alive: bool) -> None:
-        """Set the timers of a waiting request: queue timeout, sticky wait and, unless a worker
-        ``is_alive`` for it, the grace period for one to come back."""
+        """Set the timers that limit a queued request's waits: for any worker, for the worker of its
+        session key and, unless one ``is_alive``, for a dead worker to come back."""
         limits = self._requests.limits
         if is_alive:
             if request.grace_alarm is not None:

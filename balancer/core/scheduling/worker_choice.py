@@ -21,7 +21,7 @@ from balancer.core.requests.request_lifecycle import Request
 
 @record
 class AwaitWorker:
-    """A result of ``choose``: wait, because a worker that was not asked yet may come back."""
+    """The decision that a request waits, because a worker that it has not tried may come back."""
 
     is_alive: bool
     """True if such a worker is alive: overdue or still connecting. It will reply or be killed."""
@@ -31,7 +31,7 @@ class AwaitWorker:
 
 @record
 class GiveUp:
-    """A result of ``choose``: end the request, because no worker is left to ask."""
+    """The decision that a request ends, because no worker is left to try."""
 
 
 Choice = Member | Pool | AwaitWorker | GiveUp
@@ -90,7 +90,7 @@ def choose(request: Request, pools: Iterable[Pool]) -> Choice:
 
 
 def other_hosts_first(members: Iterable[Member], request: Request) -> list[Member]:
-    """Sort the workers so that those come last whose hosts have lost a worker with this request."""
+    """Sort workers for a retry: those on hosts where the request already lost a worker go last."""
     return sorted(members, key=lambda member: member.host in request.lost_hosts)
 
 
@@ -116,8 +116,8 @@ def has_unasked_pool(request: Request, pools: Iterable[Pool]) -> bool:
 
 
 def pools_with_same_work(pool: Pool, pools: Collection[Pool]) -> frozenset[str]:
-    """Return the names of this pool and of the request's pools that would only repeat its work:
-    those that share requests with it by weight or by overflow."""
+    """Return the names of this pool and of the pools that would do the same work for the request:
+    those that split the load with it, or are linked to it as a fallback."""
     same = {pool, *[one for one in pools if one.overflow is pool or pool.overflow is one]}
     if any(one.settings.weight is not None for one in same):
         same.update([one for one in pools if one.settings.weight is not None])

@@ -1,4 +1,4 @@
-"""Follow a CURVE handshake by its unencrypted parts (https://rfc.zeromq.org/spec/26/), without I/O.
+"""Track ZeroMQ's encryption handshake (CURVE, https://rfc.zeromq.org/spec/26/), without I/O.
 
 libzmq does the cryptography, but cannot limit a handshake or accept two keys on one port. So we own
 the TCP connection, and pass the handshake on to one libzmq socket for each secret in turn.
@@ -37,7 +37,8 @@ _OTHER_MECHANISMS = {b"NULL": NO_KEY, b"PLAIN": PLAIN}
 
 
 class CurveHandshake:
-    """The handshake between one peer and the libzmq sockets that it is offered to.
+    """Relays a peer's encryption handshake to one libzmq socket after another, each with its own
+    secret key, until one accepts the peer.
 
     Once ``has_opening``, connect to a socket and send it ``received``, and whatever the peer sends
     later. Send the peer ``take_output()`` at the start and after each call, also if that raises
@@ -53,7 +54,7 @@ class CurveHandshake:
 
     @property
     def has_opening(self) -> bool:
-        """Return True once the peer has sent its greeting and its HELLO command."""
+        """Return True once the peer has sent the first two messages of the CURVE handshake."""
         return len(self.received) >= OPENING_BYTES
 
     def take_output(self) -> bytes:
@@ -87,14 +88,14 @@ class CurveHandshake:
         return b"READY" in names
 
     def on_socket_closed(self) -> None:
-        """Handle a disconnect of libzmq's socket. Before any command, it means a wrong secret: try
-        the next. After one, the secret was right, and WireError is raised."""
+        """Handle a libzmq socket that closes during the handshake. If it had not replied yet, its
+        secret key does not fit, and the next socket can be tried. Otherwise raise WireError."""
         if command_names(self._from_socket):
             raise WireError(INVALID)
         self._from_socket = b""
 
     def refuse_key(self) -> WireError:
-        """Tell the peer that no socket has its secret. Return the error to raise."""
+        """Queue the refusal for a peer with an unknown key. Return the error to raise."""
         self._output = GREETING + REFUSAL
         return WireError(WRONG_KEY)
 
@@ -114,7 +115,7 @@ def check_opening(data: bytes) -> None:
 
 
 def command_names(data: bytes) -> list[bytes]:
-    """Return the names of the complete commands that a server has sent after its greeting."""
+    """Return the names of the handshake commands, such as READY, in a ZeroMQ server's bytes."""
     names, at = [], len(GREETING)
     while at < len(data) and (head := FRAMING.read(data, at)) is not None:
         at = head.start + head.size_bytes

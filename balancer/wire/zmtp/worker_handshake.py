@@ -1,4 +1,4 @@
-"""Find out by a ZMTP handshake what listens at a worker's address.
+"""Find out what listens at a worker's address, by a handshake in ZeroMQ's protocol (ZMTP).
 
 libzmq tells neither the version of a peer nor why a handshake failed. The versions are
 distinguished as in https://rfc.zeromq.org/spec/37/, "Backwards Interoperability". This module does
@@ -46,8 +46,8 @@ _BEFORE_ZMTP_3 = Capabilities(sends_ready=False, answers_heartbeats=False)
 
 
 class Step(NamedTuple):
-    """One I/O step that ``examine`` asks of its caller: send ``to_send``, then pass exactly
-    ``read_bytes`` received bytes to the generator. If they do not arrive, throw TimeoutError or
+    """One I/O step of the handshake with a worker, for the caller to perform: send ``to_send``,
+    then pass exactly ``read_bytes`` received bytes to ``examine``, or throw TimeoutError or
     EOFError into it."""
 
     read_bytes: int
@@ -84,8 +84,7 @@ def _read_start() -> Generator[Step, bytes, bytes]:
 
 
 def _examine_curve(start: bytes) -> Generator[Step, bytes, Capabilities]:
-    """Check that the peer greets with CURVE. The key is left to the link, so the worker logs no
-    refusal."""
+    """Check that a worker offers encryption (CURVE). No key is tried, so it logs no refusal."""
     if start[0] != GREETING[0]:
         raise WireError(_HTTP if start == b"HT" else curve_handshake.NOT_CURVE)
     ours, version_bytes = curve_handshake.GREETING, curve_handshake.FIRST_BYTES
@@ -104,7 +103,7 @@ def _examine_curve(start: bytes) -> Generator[Step, bytes, Capabilities]:
 
 
 def _examine_1(start: bytes) -> Generator[Step, bytes, Capabilities]:
-    """Check the handshake of a peer with ZMTP 1, which consists of an identity frame."""
+    """Check the handshake of a worker that speaks version 1 of ZeroMQ's protocol."""
     if start in (b"HT", b"<h", b"<!"):  # an error page may come without a status line
         raise WireError(_HTTP)
     size_bytes, flags = start
@@ -146,9 +145,9 @@ def _examine_3() -> Generator[Step, bytes, Capabilities]:
 
 
 def _read_first(size_bytes: int, ours: bytes) -> Generator[Step, bytes, tuple[bytes, bytes]]:
-    """Read the peer's next bytes before sending ``ours``, because a peer that refuses our part
-    disconnects without sending its own. Send ``ours`` only if the peer waits for it. Return the
-    peer's bytes, and what is still unsent."""
+    """Read the worker's next handshake bytes, and send the balancer's (``ours``) first only if the
+    worker waits for them: one that rejects them would disconnect before it sends its own. Return
+    the bytes read, and those still unsent."""
     try:
         return (yield Step(size_bytes, timeout_s=OPTIONAL_TIMEOUT_S)), ours
     except TimeoutError:

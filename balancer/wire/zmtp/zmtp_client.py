@@ -1,4 +1,4 @@
-"""The client's side of a ZMTP connection to a balancer of the same version.
+"""The client's side of ZeroMQ's wire protocol (ZMTP), for a balancer of the same version.
 
 Parts of this package use it in place of libzmq, which wakes threads of its own for each message.
 """
@@ -15,7 +15,7 @@ _HEADS = [FRAMING.write(MORE, size_bytes) for size_bytes in range(SMALL_BYTES)]
 
 
 def encode_opening(identity: bytes) -> bytes:
-    """Return what a client sends first. Requests may follow at once."""
+    """Return the ZeroMQ handshake that a client sends first. Requests may follow at once."""
     return GREETING + encode_ready(b"DEALER", identity)
 
 
@@ -33,7 +33,7 @@ def encode_message(frames: Sequence[bytes]) -> bytes:
 
 
 class ReplyDecoder:
-    """Decodes what the balancer sends."""
+    """Splits the bytes that a client receives from the balancer into ZeroMQ messages."""
 
     def __init__(self, frames_max: int = _REPLY_FRAMES) -> None:
         self.is_ready = False
@@ -43,7 +43,7 @@ class ReplyDecoder:
         self._decoder = Decoder(FRAMING, _REPLY_BYTES_MAX, frames_max)
 
     def feed(self, data: bytes) -> None:
-        """Add received bytes. Take the messages before the next call."""
+        """Add bytes from the balancer. Call ``take`` for the messages before feeding more."""
         if self._greeting_bytes:
             greeting_bytes = min(self._greeting_bytes, len(data))
             self._greeting_bytes -= greeting_bytes

@@ -1,4 +1,4 @@
-"""Encode ZMTP frames, and decode messages from a byte stream.
+"""Encode frames of ZeroMQ's wire protocol (ZMTP), and decode messages from a byte stream.
 
 A frame begins with a head: its flags and its size. Versions 3 (https://rfc.zeromq.org/spec/37/) and
 2 have the same heads; version 1 has others. ``zmtp_handshake`` finds out which version a peer uses.
@@ -29,7 +29,7 @@ MORE, _LONG, COMMAND = 1, 2, 4
 
 
 class Head(NamedTuple):
-    """The head of a frame, decoded. ``start`` is the position of its content."""
+    """The decoded prefix of a ZeroMQ frame: its flags, its size, and where its content starts."""
 
     flags: int
     start: int
@@ -37,8 +37,9 @@ class Head(NamedTuple):
 
 
 class Framing(NamedTuple):
-    """How a ZMTP version encodes frame heads. ``write`` takes flags and size. ``read`` returns None
-    if the head is incomplete and raises WireError if it is invalid."""
+    """The functions that write and read a frame's flags and size in one version of ZeroMQ's
+    protocol. ``read`` returns None if bytes are missing, and raises WireError if they are
+    invalid."""
 
     write: Callable[[int, int], bytes]
     read: Callable[[bytes, int], Head | None]
@@ -96,7 +97,7 @@ def encode_command(name: bytes, data: bytes = b"") -> bytes:
 
 
 def split_field(data: bytes, length_bytes: int) -> tuple[bytes, bytes]:
-    """Return the field that follows its length at the start of ``data``, and the rest."""
+    """Split a length-prefixed field off the start of ``data``. Return the field and the rest."""
     end = length_bytes + int.from_bytes(data[:length_bytes], "big")
     return data[length_bytes:end], data[end:]
 
@@ -143,7 +144,7 @@ FRAMES_PER_MESSAGE = 16
 
 
 def _continues_envelope(frames: list[bytes], size_bytes: int) -> bool:
-    """Return True if the next frame may belong to an envelope that is too long."""
+    """Return True if the next frame may be part of an overlong return address (envelope)."""
     return len(frames) < RETURNED_FRAMES_MAX and size_bytes <= ENVELOPE_FRAME_BYTES_MAX
 
 
@@ -170,8 +171,9 @@ class Decoder:
     )
 
     def __init__(self, framing: Framing, frame_bytes_max: int, frames_max: int) -> None:
-        """Create a decoder that keeps at most ``frames_max`` frames of a message, or its whole
-        envelope. It discards frames above ``frame_bytes_max`` if they arrive in chunks."""
+        """Create a decoder of ZeroMQ messages that keeps at most ``frames_max`` frames of each, or
+        its whole return address. It discards frames above ``frame_bytes_max`` that span several
+        reads."""
         self.framing = framing
         self.commands: list[bytes] = []
         """Commands received between messages. The caller removes them."""
@@ -204,7 +206,7 @@ class Decoder:
         self._data, self._at = left + data if left else data, 0
 
     def take(self, most: int) -> list[Message]:
-        """Return up to ``most`` complete messages. A ZMTP command counts towards that number."""
+        """Return up to ``most`` complete messages. Protocol commands, such as PING, count too."""
         messages, self._done = self._done, []
         room, frames_room = most - len(messages), FRAMES_PER_MESSAGE * most
         data, at, frames = self._data, self._at, self._frames
@@ -276,7 +278,7 @@ class Decoder:
         return head
 
     def _envelope(self, frames: list[bytes]) -> bytes:
-        """Encode the envelope again, for a message that arrived in chunks or has no body."""
+        """Encode the return address of a message that took several reads or has no body."""
         if any(frame is DISCARDED for frame in frames):
             return b""
         write = self.framing.write
@@ -284,12 +286,12 @@ class Decoder:
         return b"".join(write(MORE, len(frame)) + frame for frame in frames[:end])
 
     def ends_with(self, command: bytes) -> bool:
-        """Return True if nothing was received after this command."""
+        """Return True if the received bytes end with this protocol command."""
         return self._data.endswith(command)
 
     @property
     def is_skipping(self) -> bool:
-        """Return True if the missing bytes of a large frame will be discarded."""
+        """Return True while the rest of a frame that is too large is being discarded."""
         return self.missing_bytes > 0 and not self._is_kept
 
     # --- large frames that arrive in chunks: joining the chunks each time would cost too much -----
@@ -314,7 +316,7 @@ class Decoder:
             self._frames.append(DISCARDED)
 
     def _feed_large(self, data: bytes) -> bytes:
-        """Add data to the large frame. Return what follows that frame."""
+        """Add received bytes to an incomplete large frame. Return the bytes beyond its end."""
         chunk = data[: self.missing_bytes]
         self.missing_bytes -= len(chunk)
         if self._is_kept and len(chunk) < _TINY_BYTES and len(self._chunks[-1]) < _TINY_BYTES:

@@ -1,4 +1,4 @@
-"""The ZMTP handshake and commands, in the role of a ROUTER socket.
+"""The balancer's side of ZeroMQ's handshake (ZMTP) with a client, as a ROUTER socket.
 
 The mechanism is NULL. Peers may use version 3.1 or 3.0 (https://rfc.zeromq.org/spec/37/ and 23),
 2.0 (15) or 1.0 (13). They are distinguished as described in 37, "Backwards Interoperability". A
@@ -41,7 +41,7 @@ def _encode_property(name: bytes, value: bytes) -> bytes:
 
 
 def encode_ready(socket_type: bytes, identity: bytes = b"") -> bytes:
-    """Encode the command that ends the handshake."""
+    """Encode the READY command, which ends a ZeroMQ handshake and names the socket type."""
     kind = _encode_property(b"Socket-Type", socket_type)
     return encode_command(b"READY", kind + _encode_property(b"Identity", identity))
 
@@ -96,7 +96,7 @@ class Peer:
 
     @property
     def missing_bytes(self) -> int:
-        """Number of bytes still missing of a large frame."""
+        """Return how many bytes of a partly received large frame have yet to arrive."""
         return self._decoder.missing_bytes if self._decoder is not None else 0
 
     @property
@@ -118,7 +118,7 @@ class Peer:
             self._read_greeting(self._greeting)
 
     def take(self, most: int) -> list[Message]:
-        """Return up to ``most`` complete messages."""
+        """Return up to ``most`` complete messages that the client has sent."""
         decoder = self._decoder
         if decoder is None:
             return []
@@ -132,8 +132,7 @@ class Peer:
         return messages
 
     def end(self) -> None:
-        """Handle the peer's disconnect. Raise WireError if it left because our greeting does not
-        suit it."""
+        """Handle a client's disconnect. Raise WireError if its handshake was incompatible."""
         if self._decoder is None and len(self._greeting) > _VERSION_AT:
             raise WireError(
                 "it disconnected at the greeting, perhaps because it needs CURVE or PLAIN"
@@ -184,7 +183,7 @@ class Peer:
         self._begin(2, FRAMING, greeting[_GREETING_2_BYTES:])
 
     def _queue_greeting(self, greeting: bytes) -> None:
-        """Send the part of ``greeting`` that was not sent before."""
+        """Queue for the client those bytes of ZeroMQ's opening message that are still unsent."""
         self.to_send += greeting[self._queued_bytes :]
         self._queued_bytes = len(greeting)
 

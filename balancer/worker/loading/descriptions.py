@@ -30,9 +30,9 @@ _KEEP_UNDEFINED_NAMES: Json = {"annotation_format": 3} if sys.version_info >= (3
 
 
 def describe_handler(spec: str) -> str:
-    """Describe an imported handler as a JSON object. It has an entry for each method that serves a
-    route, and one with an empty name for the handler itself. Each has the fields of the HTTP
-    gateway's ``Description``."""
+    """Return a handler's docstrings and JSON schemas for the HTTP gateway's API description. The
+    JSON object has an entry for each method that serves a route, and one named "" for the
+    handler."""
     module, _, path = spec.partition(":")
     found: dict[str, Json] = {}
     with suppress(Exception):  # it runs user code, and must not keep a worker from starting
@@ -104,7 +104,7 @@ class _UndefinedMeta(type):
 
 
 class _Undefined(metaclass=_UndefinedMeta):
-    """Stands for a name that is imported only under ``if TYPE_CHECKING``."""
+    """A placeholder in annotations for a name that is imported only under ``TYPE_CHECKING``."""
 
 
 def _resolve(annotation: Any, names: Json) -> Any:

@@ -129,7 +129,7 @@ def _similar(name: str, names: list[str]) -> str:
 
 
 def _choices(owner: object, module: ModuleType) -> str:
-    """Return a hint with the public functions and classes that the module itself defines."""
+    """Return a hint for a wrong handler name: the module's public functions and classes."""
     names = [
         name
         for name, value in getattr(owner, "__dict__", {}).items()
@@ -207,8 +207,8 @@ def _check_call(call: object, spec: str, arguments: int, what: str = "the reques
 
 
 def _takes(code: CodeType, arguments: int, *, may_yield: bool) -> bool:
-    """Return True if a function with this code takes exactly this number of arguments. Unless it
-    ``may_yield``, it must be no async generator."""
+    """Return True if a function with this code object takes exactly this number of arguments. An
+    async generator counts only with ``may_yield``."""
     is_allowed = may_yield or not code.co_flags & _CO_ASYNC_GENERATOR
     return code.co_argcount == arguments and not code.co_kwonlyargcount and is_allowed
 

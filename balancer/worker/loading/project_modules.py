@@ -1,4 +1,4 @@
-"""Import hooks for a project that has its own module ``workers`` or ``balancer``.
+"""Import hooks for a user's project whose module ``workers`` or ``balancer`` clashes with ours.
 
 A handler may say ``import workers; raise workers.Decline`` beside a ``workers`` of its project, in
 whatever form: a package, a folder without ``__init__.py`` or a module. The project's own names win.
@@ -23,18 +23,19 @@ _SUPPLIED = ("BadRequest", "Current", "Decline", "Retry", "current")
 
 
 class HiddenModule(ImportError):
-    """A module of the project cannot be imported, because this package has its name."""
+    """Raised if a user's module cannot be imported because this package has the same name."""
 
 
 def install() -> None:
-    """Install the import hooks for ``workers`` and ``balancer`` in this process."""
+    """Install the import hooks for a user's own module named ``workers`` or ``balancer``."""
     sys.meta_path.insert(0, _WorkersFinder())
     sys.meta_path.append(_BalancerFinder())
     sys.modules["balancer"].__class__ = _BalancerPackage
 
 
 class _CompletedModule(ModuleType):
-    """A project's own module ``workers``, with our ``Decline`` and so on as fallbacks."""
+    """A user's module ``workers`` that gets missing names, such as ``Decline``, from this
+    package."""
 
     def __getattr__(self, name: str) -> Any:
         if name in _SUPPLIED and not PathFinder.find_spec(f"workers.{name}", self.__path__):
@@ -43,7 +44,7 @@ class _CompletedModule(ModuleType):
 
 
 class _WorkersFinder:
-    """An import finder for ``workers`` and ``workers.demo``: the project's own, else ours."""
+    """Finds the module ``workers``: the user's own if there is one, else this package's demo."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
@@ -67,7 +68,8 @@ class _WorkersFinder:
 
 
 def _completed(theirs: ModuleSpec) -> ModuleSpec:
-    """Make a project's ``workers`` load as a ``_CompletedModule``, unless it is compiled."""
+    """Make a user's module ``workers`` get missing names from this package, unless it is
+    compiled."""
     if theirs.loader is None or type(theirs.loader) is SourceFileLoader:
         module = module_from_spec(theirs)  # This gives a folder without __init__.py its loader.
         module.__class__ = _CompletedModule
@@ -78,7 +80,7 @@ def _completed(theirs: ModuleSpec) -> ModuleSpec:
 
 
 class _BalancerFinder:
-    """An import finder that raises HiddenModule if our ``balancer`` hides a project's own."""
+    """An import finder that raises an error if this package hides a user's module ``balancer``."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None

@@ -24,7 +24,7 @@ _NO_DESCRIPTOR = -1
 
 
 class Poll(Protocol):
-    """The part of the interface of ``select.poll()`` that the inbox uses."""
+    """The methods of ``select.poll()`` that a worker needs in order to wait for messages."""
 
     def register(self, source: Any, events: int, /) -> None: ...
     def unregister(self, descriptor: int, /) -> None: ...
@@ -32,7 +32,8 @@ class Poll(Protocol):
 
 
 class Inbox:
-    """Receives one message at a time. Send its reply with ``send`` before you receive the next."""
+    """Receives a worker's messages from its sockets, one at a time. ``send`` each one's reply
+    before you receive the next."""
 
     def __init__(
         self,
@@ -42,8 +43,8 @@ class Inbox:
         stop: StopSignal,
         poll: Poll | None = None,
     ) -> None:
-        """Listen on ``stream_path``, if it is given. ``poll`` waits for messages in place of a
-        ``select.poll()``. Raises OSError if listening fails."""
+        """Prepare to receive on the ZeroMQ socket and, if given, on a Unix socket at
+        ``stream_path``. ``poll`` replaces ``select.poll()``. Raise OSError if listening fails."""
         self._rep = rep
         self._stop = stop
         self._max_body_bytes = max_body_bytes
@@ -93,8 +94,8 @@ class Inbox:
         return None
 
     def send(self, reply: bytes | list[bytes]) -> None:
-        """Send the reply to the sender of the last message. It is dropped if that peer is gone.
-        Only a message from the stream may be answered with bytes, already encoded for it."""
+        """Send the reply to the sender of the last message, or drop it if that sender is gone. A
+        reply over the Unix socket may be given as already encoded bytes."""
         sender = self._sender
         if isinstance(reply, bytes):
             assert isinstance(sender, Stream)
@@ -161,7 +162,7 @@ class Inbox:
             self._stream, self._stream_fd, self._only_stream_ready = None, _NO_DESCRIPTOR, None
 
     def close(self) -> None:
-        """Close the stream, so that the balancer sends no more. The owner closes the REP socket."""
+        """Close the Unix socket, so the balancer sends no more. The ZeroMQ socket stays open."""
         self._close_stream()
         if self._listener is not None:
             self._listener.close()

@@ -1,4 +1,4 @@
-"""Receive messages in a worker with a key: on one socket with CURVE for each secret of the file.
+"""Receive a worker's messages encrypted (``--key``), on one socket per secret in the key file.
 
 Handshakes are completed only between requests. So a balancer that reconnects sends no request to a
 worker that is still busy with an earlier one.
@@ -35,8 +35,8 @@ REMOVED_KEY_STREAM_GRACE_S = 30.0
 
 
 class KeyedInbox:
-    """Receives one message at a time like ``Inbox``, and tells the supervisor how long each may
-    take."""
+    """Receives a worker's encrypted messages one at a time, and tells the supervising process by
+    when each must be answered, so that it can detect a hang."""
 
     def __init__(
         self,
@@ -63,8 +63,7 @@ class KeyedInbox:
             one.has_key = True
 
     def listen(self, key_path: str) -> None:
-        """Check that CURVE works, then bind the sockets. Raise KeyFileError, Unprotected or
-        ZMQError."""
+        """Check that encryption works and bind. Raise KeyFileError, Unprotected or ZMQError."""
         self._keys = KeyFile(key_path)
         self._secrets = self._keys.secrets()
         prove_protection(self._context, self._authenticator, self._secrets[0])
@@ -100,7 +99,7 @@ class KeyedInbox:
         self._sender.send(reply)
 
     def _follow_key_file(self) -> None:
-        """Bind a socket for each new secret, and close those of removed ones."""
+        """Bind a socket for each secret added to the key file, and close those of removed ones."""
         now, self._secrets = monotonic(), self._keys.secrets()
         self._check_keys_at: float = now + KEY_CHECK_MS / 1000
         for secret in self._secrets - self._sockets.keys():

@@ -21,7 +21,7 @@ _NOBLOCK, _SNDMORE, _POLLIN = int(zmq.NOBLOCK), int(zmq.SNDMORE), int(zmq.POLLIN
 
 
 class RepSocket:
-    """A REP socket with a descriptor for polling.
+    """The ZeroMQ REP socket on which a worker receives requests, with a descriptor for polling.
 
     The descriptor signals changes, not a state (zmq_getsockopt(3), ZMQ_FD). After each wake-up and
     after each ``send``, call ``receive`` until it returns None.
@@ -83,7 +83,7 @@ class RepSocket:
         return frames
 
     def _receive_rest(self, frames: list[Blob]) -> None:
-        """Read the other frames of the message.
+        """Read the remaining frames of a multipart message whose first frame has arrived.
 
         Reading the option RCVMORE costs more than reading a frame. Frames carry the same flag, and
         almost always there is a second frame, so it is read without asking.
@@ -152,8 +152,8 @@ _KEYED_PEER = (
 
 
 class KeyedPeerLog(Monitor):
-    """Logs the peers that a socket refuses for their security mechanism. Call ``write`` whenever
-    the descriptor is readable."""
+    """Logs that peers with a key were refused because this worker has none. Call ``write`` whenever
+    its descriptor is readable."""
 
     def __init__(self, watched: zmq.Socket[bytes]) -> None:
         super().__init__(watched.context, watched, zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL)
@@ -162,7 +162,7 @@ class KeyedPeerLog(Monitor):
         self.write()  # the descriptor signals only after an empty read
 
     def write(self) -> None:
-        """Log the refusals since the last call, in at most one line a minute."""
+        """Log the connections refused since the last call, in at most one line a minute."""
         for _, detail in self.read():
             is_mismatch = detail == zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH
             if is_mismatch and self._throttle.allows(_KEYED_PEER, monotonic()):
