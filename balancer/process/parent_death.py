@@ -82,9 +82,10 @@ def _die() -> None:
 def own_descriptors() -> None:
     """Give the calling thread its own table of file descriptors. Linux only.
 
-    Call this in a second thread of the launcher, before the first process is started. With a shared
-    table, the sockets are closed when the last thread ends. That may be after the kernel has sent
-    the parent-death signals, which kill a worker but not the rest of its process group.
+    Every extra thread of the launcher must call this before the first process is started. When the
+    launcher is killed, its sockets to the workers then close with its main thread, and the kernel
+    kills each worker's whole process group. If they closed later, the parent-death signal would
+    come first, which kills only the worker itself.
     """
     if sys.platform == "linux":
         import ctypes

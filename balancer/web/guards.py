@@ -125,8 +125,9 @@ def is_sent_by_our_page(headers: Headers) -> bool:
 def _is_origin_of(host: str, origin: str, sites: list[str]) -> bool:
     """Return True if the origin belongs to this host, or to a TLS proxy in front of it.
 
-    A proxy may replace the host name. The browser then confirms with ``same-origin``, which no page
-    can set, that the page came from that proxy. Its certificate rules out DNS rebinding.
+    A proxy may replace the Host header. An https origin is then accepted if the browser has sent
+    ``Sec-Fetch-Site: same-origin`` (``sites``), which no page can forge. The proxy's TLS
+    certificate rules out DNS rebinding.
     """
     is_proxy = origin.startswith("https://") and sites == ["same-origin"]
     return is_proxy or origin.lower() in (f"http://{host}", f"https://{host}")

@@ -328,10 +328,10 @@ def mark_as_last(reply: list[bytes]) -> list[bytes]:
     return [msgpack.packb({**msgpack.unpackb(reply[0]), "last": True}), *reply[1:]]
 
 
-def encode_pong(batching: str, task_timeouts_s: dict[str, float]) -> list[bytes] | None:
-    """Encode a worker's reply to a ping, with its ``@task`` timeouts; None if that is too long."""
-    packed: bytes = msgpack.packb({"batch": batching, "try_timeouts": task_timeouts_s})
-    return [packed] if len(packed) <= HEADER_BYTES_MAX else None
+def add_task_timeouts(pong: bytes, timeouts_s: dict[str, float]) -> bytes:
+    """Return the reply to a ping with the time limits of tasks, if they fit into a header."""
+    packed: bytes = msgpack.packb({**msgpack.unpackb(pong), "try_timeouts": timeouts_s})
+    return packed if len(packed) <= HEADER_BYTES_MAX else pong
 
 
 KEY_REMOVED_REPLY = encode_error(401, "the key was removed from the key file")

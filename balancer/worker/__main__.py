@@ -20,6 +20,7 @@ import signal
 import sys
 import time
 from contextlib import ExitStack, closing
+from functools import partial
 from typing import Any, NoReturn
 
 import zmq
@@ -30,8 +31,7 @@ from balancer.text.printable_text import quoted, short_message
 from balancer.text.units import parse_size_bytes
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
-from balancer.worker.handler import Handler, current_request, load
-from balancer.worker.handler_calls import pong_with_task_timeouts
+from balancer.worker.handler import Handler, current_request, load, set_alarm
 from balancer.worker.loading.handler_import import UnguardedScript, UnknownHandler, import_handler
 from balancer.worker.loading.project_modules import HiddenModule, install
 from balancer.worker.recycling import RecycleLimits
@@ -41,6 +41,8 @@ from balancer.worker.sockets.rep_socket import RepSocket
 from balancer.worker.stop_signal import StopSignal, set_signal_handler
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
+ALARM_DELAY_S = 1.0
+"""The balancer enforces the limit of a task. If it is down, an alarm does so this much later."""
 
 
 class Launcher:
@@ -112,8 +114,8 @@ def main() -> int:
     # Whatever user code raises here is a failed start, SystemExit too.
     except BaseException as error:
         return _report_boot_error(launcher, error)
-    if options.balancer_can_kill and pong_with_task_timeouts(handler):
-        current_request.has_task_timer = False
+    if options.balancer_can_kill:
+        current_request.set_task_timer = partial(set_alarm, delay_s=ALARM_DELAY_S)
     _freeze_what_is_loaded()
     return _run(handler, options, launcher)
 
@@ -153,7 +155,8 @@ def _run(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> i
         # The context then waits until the last reply has left.
         ExitStack() as sockets,
     ):
-        poll, max_body = _prepare_for(handler), options.max_body
+        poll = _prepare_for(handler, has_alarm=handler.has_try_timeout and options.key is None)
+        max_body = options.max_body
         if options.key is None:
             try:
                 rep = sockets.enter_context(closing(RepSocket(context, options.bind, max_body)))
@@ -206,18 +209,17 @@ def _report_ready(
     launcher.report("ready", text, endpoint=address, **fields)
 
 
-def _prepare_for(handler: Handler) -> Poll | None:
+def _prepare_for(handler: Handler, has_alarm: bool) -> Poll | None:
     """Make the signals that kill the worker print its stack first. For an async handler, return a
     ``select.poll()`` substitute that runs the event loop while it waits."""
-    has_timer = handler.has_try_timeout and current_request.has_task_timer
     poll = None
     if handler.uses_event_loop:
         from balancer.worker import async_handlers  # slow to import
 
-        for number in (signal.SIGABRT, signal.SIGALRM) if has_timer else (signal.SIGABRT,):
+        for number in (signal.SIGABRT, signal.SIGALRM) if has_alarm else (signal.SIGABRT,):
             async_handlers.print_tasks_on(number)
         poll = async_handlers.LoopPoll()
-    if has_timer:
+    if has_alarm:
         # Print the stacks, then do what the signal did before: end the process.
         faulthandler.register(signal.SIGALRM, all_threads=True, chain=True)
     return poll

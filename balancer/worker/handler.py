@@ -53,18 +53,23 @@ class Current(NamedTuple):
         return max(0.0, self.deadline - time.monotonic())
 
 
+def set_alarm(seconds: float, delay_s: float = 0.0) -> None:
+    """Have SIGALRM end this process after this time, even while C code holds the GIL."""
+    signal.setitimer(signal.ITIMER_REAL, seconds and seconds + delay_s)
+
+
 class CurrentRequest:
     """The process-wide state of the running request, which ``current()`` and ``replace_worker``
     use."""
 
-    __slots__ = ("has_task_timer", "make_current", "spoilt_because", "task_ends_at")
+    __slots__ = ("make_current", "set_task_timer", "spoilt_because", "task_ends_at")
 
     def __init__(self) -> None:
         self.make_current: Callable[[], Current] | None = None
         """Creates the description, but only if user code calls ``current()``, which is rare."""
-        self.has_task_timer = True
-        """False if the balancer kills this process when a task takes too long. A worker that the
-        balancer cannot kill needs a timer of its own."""
+        self.set_task_timer: Callable[[float], object] = set_alarm
+        """Has this process ended after so many seconds; 0 cancels that. It ends a task that takes
+        too long if no balancer does. A worker with a key tells its supervisor instead."""
         self.task_ends_at: float | None = None
         """When the ``try_timeout`` of the running task ends this process."""
         self.spoilt_because: str | None = None
@@ -256,15 +261,12 @@ def _limited(call: Callable[[Any], Any], limits: TaskLimits) -> Callable[[Any], 
 
 def _within_try_timeout(call: Callable[[Any], Any], timeout_s: float) -> Callable[[Any], Any]:
     def call_within_try_timeout(request: Any) -> Any:
-        if not current_request.has_task_timer:
-            return call(request)
         current_request.task_ends_at = time.monotonic() + timeout_s
-        # The signal ends this process, even while C code holds the GIL.
-        signal.setitimer(signal.ITIMER_REAL, timeout_s)
+        current_request.set_task_timer(timeout_s)
         try:
             return call(request)
         finally:
-            signal.setitimer(signal.ITIMER_REAL, 0)
+            current_request.set_task_timer(0)
             current_request.task_ends_at = None
 
     return call_within_try_timeout

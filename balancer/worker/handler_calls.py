@@ -35,21 +35,10 @@ class _SpoiltBatch(Exception):
 
 def pong(handler: Handler) -> list[bytes]:
     """Return the worker's reply to the balancer's ping: how it takes batches, and its timeouts."""
-    usual = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
-    return pong_with_task_timeouts(handler) or usual
-
-
-def pong_with_task_timeouts(handler: Handler) -> list[bytes] | None:
-    """Return a reply to the balancer's ping that lists each ``@task(try_timeout=…)``, so that the
-    balancer enforces them. Return None if there are none, or too many for one reply."""
     tasks = {name: one.limits for name, one in (handler.methods or {"": handler}).items()}
     timeouts_s = {name: one.try_timeout_s for name, one in tasks.items() if one.try_timeout_s}
-    if not timeouts_s:
-        return None
-    # A batch has the time of one attempt. Its requests must not use up their retries for that.
-    counts_runs = any(tasks[name].retries is not None for name in timeouts_s)
-    batching = "whole" if handler.is_batch_handler else "none" if counts_runs else "each"
-    return worker_messages.encode_pong(batching, timeouts_s)
+    usual = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
+    return [worker_messages.add_task_timeouts(usual[0], timeouts_s)] if timeouts_s else usual
 
 
 def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> list[bytes]:

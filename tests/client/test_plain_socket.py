@@ -1,6 +1,7 @@
 """What a ``Client`` must do itself where it uses no libzmq."""
 
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -138,3 +139,18 @@ def test_a_request_that_was_collected_for_a_burst_is_sent_while_the_caller_is_aw
         waiter.inbox.put(connection.exchange(request))  # a reply that the caller has not handled
         connection.submit(request, waiter)
         up.wait_for(2)
+
+
+def test_a_reply_that_waited_while_the_client_could_not_read_is_not_timed_out():
+    """The test is the clock: it jumps past the deadline, as after C code that held the GIL."""
+    body = b"x" * 40_000_000  # more than the client reads in one turn
+    with router() as (socket, address):
+        now = monotonic()
+        with closing(Connection(address, now, may_be_plain=True)) as connection:
+            call = connection.submit(Request(b"\x01", 1.0), None, now)
+            wait_until(lambda: socket.poll(0), step=lambda: connection.advance(now))
+            *envelope, _, _ = socket.recv_multipart()
+            socket.send_multipart([*envelope, answered(body)])
+            wait_until(lambda: select.select(connection.filenos(), [], [], 0)[0])
+            wait_until(lambda: connection.ended, step=lambda: connection.advance(now + 10))
+    assert call.answer == answered(body)

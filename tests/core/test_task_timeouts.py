@@ -39,6 +39,14 @@ def test_the_worker_is_killed_at_the_limit_and_its_replacement_gets_the_request(
     assert story.at(START + 4, answer("a#2")) == ["1 <- 200 from a#2 after 2 attempts; a timeout"]
 
 
+def test_the_limit_holds_for_a_request_that_follows_a_quick_one():
+    story = story_with(2.0)
+    story.at(START, request(1, route="slow"))
+    story.at(START + 1, answer("a"), request(2, route="slow"))
+    assert story.at(START + 2.999) == []
+    assert story.at(START + 3) == ["kill a for 2"]
+
+
 def test_the_error_names_the_limit():
     story = story_with(2.0, strikes=1)
     story.at(START, request(1, route="slow"))
@@ -85,13 +93,14 @@ def test_each_chunk_of_a_stream_has_the_limit():
     assert story.at(START + 7)[0] == "kill a for 2"
 
 
-def test_requests_with_different_limits_share_no_batch():
+def test_a_task_with_a_limit_shares_no_batch():
     story = Story("-a", batch_max=8)
     story.at(START, *comes_up("a", Batching.EACH, slow=2.0))
     story.know(1e-6)
-    routes = enumerate(["slow", "slow", "other"], 1)
+    routes = enumerate(["slow", "other", "other", "slow"], 1)
     arrivals = RequestsArrived(tuple(request(number, route=route) for number, route in routes))
-    assert story.at(START, arrivals) == ["1, 2 -> a together"]
+    assert story.at(START, arrivals) == ["1 -> a (attempt 1)"]
+    assert story.at(START, answer("a"))[-1] == "2, 3 -> a together"
 
 
 def remote_story(timeouts_s, **limits):

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from balancer import Cluster, Decline, Retry, current, task
+from balancer.process.process_state import descendants
 
 LONG_LIMITS = {"timeout": 600, "deadline": 600, "deadline_max": 600, "try_timeout": 500}
 """Options of a cluster whose handlers wait for the test."""
@@ -130,9 +131,13 @@ def hang_without_signals(request: Any) -> None:
     time.sleep(600)
 
 
-@task(try_timeout=600)
-def own_timer(request: Any) -> float:
-    return signal.getitimer(signal.ITIMER_REAL)[0]
+@task(try_timeout=1)
+def kill_the_balancer_and_hang(pid_path: str) -> None:
+    for pid in descendants(os.getppid()):
+        if b"balancer.server" in Path(f"/proc/{pid}/cmdline").read_bytes():
+            os.kill(pid, signal.SIGKILL)
+    Path(pid_path).write_text(str(os.getpid()))
+    time.sleep(600)
 
 
 class LimitedMethods:

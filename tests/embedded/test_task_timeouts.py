@@ -1,10 +1,13 @@
 """The error of a task that takes too long names its limit."""
 
+import os
+
 import pytest
 
 from balancer import Cluster
 from balancer.errors import Poisoned, Unavailable
 from tests.embedded import jobs
+from tests.support.processes import is_alive
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
@@ -35,6 +38,10 @@ def test_the_limit_holds_whatever_the_handler_does_with_signals():
         assert [attempt.why for attempt in raised.value.tries] == ["timeout", "timeout"]
 
 
-def test_the_handler_has_the_timer_of_its_process_for_itself():
-    with Cluster(jobs.own_timer, workers=1) as cluster:
-        assert cluster.call.own_timer(1) == 0
+@pytest.mark.skipif(not os.path.exists("/proc"), reason="it finds the balancer in /proc")
+def test_the_limit_holds_while_the_balancer_is_down(tmp_path):
+    path = tmp_path / "pid"
+    with Cluster(jobs.kill_the_balancer_and_hang, workers=1, **LONG) as cluster:
+        cluster.submit(str(path), once=True)
+        pid = int(wait_until(lambda: path.exists() and path.read_text()))
+        wait_until(lambda: not is_alive(pid))

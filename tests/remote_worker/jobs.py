@@ -3,10 +3,12 @@
 import asyncio
 import os
 import re
+import signal
 import sys
 import time
 from pathlib import Path
 
+from balancer import task
 from workers import current
 
 
@@ -23,6 +25,11 @@ class Jobs:
     def sleep(self, seconds):
         time.sleep(seconds)
         return os.getpid()
+
+    @task(try_timeout=0.3)
+    def hang_without_alarm(self, request):
+        signal.signal(signal.SIGALRM, signal.SIG_IGN)
+        time.sleep(600)
 
     def wait_for(self, path):
         Path(f"{path}.begun").touch()

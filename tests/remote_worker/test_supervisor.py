@@ -40,6 +40,13 @@ def test_a_request_that_spins_in_c_code_costs_a_restart(tmp_path, options, timeo
         assert not is_alive(before)
 
 
+def test_the_limit_of_a_task_holds_whatever_the_handler_does_with_signals(tmp_path):
+    with linked(tmp_path, "--deadline", "1h", "--deadline-max", "1h") as (worker, cluster):
+        reply = cluster.client.send(0, route="hang_without_alarm", once=True, timeout=PATIENCE_S)
+        assert [attempt.why for attempt in reply.tried] in (["timeout"], ["died"])
+        worker.wait_for_log(" in hang_without_alarm\n")
+
+
 def test_a_long_job_finishes_in_overtime(tmp_path):
     with linked(tmp_path, "--try-timeout", "200ms", "--overtime") as (worker, cluster):
         assert is_alive(cluster.client.call.sleep(1.8))

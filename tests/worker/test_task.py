@@ -95,9 +95,6 @@ def test_a_request_is_not_run_more_often_than_retries_allow(
     assert "'r1' is not run again, because its task has retries=1" in capsys.readouterr().err
 
 
-def test_a_task_that_counts_its_runs_within_a_limit_gets_no_batches() -> None:
-    def ready(name: str) -> WorkerReady:
-        return decode_pong(WorkerId("a", 1), pong(load(name)))
-
-    assert ready(f"{TASKS}:Methods") == WorkerReady(WorkerId("a", 1), Batching.EACH, {"sleep": 0.3})
-    assert ready("tests.embedded.jobs:hang").batching is Batching.NONE
+def test_the_reply_to_a_ping_has_the_limits_of_the_tasks() -> None:
+    ready = decode_pong(WorkerId("a", 1), pong(load(f"{TASKS}:Methods")))
+    assert ready == WorkerReady(WorkerId("a", 1), Batching.EACH, {"sleep": 0.3})

@@ -49,6 +49,10 @@ from balancer.wire.reply import Reply, read_welcome
 BURST_S = 0.001
 """How long requests may be collected for one ``advance``, while their caller is busy with replies
 that have already arrived. One write for many requests saves time here and in the balancer."""
+LATE_S = 0.1
+CATCH_UP_S = 1.0
+"""If a timeout is noticed more than LATE_S late, for example because C code held the GIL, a plain
+socket gets this long to read the replies that were ready in time."""
 
 
 class Connection(Generic[Owner]):
@@ -76,6 +80,7 @@ class Connection(Generic[Owner]):
         self._reconnect = self._dialer.policy
         self._pid = getpid()
         self._check_silence_at = now if key is not None or may_be_plain else math.inf
+        self._caught_up_at = -math.inf
         self._ids = itertools.count(1)
         self._calls: dict[bytes, Call[Owner]] = {}
         self._queue: CallQueue[Owner] = CallQueue()
@@ -123,6 +128,8 @@ class Connection(Generic[Owner]):
     def next_deadline(self) -> float:
         """Return the time of the next timeout, reconnect or heartbeat, or infinity if none."""
         end_at = self._deadlines.next_at()
+        if end_at < self._caught_up_at:
+            end_at = self._caught_up_at
         if self._calls and self._check_silence_at < end_at:
             end_at = self._check_silence_at
         if self._dealer is None and self._queue:
@@ -199,6 +206,14 @@ class Connection(Generic[Owner]):
         if self.blocked or self._retired or (self._dealer is not None and self._dealer.is_blocked):
             self._update_blocked()
         if self._deadlines.next_at() <= now:
+            self._expire(now)
+
+    def _expire(self, now: float) -> None:
+        """End the calls whose time is over, unless their replies may be waiting unread."""
+        is_late = self._caught_up_at < self._deadlines.next_at() < now - LATE_S
+        if is_late and any(dealer.may_have_backlog() for dealer in self._dealers()):
+            self._caught_up_at = now + CATCH_UP_S
+        if now >= self._caught_up_at:
             for call in self._deadlines.due(now):
                 self._end(call, self._expired(call))
 

@@ -24,8 +24,9 @@ _BALANCER_OPENING = GREETING + encode_ready(b"ROUTER")
 _PING = encode_command(b"PING", bytes(2))
 _LONG = 2
 """The flag of a frame whose size has 8 bytes."""
-_READ_BYTES = 64 * 1024
-_READS_PER_TURN = 256
+_READ_SIZES = (64 * 1024, *[1024 * 1024] * 32)
+"""The bytes of each read in one turn. Most turns need one small read. After that, few large ones
+are quicker beside a busy thread, because each read gives up the GIL."""
 _OUTPUT_BYTES_MAX = 64 * 1024
 _SEND_FLAGS = (getattr(socket, "MSG_NOSIGNAL", 0),)
 
@@ -50,6 +51,10 @@ class Dealer(ABC):
     """True if a signal handler interrupted ``send``. Answers still arrive; nothing can be sent."""
     is_blocked = False
     """True if output is waiting: call ``flush`` when the first of the ``filenos`` is writable."""
+
+    def may_have_backlog(self) -> bool:
+        """Return True if replies may wait in the balancer because this process did not read."""
+        return False
 
     @abstractmethod
     def filenos(self) -> tuple[int, ...]:
@@ -108,6 +113,9 @@ class PlainDealer(Dealer):
     def filenos(self) -> tuple[int]:
         return (self._socket.fileno(),)
 
+    def may_have_backlog(self) -> bool:
+        return self.is_ready and not self._silent_checks
+
     def has_news(self, *, wants_to_send: bool) -> bool:
         can_write = (wants_to_send and self.is_ready) or bool(self._output)
         return self.is_broken or self._has_new_input or (can_write and not self.is_blocked)
@@ -147,9 +155,9 @@ class PlainDealer(Dealer):
     def _read(self, *, to_the_end: bool) -> None:
         """Read the available bytes into the input buffer. With ``to_the_end``, read once more to
         notice a closed connection, which is needed before a request is sent."""
-        for _ in range(_READS_PER_TURN):
+        for size_bytes in _READ_SIZES:
             try:
-                [data] = map(self._socket.recv, (_READ_BYTES,))
+                [data] = map(self._socket.recv, (size_bytes,))
             except BlockingIOError:
                 return
             except OSError as error:
@@ -160,7 +168,7 @@ class PlainDealer(Dealer):
                 return
             self._input += data
             self._has_new_input, self._silent_checks = True, 0
-            if len(data) < _READ_BYTES and not to_the_end:
+            if len(data) < _READ_SIZES[0] and not to_the_end:
                 return
 
     def _read_handshake(self) -> None:

@@ -5,6 +5,7 @@ is certainly its own. A request marked ``once`` is always sent alone.
 """
 
 from collections.abc import Sequence
+from math import inf
 
 from balancer.core.events import Batching
 from balancer.core.limits import Limits
@@ -45,6 +46,10 @@ def rest_of_batch(
         return []
     if member.batching is _EACH and not member.pool.service.fits_two(limits.batch_budget_s):
         return []
+    # The limit of a task is for each call, and the balancer cannot see the calls of a batch.
+    has_tasks = member.batching is _EACH and member.task_timeouts_s is not None
+    if has_tasks and member.task_timeout_s(first.route) < inf:
+        return []
     try_start_min_s = limits.try_start_min_s
     if first.deadline - now < try_start_min_s:
         return []
@@ -53,8 +58,6 @@ def rest_of_batch(
         return []
     found: list[Request] = []
     size_bytes, try_timeout_s = first.size_bytes, first.try_timeout_s
-    has_tasks = member.task_timeouts_s is not None
-    task_timeout_s = member.task_timeout_s(first.route) if has_tasks else 0.0
     line = queue.all_for(member)
     for other in line:
         if other is first:
@@ -67,7 +70,7 @@ def rest_of_batch(
             or other.must_run_alone
             or other.try_timeout_s != try_timeout_s
             or other.deadline - now < try_start_min_s
-            or (has_tasks and member.task_timeout_s(other.route) != task_timeout_s)
+            or (has_tasks and member.task_timeout_s(other.route) < inf)
         ):
             break
         found.append(other)

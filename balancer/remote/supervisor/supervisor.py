@@ -25,8 +25,6 @@ CHECK_INTERVAL_S = 0.1
 FROZEN_CHECKS_MAX = 50
 """A worker that is found stopped this many times in a row is killed. Checks are counted, not
 seconds, so that a pause of the whole machine counts as one."""
-HANG_GRACE_S = 1.0
-"""How long a handler may run after the balancer has given up its worker."""
 STACK_TIMEOUT_S = 1.0
 _TEMPORARY_PATH_BYTES_MAX = 60
 """A longer directory leaves no room for the name of a Unix socket."""
@@ -167,7 +165,7 @@ class Supervisor:
         self.loop.after(CHECK_INTERVAL_S, lambda: self._watch(worker))
 
     def _hangs(self, worker: KeyedWorker) -> bool:
-        return monotonic() > worker.deadline.get() + HANG_GRACE_S
+        return monotonic() > worker.deadline.get()
 
     def _on_exit(self, worker: KeyedWorker) -> None:
         worker.close()
@@ -194,10 +192,10 @@ class Supervisor:
 
 
 class LaunchedSupervisor(Supervisor):
-    """The supervisor of a worker on Dask, which leaves hangs and restarts to the Dask engine.
+    """The process that accepts the connections for one worker on Dask. It restarts nothing.
 
-    It passes on reports, signals and the exit status, and ends with its first worker process. A
-    negative ``exit_code`` is the number of a signal.
+    It forwards signals from the Dask agent to the worker, and the worker's reports to the agent.
+    When the worker exits, it exits with the same status. A negative ``exit_code`` is a signal.
     """
 
     def attach(self) -> None:

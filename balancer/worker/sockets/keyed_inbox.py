@@ -27,6 +27,8 @@ from balancer.worker.sockets.rep_socket import RouterSocket
 from balancer.worker.stop_signal import StopSignal
 from balancer.worker.supervisor_files import SharedDeadline, socket_path
 
+HANG_GRACE_S = 1.0
+"""How long a handler may run after the balancer has given up its worker."""
 KEY_CHECK_MS = 250
 REMOVED_KEY_GRACE_S = 2.0
 """How long tasks with a removed secret are refused by a reply. After a disconnect, the balancer
@@ -55,6 +57,8 @@ class KeyedInbox:
         self._max_body_bytes = max_body_bytes
         self._poll: Poll = select.poll() if poll is None else poll
         self._deadline = SharedDeadline(directory)
+        self._given_up_at = math.inf
+        current_request.set_task_timer = self._set_task_timer
         self._secrets: Sequence[bytes] = ()
         self._sockets: dict[bytes, RouterSocket] = {}
         self._removed_at: dict[bytes, float] = {}
@@ -84,13 +88,18 @@ class KeyedInbox:
                 if secret in self._removed_at and not continues_stream(frames):
                     rep.send(KEY_REMOVED_REPLY)
                 else:
-                    self._deadline.set(monotonic() + time_limit_s(frames))
+                    self._given_up_at = monotonic() + time_limit_s(frames) + HANG_GRACE_S
+                    self._deadline.set(self._given_up_at)
                     self._sender = rep
                     yield frames
                 has_more |= rep.has_message()
             for descriptor, _ in self._poll.poll(0 if has_more else KEY_CHECK_MS):
                 if descriptor in callbacks:
                     callbacks[descriptor]()
+
+    def _set_task_timer(self, seconds: float) -> None:
+        """Have the supervisor end this process at the ``try_timeout`` of a task; 0 cancels that."""
+        self._deadline.set(min(self._given_up_at, monotonic() + (seconds or math.inf)))
 
     def send(self, reply: bytes | list[bytes]) -> None:
         """Send the reply to the sender of the last message."""
