@@ -51,7 +51,7 @@ def compare(rounds: int, plan_s: float, requests_max: int = 1_000_000) -> list[s
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.clients", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=10, help="at least 2 (default: 10)")
+    parser.add_argument("--rounds", type=int, default=80, help="at least 2 (default: 80)")
     parser.add_argument("--seconds", type=float, default=0.25, help="of a turn (default: 0.25)")
     arguments = parser.parse_args()
     if arguments.rounds < 2:

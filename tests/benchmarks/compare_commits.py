@@ -89,8 +89,8 @@ def main() -> None:
                 ratios = [start[outstanding, tree] for start in starts]
                 error = statistics.stdev(ratios) / len(ratios) ** 0.5
                 print(
-                    f"{contestant}, {outstanding} in flight: {statistics.mean(ratios):.3f} of "
-                    f"{trees[tree]} (standard error {error:.3f})",
+                    f"{contestant}, {outstanding} in flight: {statistics.median(ratios):.3f} of "
+                    f"{trees[tree]} (median; standard error {error:.3f})",
                     flush=True,
                 )
 
