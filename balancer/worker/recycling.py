@@ -3,22 +3,37 @@
 import os
 import random
 import sys
+import time
 from collections.abc import Callable, Sequence
 
+from balancer.process.memory_use import memory_use
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import continues_stream
 
 MAX_REQUESTS_SPREAD = 0.2
 """A process may serve up to this share fewer than ``max_requests`` requests, so that not all are
 recycled at once."""
+OWN_MEMORY_INTERVAL_S = 1.0
+"""Shortest time between two measurements of the worker's own memory, which take milliseconds."""
+OWN_MEMORY_CPU_SHARE_MAX = 0.005
+"""A large worker is measured less often, so that measuring takes at most this share of its time."""
 
 
 class RecycleLimits:
     """Checks ``max_requests`` and ``max_rss`` after each message, and calls ``report`` once with
-    the reason. The worker continues to serve until the launcher replaces it."""
+    the reason. The worker continues to serve until the launcher replaces it.
+
+    With ``counts_shared=False``, memory that the worker shares with other processes does not count
+    against ``max_rss``.
+    """
 
     def __init__(
-        self, max_requests: int | None, max_rss_bytes: int | None, report: Callable[[str], None]
+        self,
+        max_requests: int | None,
+        max_rss_bytes: int | None,
+        report: Callable[[str], None],
+        *,
+        counts_shared: bool = True,
     ) -> None:
         self._max_requests = max_requests
         if max_requests is not None:
@@ -26,6 +41,8 @@ class RecycleLimits:
                 max_requests * MAX_REQUESTS_SPREAD * random.random()
             )
         self._max_rss_bytes = max_rss_bytes
+        self._counts_shared = counts_shared
+        self._measure_at = 0.0
         self._report = report
         self._served = 0
         self._is_reported = False
@@ -44,10 +61,23 @@ class RecycleLimits:
         """Return a text that names the exceeded request or memory limit, or an empty string."""
         if self._max_requests is not None and self._served >= self._max_requests:
             return f"served {self._served} requests"
-        if self._max_rss_bytes is not None and (rss := rss_bytes()) > self._max_rss_bytes:
-            mebibytes, limit_mib = rss / (1 << 20), self._max_rss_bytes / (1 << 20)
-            return f"{mebibytes:.1f} MiB of memory are above max_rss ({limit_mib:.1f} MiB)"
-        return ""
+        return "" if self._max_rss_bytes is None else self._exceeded_memory(self._max_rss_bytes)
+
+    def _exceeded_memory(self, limit_bytes: int) -> str:
+        if not self._counts_shared and time.monotonic() < self._measure_at:
+            return ""
+        used_bytes, what = rss_bytes(), "memory"
+        # The own memory is a part of the resident memory, which is much cheaper to read.
+        if used_bytes > limit_bytes and not self._counts_shared:
+            started_s = time.thread_time()
+            if use := memory_use(os.getpid()):
+                used_bytes, what = use.own_bytes, "own memory"
+            pause_s = (time.thread_time() - started_s) / OWN_MEMORY_CPU_SHARE_MAX
+            self._measure_at = time.monotonic() + max(OWN_MEMORY_INTERVAL_S, pause_s)
+        if used_bytes <= limit_bytes:
+            return ""
+        mebibytes, limit_mib = used_bytes / (1 << 20), limit_bytes / (1 << 20)
+        return f"{mebibytes:.1f} MiB of {what} are above max_rss ({limit_mib:.1f} MiB)"
 
 
 def requests_in(frames: Sequence[Blob], *, has_stream: bool) -> int:

@@ -1,13 +1,35 @@
 """When a worker process says that it has served enough."""
 
+import os
 import resource
+import subprocess
+import sys
 
 import pytest
 
+from balancer.process.memory_use import MemoryUse
 from balancer.worker import recycling
 from balancer.worker.recycling import RecycleLimits, rss_bytes
+from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S
 
 MIB = 1 << 20
+
+FORKED = """
+import os
+from balancer.worker import recycling
+recycling.OWN_MEMORY_INTERVAL_S, recycling.OWN_MEMORY_CPU_SHARE_MAX = 0.0, float("inf")
+model = bytearray(b"x") * (96 << 20)
+if os.fork():
+    os.wait()
+else:
+    recycling.RecycleLimits(None, 64 << 20, print).record_requests(1)
+    limits = recycling.RecycleLimits(None, 64 << 20, print, counts_shared=False)
+    limits.record_requests(1)
+    print("writing")
+    model[::4096] = bytes(len(model) // 4096)
+    limits.record_requests(1)
+"""
 
 
 def told(max_requests: int | None, max_rss_bytes: int | None, requests: int) -> list[str]:
@@ -48,3 +70,39 @@ def test_the_resident_memory_grows_with_what_is_kept() -> None:
     kept = b"x" * (64 * MIB)
     assert rss_bytes() - before > 32 * MIB
     del kept
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells own from shared memory")
+def test_what_a_forked_process_shares_counts_only_once_it_is_written() -> None:
+    output = subprocess.check_output(
+        [sys.executable, "-c", FORKED], cwd=PROJECT, text=True, timeout=PATIENCE_S
+    )
+    resident, step, own = output.splitlines()
+    assert resident.endswith("MiB of memory are above max_rss (64.0 MiB)")
+    assert step == "writing"
+    assert own.endswith("MiB of own memory are above max_rss (64.0 MiB)")
+
+
+@pytest.mark.parametrize(("limit_bytes", "times"), [(MIB, 1), (1 << 50, 0)])
+def test_own_memory_is_measured_seldom_and_only_above_the_limit(
+    limit_bytes: int, times: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    measured: list[int] = []
+
+    def measure(pid: int) -> MemoryUse:
+        measured.append(pid)
+        return MemoryUse(0, rss_bytes())
+
+    monkeypatch.setattr(recycling, "memory_use", measure)
+    monkeypatch.setattr(recycling, "OWN_MEMORY_INTERVAL_S", 3600.0)
+    limits = RecycleLimits(None, limit_bytes, pytest.fail, counts_shared=False)
+    for _ in range(100):
+        limits.record_requests(1)
+    assert measured == [os.getpid()] * times
+
+
+def test_all_memory_counts_where_the_own_part_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recycling, "memory_use", lambda _: None)
+    said: list[str] = []
+    RecycleLimits(None, MIB, said.append, counts_shared=False).record_requests(1)
+    assert said[0].endswith("MiB of memory are above max_rss (1.0 MiB)")
