@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence, Set
 from typing import Any
 
-from balancer.text.number_format import plural, size, uptime
+from balancer.text.number_format import memory, plural, size, uptime
 from balancer.text.printable_text import printable_block, printable_line
 
 WHY_CHARACTERS_MAX = 80
@@ -20,8 +20,14 @@ _COLUMNS = (
     ("busy_ms", "BUSY"),
     ("request_age_ms", "HOLDS"),
     ("endpoint", "ADDRESS"),
+    ("own_memory_bytes", "OWN"),
+    ("shared_memory_bytes", "SHARED"),
     ("why", "WHY"),
 )
+"""Scripts read the columns by position, so a new one goes last, before the free text of WHY."""
+_MEMORY = {"own_memory_bytes", "shared_memory_bytes"}
+_OPTIONAL = {"endpoint", *_MEMORY}
+"""The columns that are left out if no worker has a value. An older cluster reports no memory."""
 _TEXTS = {"name", "state", "endpoint", "why"}
 _DURATIONS_MS = {"busy_ms", "request_age_ms"}
 """The fields that are durations: a worker's total busy time, and the age of its request."""
@@ -86,8 +92,8 @@ def _ms(duration_ms: float | None) -> str | None:
 def _worker_lines(workers: Sequence[Mapping[str, Any]]) -> list[str]:
     if not workers:
         return ["no workers"]
-    has_addresses = any(map(_tcp_address, workers))
-    columns = [(key, title) for key, title in _COLUMNS if key != "endpoint" or has_addresses]
+    blank = {key for key in _OPTIONAL if all(_field(worker, key) == "-" for worker in workers)}
+    columns = [(key, title) for key, title in _COLUMNS if key not in blank]
     rows = [[title for _, title in columns]]
     rows += [[_field(worker, key) for key, _ in columns] for worker in workers]
     return _aligned(rows, {place for place, (key, _) in enumerate(columns) if key in _TEXTS})
@@ -106,7 +112,9 @@ def _stack_lines(worker: Mapping[str, Any]) -> list[str]:
 def _field(worker: Mapping[str, Any], key: str) -> str:
     if key == "endpoint":
         return _cell(_tcp_address(worker))
-    value = worker[key]
+    value = worker.get(key)
+    if key in _MEMORY and value is not None:
+        return memory(value)
     if key in _DURATIONS_MS and value is not None:
         return f"{value / 1000:.1f}s"
     if key == "why":

@@ -39,6 +39,12 @@ def size(size_bytes: int) -> str:
     return f"{value:.1f}".removesuffix(".0") + f" {units[0]}"
 
 
+def memory(size_bytes: int) -> str:
+    """Format an amount of memory as one short word for a table: ``480MiB``, ``1.5GiB``."""
+    mebibytes = size_bytes / (1 << 20)
+    return f"{mebibytes:.0f}MiB" if mebibytes < 999.5 else f"{mebibytes / 1024:.1f}GiB"
+
+
 # --- durations ----------------------------------------------------------------------------------
 
 

@@ -48,6 +48,8 @@ def worker(name: str, state: str = "idle", **fields: Any) -> Message:
         "request_age_ms": None,
         "p50_ms": None,
         "p99_ms": None,
+        "own_memory_bytes": None,
+        "shared_memory_bytes": None,
         "last_death": "",
         "last_death_age_s": None,
         "stack": "",

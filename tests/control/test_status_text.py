@@ -71,6 +71,21 @@ def test_the_whole_table() -> None:
     )
 
 
+def test_memory_is_one_word_and_moves_no_column_but_the_reason() -> None:
+    local = worker("a-1", own_memory_bytes=35 << 20, shared_memory_bytes=1536 << 20)
+    remote = worker("b-1", pid=None, endpoint="tcp://10.0.0.2:7000", why="not reached")
+    after = [line.split() for line in render(status(local, remote)).splitlines()[3:6]]
+    assert [cells[12:] for cells in after] == [
+        ["OWN", "SHARED", "WHY"],
+        ["35MiB", "1.5GiB"],
+        ["-", "-", "not", "reached"],
+    ]
+    for one in (local, remote):  # as in a cluster of an older version
+        del one["own_memory_bytes"], one["shared_memory_bytes"]
+    before = [line.split() for line in render(status(local, remote)).splitlines()[3:6]]
+    assert before == [cells[:12] + cells[14:] for cells in after]
+
+
 def test_several_pools_are_compared() -> None:
     tries = {"answer": 95, "empty": 7, "hedged": 4, "timeout": 1, "died": 2, "garbled": 0}
     old = pool("old", 4, weight=95, routes=["img/*", "thumb"], tries=tries, errors=3, p50_ms=1.234)

@@ -37,6 +37,7 @@ WRONG_UNITS = re.compile(
 def busy_status() -> dict[str, Any]:
     """A cluster that has seen all sorts of things."""
     workers = [worker("a-1", "busy"), worker("a-2", "down"), worker("b-1")]
+    workers[0].update(own_memory_bytes=4096, shared_memory_bytes=8192)
     found = status("metrics", *workers)
     found["cluster"].update(balancer_restarts=2, balancer_pulse_ms=0.25)
     found["queue"].update(length=7, bytes=3500)
@@ -119,6 +120,9 @@ def test_the_numbers_are_those_of_the_status() -> None:
         ("failover_workers", "a", "down"): 1,
         ("failover_workers", "a", "idle"): 0,
         ("failover_workers", "b", "idle"): 1,
+        ("failover_worker_own_memory_bytes", "a", "a-1"): 4096,
+        ("failover_worker_shared_memory_bytes", "a", "a-1"): 8192,
+        ("failover_worker_own_memory_bytes", "a", "a-2"): None,
         ("failover_worker_restarts_total", "signal"): 3,
         ("failover_worker_restarts_total", "hung"): 1,
         ("failover_worker_restarts_total", "recycled"): 0,
@@ -220,6 +224,8 @@ def test_without_a_balancer_there_are_no_figures_but_the_launchers() -> None:
     assert {name[0] for name in values} == {
         "failover_up",
         "failover_workers",
+        "failover_worker_own_memory_bytes",
+        "failover_worker_shared_memory_bytes",
         "failover_worker_restarts_total",
         "failover_balancer_restarts_total",
         "failover_queue_limit",

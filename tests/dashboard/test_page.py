@@ -128,6 +128,17 @@ def test_what_a_worker_holds_and_for_how_long(
     wait_until(is_older_than_the_status_says)
 
 
+def test_memory_is_on_the_tile_and_in_the_dialog(
+    page: Browser, set_state: Callable[..., None]
+) -> None:
+    set_state("slow-3", "idle", own_memory_bytes=35 << 20, shared_memory_bytes=1536 << 20)
+    page.wait_for_text(tile("slow-3"), "35 MiB own")
+    assert "1.5 GiB shared" in page.text(tile("slow-3"))
+    assert "shared" not in page.text(tile("slow-1"))
+    page.click(tile("slow-3"))
+    page.wait_for_text("#worker-figures", "own memory\n35 MiB\nshared memory\n1.5 GiB")
+
+
 def test_text_is_never_markup(page: Browser, cluster: FakeCluster) -> None:
     text = "<img src=x onerror=document.title='bad'><b>bold</b>"
     cluster.set_worker("slow-1", why=text)

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import sys
 
 import pytest
 
@@ -17,6 +18,8 @@ def test_it_kills_a_worker_and_outlives_the_balancer_and_the_cluster() -> None:
         top(cluster.name, size=(100, 40)) as terminal,
     ):
         terminal.wait_for("running", cluster.address, "workers 1 of 1 in rotation", "▸ slow-1")
+        if sys.platform == "linux":
+            terminal.wait_for("MiB own, ", "MiB shared")
         pid = cluster.worker("slow-1")["pid"]
         terminal.press("xy")
         terminal.wait_for(f"slow-1 (pid {pid}) is killed", "(by top)")

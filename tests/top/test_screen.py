@@ -105,6 +105,20 @@ def test_160_columns_have_the_failures_by_kind_and_the_reasons_in_full() -> None
     assert "…" not in screen
 
 
+def test_memory_is_in_a_wide_table_and_always_below_it() -> None:
+    measured = worker("slow-1", own_memory_bytes=35 << 20, shared_memory_bytes=1536 << 20)
+    older = worker("slow-2")
+    del older["own_memory_bytes"], older["shared_memory_bytes"]
+    model = model_of(measured, older, seconds=1)
+    assert "memory 35MiB own, 1.5GiB shared" in shown(model)
+    screen = shown(model, 110)
+    assert "RESTARTS      OWN   SHARED  WHY" in screen
+    assert row(screen, "slow-1").endswith("35MiB   1.5GiB")
+    assert row(screen, "slow-2").endswith("·        ·        ·")
+    model.on_key(NOW, "j")
+    assert "memory" not in shown(model)
+
+
 def test_60_columns_drop_columns_and_cut_no_figure() -> None:
     screen = shown(model_of(*five_workers()), 60)
     assert "WORKER  STATE       REQUEST   SERVED  WHY" in screen

@@ -17,7 +17,7 @@ from balancer.cli.top.styled_text import (
     flow,
     pair,
 )
-from balancer.text.number_format import NOTHING, age, count, latency
+from balancer.text.number_format import NOTHING, age, count, latency, memory
 
 Worker = Mapping[str, Any]
 
@@ -89,6 +89,19 @@ def _latency(quantile: str) -> Callable[[Worker], Text]:
     return cell
 
 
+def _memory(key: str) -> Callable[[Worker], Text]:
+    def cell(worker: Worker) -> Text:
+        size_bytes = worker.get(key)
+        return Text(NOTHING, QUIET) if size_bytes is None else Text(memory(size_bytes))
+
+    return cell
+
+
+def _has_memory(worker: Worker) -> bool:
+    """Return True if the worker's memory is known. An older cluster does not report it."""
+    return worker.get("own_memory_bytes") is not None
+
+
 def _why(worker: Worker) -> Text:
     return Text(
         reason(worker), TROUBLE if worker["state"] == "failed" else QUIET * (not worker["why"])
@@ -103,6 +116,8 @@ _KINDS = [Column(kind.upper(), len(kind), _counted(kind, WARNING), True) for kin
 _P50 = Column("P50", 6, _latency("p50_ms"), True)
 _P99 = Column("P99", 6, _latency("p99_ms"), True)
 _RESTARTS = Column("RESTARTS", 8, _counted("restarts"), True)
+_OWN = Column("OWN", 7, _memory("own_memory_bytes"), True)
+_SHARED = Column("SHARED", 7, _memory("shared_memory_bytes"), True)
 _WHY = Column("WHY", 16, _why)
 
 # From the narrowest layout to the widest. The widest one that fits is used.
@@ -115,7 +130,8 @@ _LAYOUTS: tuple[Sequence[Column], ...] = (
     (_STATE, _REQUEST, _SERVED, _FAILED, _P99, _WHY),
     (_STATE, _REQUEST, _SERVED, _FAILED, _P99, _RESTARTS, _WHY),
     (_STATE, _REQUEST, _SERVED, _FAILED, _P50, _P99, _RESTARTS, _WHY),
-    (_STATE, _REQUEST, _SERVED, *_KINDS, _P50, _P99, _RESTARTS, _WHY),
+    (_STATE, _REQUEST, _SERVED, _FAILED, _P50, _P99, _RESTARTS, _OWN, _SHARED, _WHY),
+    (_STATE, _REQUEST, _SERVED, *_KINDS, _P50, _P99, _RESTARTS, _OWN, _SHARED, _WHY),
 )
 
 
@@ -127,9 +143,11 @@ def columns(workers: Sequence[Worker], width: int) -> list[Column]:
     longest = max((Text(escaped(worker["name"])).cell_len for worker in workers), default=0)
     name = Column("WORKER", max(6, longest), lambda one: Text(escaped(one["name"])))
     fitting, room = [name], width - MARGIN - RIGHT_MARGIN
+    blank = () if any(map(_has_memory, workers)) else (_OWN, _SHARED)
     for layout in _LAYOUTS:
-        if _width_of([name, *layout]) <= room:
-            fitting = [name, *layout]
+        shown = [name, *(column for column in layout if column not in blank)]
+        if _width_of(shown) <= room:
+            fitting = shown
     left_over = room - _width_of(fitting)
     if fitting[-1] is _WHY:
         fitting[-1] = _WHY._replace(width=_WHY.width + left_over)
@@ -210,3 +228,6 @@ def _figures(worker: Worker) -> Iterator[Text]:
     yield pair("failures", ", ".join(failures) or "none", WARNING if failures else "")
     yield pair("p50", latency(worker["p50_ms"]))
     yield pair("p99", latency(worker["p99_ms"]))
+    if _has_memory(worker):
+        own, shared = memory(worker["own_memory_bytes"]), memory(worker["shared_memory_bytes"])
+        yield pair("memory", f"{own} own, {shared} shared")

@@ -12,6 +12,7 @@ from typing import Any
 from balancer.control.channel import Channel, Message, listen
 from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands import status
+from balancer.launcher.commands.memory_readings import MemoryReadings
 from balancer.launcher.commands.worker_commands import CommandRefused, CommandResult, Operations
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.log import EVENTS_MAX, Record
@@ -178,6 +179,7 @@ class ControlServer:
         self._started_at = datetime.now(UTC)
         self._balancer = balancer
         self.queries = BalancerQueries(self._loop, balancer)
+        self._memory = MemoryReadings(self._loop)
         self._connections: dict[ControlConnection, None] = {}
         """Open connections, ordered by their latest request, the oldest first."""
         self._listener = listen(context.config.name, context.config.runtime_dir)
@@ -290,12 +292,18 @@ class ControlServer:
         def combine(counted: Message) -> None:
             config = self._supervisor.config_with_routes()
             state = status.assemble(
-                config, self._supervisor, self._balancer, self._started_at, counted
+                config,
+                self._supervisor,
+                self._balancer,
+                self._started_at,
+                counted,
+                self._memory.by_pid,
             )
             state["cluster"]["starting_pools"] = self._announcements.starting_pools
             reply({"op": "status", **state})
 
-        self.queries.ask({"op": "status"}, combine)
+        pids = status.worker_pids(self._supervisor)
+        self._memory.refresh(pids, lambda: self.queries.ask({"op": "status"}, combine))
 
 
 def _trace_query(command: Message) -> Message:

@@ -11,6 +11,7 @@ from balancer.config.pools import Pool
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.process.memory_use import MemoryUse
 
 _COUNTED = ("served", "empty", "timeout", "died", "garbled", "undelivered")
 _UP = ("idle", "busy", "overdue", "ejected")
@@ -24,6 +25,7 @@ def assemble(
     balancer: BalancerProcess,
     started_at: datetime,
     counted: Mapping[str, Any],
+    memory_by_pid: Mapping[int, MemoryUse | None],
 ) -> dict[str, Any]:
     """Return the reply to the command ``status``. ``counted`` has the balancer's counters, and is
     empty if the balancer does not answer."""
@@ -43,7 +45,10 @@ def assemble(
             "draining": counted.get("draining", False),
             "dashboard": config.dashboard and f"{config.web_scheme}://{config.dashboard}/",
         },
-        "workers": [_slot_status(slot, workers.get(slot.name, {}), now) for slot in supervisor]
+        "workers": [
+            _slot_status(slot, workers.get(slot.name, {}), memory_by_pid, now)
+            for slot in supervisor
+        ]
         + _endpoint_statuses(config, workers),
         "pools": _pool_statuses(config, counted.get("pools", ())),
         "queue": {
@@ -56,20 +61,33 @@ def assemble(
     }
 
 
-def _slot_status(slot: WorkerSlot, figures: Mapping[str, Any], now: float) -> dict[str, Any]:
+def worker_pids(supervisor: WorkerSupervisor) -> list[int]:
+    """Return the pids of the workers that the status shows."""
+    processes = (slot.processes.current or slot.processes.successor for slot in supervisor)
+    return [process.pid for process in processes if process and process.pid is not None]
+
+
+def _slot_status(
+    slot: WorkerSlot,
+    figures: Mapping[str, Any],
+    memory_by_pid: Mapping[int, MemoryUse | None],
+    now: float,
+) -> dict[str, Any]:
     process, deaths = slot.processes.current or slot.processes.successor, slot.death_record
+    pid = process.pid if process is not None else None
     state = _state(slot, figures)
     death_age_s = round(now - deaths.died_at, 1) if deaths.last_death else None
     return {
         "name": slot.name,
         "pool": slot.pool,
-        "pid": process.pid if process is not None else None,
+        "pid": pid,
         "incarnation": process.incarnation if process is not None else slot.processes.incarnation,
         "state": state,
         "why": why_not(slot, state, figures, now),
         "endpoint": process.endpoint if process is not None else "",
         "restarts": deaths.restarts,
         **_counted(figures),
+        **_memory(memory_by_pid.get(pid) if pid is not None else None),
         "last_death": deaths.last_death,
         "last_death_age_s": death_age_s,
         "stack": deaths.stack,
@@ -97,6 +115,7 @@ def _endpoint_statuses(config: Config, workers: Mapping[str, Any]) -> list[dict[
             "endpoint": endpoint,
             "restarts": 0,
             **_counted(figures),
+            **_memory(None),
             "last_death": "",
             "last_death_age_s": None,
             "stack": "",
@@ -126,6 +145,11 @@ def _pool_settings(pool: Pool | None) -> dict[str, Any]:
 def _counted(figures: Mapping[str, Any]) -> dict[str, Any]:
     counts = {name: figures.get(name, 0) for name in (*_COUNTED, "busy_ms")}
     return counts | {name: figures.get(name) for name in _MEASURED}
+
+
+def _memory(use: MemoryUse | None) -> dict[str, int | None]:
+    own_bytes, shared_bytes = use or (None, None)
+    return {"own_memory_bytes": own_bytes, "shared_memory_bytes": shared_bytes}
 
 
 def why_not(slot: WorkerSlot, state: str, figures: Mapping[str, Any], now: float) -> str:

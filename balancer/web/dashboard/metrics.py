@@ -1,6 +1,6 @@
 """Export the last status as Prometheus metrics. The table METRICS defines all of them.
 
-Label values come from bounded sets only: the configured pools, and the constants below.
+Label values come from bounded sets only: the pools, their workers, and the constants below.
 """
 
 from collections import Counter, defaultdict
@@ -109,6 +109,18 @@ def workers(status: Status) -> Iterator[Reading]:
     for pool in pools:
         for state in STATES:
             yield (pool, state), found[pool, state]
+
+
+def memory_of(field: str) -> Reader:
+    """Return a function that reads one part of each worker's memory from a status. Workers whose
+    memory is not known are left out."""
+
+    def read(status: Status) -> Iterator[Reading]:
+        for worker in status["workers"]:
+            if worker.get(field) is not None:
+                yield (worker["pool"], worker["name"]), worker[field]
+
+    return read
 
 
 def worker_restarts(status: Status) -> Iterator[Reading]:
@@ -253,6 +265,18 @@ METRICS = (
         total_of("retry_budget", "allowed"),
     ),
     gauge("failover_workers", "workers in each state", workers, ("pool", "state")),
+    gauge(
+        "failover_worker_own_memory_bytes",
+        "resident memory that only this worker uses",
+        memory_of("own_memory_bytes"),
+        ("pool", "worker"),
+    ),
+    gauge(
+        "failover_worker_shared_memory_bytes",
+        "resident memory that this worker shares with other processes; do not add it up",
+        memory_of("shared_memory_bytes"),
+        ("pool", "worker"),
+    ),
     counter(
         "failover_worker_restarts_total",
         "worker restarts, by what ended the previous process",

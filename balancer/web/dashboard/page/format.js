@@ -33,6 +33,7 @@ export function longDuration(seconds) {
 }
 
 export function size(bytes) {
+  if (bytes === null || bytes === undefined) return NOTHING;
   const units = ["B", "KiB", "MiB", "GiB"];
   let place = 0;
   while (bytes >= 1024 && place < units.length - 1) {

@@ -2,7 +2,7 @@
 
 import { act, forget, keep, token } from "./admin.js";
 import { byId, setData, setPairs, setText } from "./dom.js";
-import { NOTHING, count, duration, longDuration } from "./format.js";
+import { NOTHING, count, duration, longDuration, size } from "./format.js";
 import { lineOf } from "./feed.js";
 import { lookOf } from "./states.js";
 
@@ -93,6 +93,8 @@ export class WorkerDialog {
       ["restarts", count(worker.restarts), bad(worker.restarts)],
       ["pid", worker.pid === null ? NOTHING : String(worker.pid)],
       ["incarnation", String(worker.incarnation)],
+      ["own memory", size(worker.own_memory_bytes)],
+      ["shared memory", size(worker.shared_memory_bytes)],
       ["last death", lastDeath(worker)],
     ]);
   }

@@ -2,7 +2,7 @@
 // exists, so that the button keeps the keyboard focus.
 
 import { byId, make, setData, setText } from "./dom.js";
-import { count, duration } from "./format.js";
+import { count, duration, size } from "./format.js";
 import { isInRotation, lookOf } from "./states.js";
 
 const CROWD = 48; // with more workers than this, tiles are small
@@ -111,16 +111,18 @@ function tileOf(worker, onOpen) {
     const age = make("span", { class: "age" });
     const parts = ["", "", ""].map((text) => make("span", { text }));
     const figures = make("span", { class: "small" }, ...parts);
+    const memory = make("span", { class: "small" }, make("span", {}), make("span", {}));
     const button = make(
       "button",
       { type: "button", class: "tile", "data-worker": worker.name },
       make("span", { class: "tile-head" }, name, make("span", { class: "mark" }, sign, state)),
       make("span", { class: "tile-body" }, what, age),
       figures,
+      memory,
     );
     button.addEventListener("click", () => onOpen(worker.name));
     const item = make("li", {}, button);
-    tiles.set(worker.name, { item, button, sign, state, what, age, figures, worker: null });
+    tiles.set(worker.name, { item, button, sign, state, what, age, figures, memory, worker: null });
   }
   return tiles.get(worker.name);
 }
@@ -143,6 +145,9 @@ function drawTile(tile, worker) {
   setText(served, `${count(worker.served)} served`);
   setText(slow, worker.p99_ms ? `p99 ${duration(worker.p99_ms)}` : "");
   setText(restarts, worker.restarts ? `↻ ${count(worker.restarts)}` : "");
+  const [own, shared] = tile.memory.children;
+  setText(own, worker.own_memory_bytes ? `${size(worker.own_memory_bytes)} own` : "");
+  setText(shared, worker.shared_memory_bytes ? `${size(worker.shared_memory_bytes)} shared` : "");
 }
 
 function recentDeath(worker) {
