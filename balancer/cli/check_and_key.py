@@ -42,9 +42,14 @@ def _show_output(handler: str, line: str) -> None:
 
 
 def _line(result: "CheckResult") -> str:
-    if result.is_ok:
-        return f"ok, imported in {result.import_s * 1000:.0f} ms"
-    return f"failed: {result.error}"
+    if not result.is_ok:
+        return f"failed: {result.error}"
+    line = f"ok, imported in {result.import_s * 1000:.0f} ms"
+    if result.not_preloaded is None:
+        return line
+    if result.not_preloaded:
+        return f"{line}; cannot be preloaded: {result.not_preloaded}"
+    return "; ".join(filter(None, [line, "can be preloaded", result.left_out]))
 
 
 def print_key(argv: list[str]) -> int:

@@ -39,6 +39,10 @@ class Config(Settings):
         the default. Callers add a margin."""
         return self.drain_timeout_s + max(0.0, self.stop_grace_s - Config().stop_grace_s)
 
+    def preloads(self, pool: Pool) -> bool:
+        """Return True if the workers of this pool are to be forked from a template process."""
+        return pool.handler is not None and (self.preload if pool.preload is None else pool.preload)
+
     def pools_keeping_empty(self) -> set[str]:
         """Return the names of the pools where returning None or "" answers and does not decline."""
         return {pool.name for pool in self.pools if (pool.on_empty or self.on_empty) == "answer"}

@@ -5,6 +5,10 @@ import re
 from collections.abc import Iterator, Mapping
 from os.path import join  # pathlib would delay the start of an Executor
 
+THREAD_VARIABLES = (
+    *("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS"),
+    *("VECLIB_MAXIMUM_THREADS", "NUMEXPR_NUM_THREADS"),
+)
 NUMEXPR_THREADS_MAX = 64
 """The most threads that NumExpr accepts by default."""
 
@@ -25,8 +29,7 @@ def thread_limits(environment: Mapping[str, str], workers: int) -> dict[str, str
     if environment.get("OMP_NUM_THREADS"):
         return {}
     threads = max(1, usable_cpus() // max(1, workers))
-    names = ("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "VECLIB_MAXIMUM_THREADS")
-    limits = dict.fromkeys(names, threads)
+    limits = dict.fromkeys(THREAD_VARIABLES, threads)
     limits["NUMEXPR_NUM_THREADS"] = min(threads, NUMEXPR_THREADS_MAX)
     return {name: str(limit) for name, limit in limits.items() if name not in environment}
 

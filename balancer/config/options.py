@@ -68,6 +68,7 @@ class Settings:
     """Additional host names that the dashboard and the HTTP gateway accept, separated by commas."""
     reload: bool = False
     req_rep_only: bool = False
+    preload: bool = False
 
 
 _FIELDS = {*Settings.__dataclass_fields__, *Limits.__dataclass_fields__}
@@ -133,6 +134,12 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             "on",
             or_off(ENGINE),
             "run the workers on the machines of this Dask scheduler: dask://HOST:PORT",
+        ),
+        Option(
+            "preload",
+            SWITCH,
+            "load each handler once and fork its workers from that process: they start at once "
+            "and share its memory",
         ),
         Option("restart", SWITCH, "start a new worker in place of one that died"),
         Option(

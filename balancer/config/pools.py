@@ -37,6 +37,7 @@ _VALUE_TYPES = {
     "policy": choice({policy.value: policy for policy in Policy}),
     "overflow": NAME,
     "on_empty": ON_EMPTY,
+    "preload": SWITCH,
 }
 POOL_KEYS = (*_VALUE_TYPES, "env", "worker")
 """The keys of a ``[[pool]]`` table."""
@@ -68,6 +69,8 @@ class Pool:
     overflow: str | None = None
     on_empty: str | None = None
     """What a declined request does in this pool; None to use the cluster's ``on_empty``."""
+    preload: bool | None = None
+    """True if its workers are forked from a template; None to use the cluster's ``preload``."""
     env: Variables = ()
     """The environment variables for all workers of the pool."""
     worker: tuple[Variables, ...] = ()
@@ -112,7 +115,7 @@ def read_pool(table: Mapping[str, Any], source: str) -> Mapping[str, Any]:
     is_static = bool(table.get("endpoints")) or ("endpoints" in table and "handler" not in table)
     if is_static == ("handler" in table):
         raise ConfigError(f"{source}: write either a handler or a list of endpoints")
-    for misplaced in ("workers", "env", "worker") if is_static else ("probe",):
+    for misplaced in ("workers", "env", "worker", "preload") if is_static else ("probe",):
         if misplaced in table:
             owner = "handler" if is_static else "endpoints"
             raise ConfigError(f"{source}: {misplaced} goes with {owner}; remove it")

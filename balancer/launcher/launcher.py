@@ -158,8 +158,8 @@ class Launcher:
                 self._http.drain()
                 if self._balancer.process is None:
                     self.shutdown.stop_workers()
-        for process in self._auxiliary:
-            process.stop()
+        for service in (*self._auxiliary, *self._supervisor.templates):
+            service.stop()
         while self._loop.children:
             self._loop.turn()
         if not self.shutdown.failure:

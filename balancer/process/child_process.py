@@ -55,12 +55,19 @@ class Process:
         Without ``on_output``, ``environment`` and ``directory`` it has our standard streams, our
         environment and our working directory.
         """
+        self.pid: int | None = None
+        """None only while a ``ForkedProcess`` waits for its start."""
+        self.exit_code: int | None = None
+        """The exit code as ``subprocess`` has it: negative for a signal, None while it runs."""
+        self._command, self._environment, self._directory = command, environment, directory
+        self._blocked_signals = [signal.SIGTERM] if outlives_sigterm else []
+        self._popen: subprocess.Popen[bytes] | None = None
         self._output: LineReader | None = None
         try:
             with contextlib.ExitStack() as on_failure, contextlib.ExitStack() as their_ends:
                 ours, theirs = socket.socketpair()
                 self.connection = on_failure.enter_context(ours)
-                inherited, output = [their_ends.enter_context(theirs).fileno()], None
+                descriptors = [their_ends.enter_context(theirs).fileno()]
                 if on_output is not None:
                     reading_end, output = os.pipe()
                     their_ends.callback(os.close, output)
@@ -68,30 +75,28 @@ class Process:
                     on_failure.callback(self._output.finish)
                     # If the launcher is killed, a handler that prints before it is killed, too,
                     # must not fail with a broken pipe.
-                    inherited.append(reading_end)
-                with _blocking([signal.SIGTERM] if outlives_sigterm else []):
-                    self._popen = subprocess.Popen(
-                        [*command, *_launcher_arguments(theirs.fileno())],
-                        stdin=None if output is None else subprocess.DEVNULL,
-                        stdout=output,
-                        stderr=output,
-                        pass_fds=inherited,
-                        start_new_session=True,
-                        env=environment,
-                        cwd=directory,
-                    )
+                    descriptors += [output, reading_end]
+                self._start(descriptors)
                 on_failure.pop_all()
         except OSError as error:
             raise NoProcess(f"no process for it ({error.strerror})") from error
 
-    @property
-    def pid(self) -> int:
-        return self._popen.pid
-
-    @property
-    def exit_code(self) -> int | None:
-        """The exit code as ``subprocess`` has it: negative for a signal, None while it runs."""
-        return self._popen.returncode
+    def _start(self, descriptors: Sequence[int]) -> None:
+        """Run the command. The descriptors are its socket, then the ends of any output pipe."""
+        connection, *pipe = descriptors
+        output = pipe[0] if pipe else None
+        with _blocking(self._blocked_signals):
+            self._popen = subprocess.Popen(
+                [*self._command, *_launcher_arguments(connection)],
+                stdin=subprocess.DEVNULL if pipe else None,
+                stdout=output,
+                stderr=output,
+                pass_fds=[connection, *pipe[1:]],
+                start_new_session=True,
+                env=self._environment,
+                cwd=self._directory,
+            )
+        self.pid = self._popen.pid
 
     @property
     def exit_cause(self) -> str | None:
@@ -102,18 +107,18 @@ class Process:
     def is_frozen(self) -> bool:
         """True if the process is stopped by a signal or a debugger. Without /proc it is never
         True."""
-        return is_frozen(self.pid)
+        return self.pid is not None and is_frozen(self.pid)
 
     def signal(self, number: int) -> None:
         """Send a signal. Do nothing if the process has ended."""
-        if self.exit_cause is None:
+        if self.pid and self.exit_code is None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, number)
 
     def abort(self) -> None:
         """Send SIGABRT, on which a worker prints its stack and ends. On Linux it leaves no core
         file, which would be as large as its memory."""
-        if sys.platform == "linux" and self.exit_cause is None:
+        if sys.platform == "linux" and self.pid and self.exit_code is None:
             # It fails if the process has ended, or if its hard limit is 0.
             with contextlib.suppress(OSError, ValueError):
                 _, hard = resource.prlimit(self.pid, resource.RLIMIT_CORE)
@@ -124,22 +129,26 @@ class Process:
 
     def kill_group(self) -> None:
         """Kill the process and its process group, which has the processes that it started."""
-        if self.exit_cause is None:
+        if self.pid and self.exit_code is None:
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)
 
     def reap(self) -> bool:
         """Reap the process and kill what is left of its group, if the process has ended. Return
         True if it has."""
+        assert self.pid is not None
         if hasattr(os, "waitid"):
             # Look first, reap later: while the zombie exists, no other group can get its number.
             if os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
                 return False
-        elif self._popen.poll() is None:  # macOS before Python 3.13
+        elif self._popen is not None and self._popen.poll() is None:  # macOS before Python 3.13
             return False
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGKILL)
-        self._popen.wait()
+        if self._popen is not None:
+            self.exit_code = self._popen.wait()
+        else:
+            self.exit_code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
         if self._output is not None:
             self._output.finish()
         return True

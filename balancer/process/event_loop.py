@@ -12,6 +12,8 @@ from itertools import count
 
 from balancer.process.child_process import Process
 
+PR_SET_CHILD_SUBREAPER = 36
+
 
 class Timer:
     """A callback that is due at one instant. ``cancel`` may be called repeatedly."""
@@ -39,6 +41,7 @@ class Loop:
         self.children: dict[Process, Callable[[], None]] = {}
         """The watched processes that have not ended, each with its callback."""
         self._timers: list[tuple[float, int, Timer]] = []
+        self._has_orphans = os.getpid() == 1  # as in a container
         self._numbers = count()
         self._signal_handlers: dict[int, Callable[[], None]] = {}
         self._signals, wake_up = socket.socketpair()
@@ -61,17 +64,24 @@ class Loop:
             self.after(0, self.reap)  # it may have ended already
         self.children[child] = callback
 
+    def adopt_orphans(self) -> None:
+        """Become the parent of each descendant whose own parent ends (prctl(2)). Linux only."""
+        import ctypes
+
+        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        self._has_orphans = True
+
     def reap(self) -> None:
         """Reap the watched children that have ended, and run their callbacks. One SIGCHLD may stand
         for several of them."""
         for child in list(self.children):
             if child.reap():
                 self.children.pop(child)()
-        if os.getpid() == 1:
+        if self._has_orphans:
             self._reap_orphans()
 
     def _reap_orphans(self) -> None:
-        """Reap orphaned processes, which PID 1 of a container inherits. Stop at a watched child: it
+        """Reap the orphaned processes that this one has adopted. Stop at a watched child: it
         has ended just now, and is reaped after the next SIGCHLD."""
         ours = {child.pid for child in self.children}
         with contextlib.suppress(ChildProcessError):  # no child is left, at the end

@@ -31,7 +31,7 @@ from balancer.text.printable_text import quoted, short_message
 from balancer.text.units import parse_size_bytes
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
-from balancer.worker.handler import Handler, current_request, load, set_alarm
+from balancer.worker.handler import Handler, build, current_request, load, set_alarm
 from balancer.worker.loading.handler_import import UnguardedScript, UnknownHandler, import_handler
 from balancer.worker.loading.project_modules import HiddenModule, install
 from balancer.worker.recycling import RecycleLimits
@@ -86,6 +86,38 @@ def main() -> int:
         _become_supervisor(options)
     # SIGABRT is how a worker that hangs is asked for its stack, even where C code holds the GIL.
     faulthandler.enable(all_threads=True)
+    _handle_signals(options)
+    keep_freed_memory()
+    _look_first_in(options.import_path or [os.getcwd()])
+    # User code that reads the command line when it is imported finds no option of ours.
+    sys.argv = [options.handler.partition(":")[0]]
+    built = None
+    if options.fork_workers:
+        options, built = _fork_from_template(options)
+    _tie_to_launcher(options.launcher_fd, options.launcher_pid)
+    launcher = Launcher(options.launcher_fd)
+    try:
+        if options.check:
+            _check(options, launcher)
+            return 0
+        began_at = time.monotonic()
+        built = built or build(options.handler)
+        options.load_ms = f"{(time.monotonic() - began_at) * 1000:.0f}"
+        handler = load(options.handler, built)
+    except (UnknownHandler, HiddenModule, UnguardedScript) as error:
+        launcher.report("unknown_handler", f"error: {error}", error=str(error))
+        return EXIT_UNKNOWN_HANDLER
+    # Whatever user code raises here is a failed start, SystemExit too.
+    except BaseException as error:
+        return _report_boot_error(launcher, error)
+    if options.balancer_can_kill:
+        current_request.set_task_timer = partial(set_alarm, delay_s=ALARM_DELAY_S)
+    _freeze_what_is_loaded()
+    return _run(handler, options, launcher)
+
+
+def _handle_signals(options: argparse.Namespace) -> None:
+    """Keep the signals that are meant for the launcher from ending this process."""
     if options.launcher_fd is not None:
         # Ctrl-C at a terminal reaches all processes; the launcher decides when each stops.
         set_signal_handler(signal.SIGINT, lambda: None)
@@ -97,27 +129,18 @@ def main() -> int:
         set_signal_handler(signal.SIGTERM, lambda: None)
     # The launcher starts us with it blocked, so that it cannot come before this line.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
-    keep_freed_memory()
-    _tie_to_launcher(options.launcher_fd, options.launcher_pid)
-    launcher = Launcher(options.launcher_fd)
-    _look_first_in(options.import_path or [os.getcwd()])
-    # User code that reads the command line when it is imported finds no option of ours.
-    sys.argv = [options.handler.partition(":")[0]]
-    try:
-        if options.check:
-            _check(options.handler, launcher)
-            return 0
-        handler = load(options.handler)
-    except (UnknownHandler, HiddenModule, UnguardedScript) as error:
-        launcher.report("unknown_handler", f"error: {error}", error=str(error))
-        return EXIT_UNKNOWN_HANDLER
-    # Whatever user code raises here is a failed start, SystemExit too.
-    except BaseException as error:
-        return _report_boot_error(launcher, error)
-    if options.balancer_can_kill:
-        current_request.set_task_timer = partial(set_alarm, delay_s=ALARM_DELAY_S)
-    _freeze_what_is_loaded()
-    return _run(handler, options, launcher)
+
+
+def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace, tuple[Any, Any]]:
+    """Be a template process. Return only in a forked worker: its options, and the built handler."""
+    from balancer.worker.template.forking import serve_as_template
+
+    parent_death.die_with_parent(options.launcher_pid)
+    built, arguments, fd = serve_as_template(partial(build, options.handler), options.launcher_fd)
+    own = _parse_arguments([*arguments, f"--launcher-fd={fd}"])
+    own.launcher_pid, own.template = options.launcher_pid, True
+    _handle_signals(own)  # a fork resets them
+    return own, built
 
 
 def _become_supervisor(options: argparse.Namespace) -> None:
@@ -135,11 +158,19 @@ def _freeze_what_is_loaded() -> None:
     gc.freeze()
 
 
-def _check(spec: str, launcher: Launcher) -> None:
-    began_at = time.monotonic()
-    import_handler(spec)
-    took_ms = f"{(time.monotonic() - began_at) * 1000:.0f}"
-    launcher.report("ready", f"{spec} is usable: imported in {took_ms} ms", import_ms=took_ms)
+def _check(options: argparse.Namespace, launcher: Launcher) -> None:
+    began_at, spec, fields = time.monotonic(), options.handler, {}
+    if options.template:
+        from balancer.worker.template.forking import Template
+
+        template = Template(partial(build, spec))
+        took_s, fields = template.load_s, {"hazard": template.hazard, "left_out": template.left_out}
+    else:
+        import_handler(spec)
+        took_s = time.monotonic() - began_at
+    took_ms = f"{took_s * 1000:.0f}"
+    text = f"{spec} is usable: imported in {took_ms} ms"
+    launcher.report("ready", text, import_ms=took_ms, **fields)
 
 
 def _run(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> int:
@@ -186,7 +217,12 @@ def _serve(
     _report_ready(handler, options, launcher, address)
     limits = None
     if options.max_requests is not None or options.max_rss is not None:
-        limits = RecycleLimits(options.max_requests, options.max_rss, launcher.request_recycling)
+        limits = RecycleLimits(
+            options.max_requests,
+            options.max_rss,
+            launcher.request_recycling,
+            counts_shared=not options.template,
+        )
     serve(inbox, handler, options.max_body, limits)
     reason = current_request.spoilt_because
     if reason is None:
@@ -206,7 +242,7 @@ def _report_ready(
         from balancer.worker.loading.descriptions import describe_handler  # inspect is slow to load
 
         fields["descriptions"] = describe_handler(options.handler)
-    launcher.report("ready", text, endpoint=address, **fields)
+    launcher.report("ready", text, endpoint=address, load_ms=options.load_ms, **fields)
 
 
 def _prepare_for(handler: Handler, has_alarm: bool) -> Poll | None:
@@ -253,7 +289,7 @@ class _Parser(argparse.ArgumentParser):
         super().error(short_message(message))
 
 
-def _parse_arguments() -> argparse.Namespace:
+def _parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
     parser = _Parser(
         prog="failover-cluster worker" if __name__ == "__main__" else "python -m workers",
         description="Run one worker until SIGTERM. It serves one handler on a ZeroMQ REP socket, "
@@ -264,6 +300,8 @@ def _parse_arguments() -> argparse.Namespace:
     help = "where the cluster connects: tcp://HOST:PORT or ipc://PATH; beyond loopback with --key"
     task.add_argument("--bind", metavar="ADDR", help=help)
     task.add_argument("--check", action="store_true", help="import the handler and end")
+    task.add_argument("--fork-workers", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--template", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument(
         "--key",
         type=lambda path: os.path.abspath(os.path.expanduser(path)),
@@ -287,7 +325,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--import-path", action="append", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--launcher-fd", type=int, metavar="N", help=argparse.SUPPRESS)
     parser.add_argument("--launcher-pid", type=int, metavar="P", help=argparse.SUPPRESS)
-    options = parser.parse_args()
+    options = parser.parse_args(arguments)
     if options.bind is not None and (problem := _address_problem(options.bind, options.key)):
         parser.error(f"argument --bind: {quoted(options.bind)} {problem}")
     return options

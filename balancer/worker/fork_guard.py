@@ -21,6 +21,9 @@ class _Pid:
     def __getitem__(self, index: int) -> int:
         return int(os.getpid() == self._pid)
 
+    def __setitem__(self, index: int, value: int) -> None:
+        self._pid = os.getpid()
+
 
 def _make_page() -> mmap.mmap | _Pid:
     if sys.platform == "linux":

@@ -173,19 +173,25 @@ class Handler:
             self._close()
 
 
-def load(spec: str, *, keeps_limits: bool = True) -> Handler:
-    """Import the handler ``module:attribute`` and make it ready.
+def build(spec: str) -> tuple[Any, Any]:
+    """Import the handler ``module:attribute``. Return it, and its instance if it is a class."""
+    target = import_handler(spec)
+    return target, target() if isinstance(target, type) else None
+
+
+def load(spec: str, built: tuple[Any, Any] | None = None, *, keeps_limits: bool = True) -> Handler:
+    """Import the handler ``module:attribute`` unless it is ``built``, and set it up.
 
     Without ``keeps_limits`` the limits of tasks do not apply. Raises what ``import_handler``
     raises.
     """
-    target = import_handler(spec)
+    target, instance = built or build(spec)
     if not isinstance(target, type):
         handler = _load_call(target, None, keeps_limits)
         if limits_of(target) is not None:
             handler.routes = [spec.rpartition(":")[2].rpartition(".")[2]]
         return handler
-    instance, routes = target(), routes_of(target)
+    routes = routes_of(target)
     setup = getattr(instance, "setup", None)
     if setup is not None:
         _awaited(setup)()

@@ -110,6 +110,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "http": ("127.0.0.1:8000", "127.0.0.1:8000"),
     "reload": ("true", True),
     "req_rep_only": ("true", True),
+    "preload": ("true", True),
     "startup_timeout": ("5m", 300.0),
     "stop_grace": ("1m", 60.0),
     "drain_timeout": ("1s", 1.0),

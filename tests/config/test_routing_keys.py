@@ -53,7 +53,7 @@ def test_a_key_that_resembles_none_is_refused_with_all_that_a_pool_has(tmp_path:
     assert refusal(tmp_path, pools("backup = true")) == (
         "cluster.toml: [[pool]] 1: unknown option 'backup'; write one of "
         "name, handler, workers, endpoints, probe, routes, weight, policy, overflow, on_empty, "
-        "env, worker"
+        "preload, env, worker"
     )
 
 

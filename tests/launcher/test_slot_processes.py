@@ -17,7 +17,7 @@ class Recorded:
         self.is_linked = True
         self.told.append((incarnation, "beside" if beside else "alone"))
 
-    def expect_rotation(self) -> None:
+    def limit_start(self) -> None:
         self.told.append("expected")
 
     def stop(self) -> None:

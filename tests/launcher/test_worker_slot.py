@@ -54,6 +54,7 @@ def new_slot(loop: Loop, log: Log, config: Config) -> WorkerSlot:
     )
     observer = SimpleNamespace(
         on_restart=lambda restart_cause: None,
+        templates=None,
         on_failed=lambda slot: None,
         on_not_replaced=lambda slot, trouble: None,
         on_settled=lambda slot: None,

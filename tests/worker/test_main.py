@@ -267,7 +267,7 @@ def test_an_address_in_use_ends_with_code_3() -> None:
 def test_an_ipc_socket_is_its_users_alone(tmp_path: Path) -> None:
     path = tmp_path / "w"
     with started("workers.demo:echo", bind=f"ipc://{path}") as worker:
-        assert worker.event() == {"event": "ready", "endpoint": f"ipc://{path}"}
+        assert worker.event()["endpoint"] == f"ipc://{path}"
         assert path.stat().st_mode & 0o777 == 0o600
         with link(f"ipc://{path}") as req:
             assert ask(req, "x").status == 200

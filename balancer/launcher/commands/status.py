@@ -50,6 +50,10 @@ def assemble(
             for slot in supervisor
         ]
         + _endpoint_statuses(config, workers),
+        "templates": [
+            {"pool": one.pool, "pid": one.pid, "is_loaded": one.is_loaded, "why": one.why_unusable}
+            for one in supervisor.templates
+        ],
         "pools": _pool_statuses(config, counted.get("pools", ())),
         "queue": {
             **queue,

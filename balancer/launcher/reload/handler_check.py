@@ -2,10 +2,14 @@
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from balancer.config.cluster import Config
-from balancer.launcher.workers.arguments_and_environment import worker_environment
+from balancer.launcher.workers.arguments_and_environment import (
+    template_environment,
+    why_not_preloaded,
+    worker_environment,
+)
 from balancer.process.child_process import NoProcess, Process, python
 from balancer.process.deploy_symlink import Release
 from balancer.process.event_loop import Loop, ResettableTimer
@@ -31,6 +35,10 @@ class CheckResult:
     """Traceback of the exception that user code raised, if any."""
     import_s: float = 0.0
     """Duration of a successful import."""
+    not_preloaded: str | None = None
+    """Why no worker could be forked from a template; empty if one could, None if not checked."""
+    left_out: str = ""
+    """What the template has and its workers lack, such as threads."""
 
     @property
     def is_ok(self) -> bool:
@@ -40,7 +48,8 @@ class CheckResult:
 class HandlersCheck:
     """Import all handlers in parallel and report the results in the handlers' order.
 
-    No handler is called and no class is instantiated. The check begins at once, and the caller runs
+    No handler is called. A class is instantiated only with ``checks_preload``, as its template
+    would do. The check begins at once, and the caller runs
     the ``loop``. ``on_done`` is called once, after every process has ended, but never after
     ``kill``.
     """
@@ -53,21 +62,29 @@ class HandlersCheck:
         on_output: Callable[[str, str], None] = lambda handler, line: None,
         import_path: Sequence[str] = (),
         release: Release | None = None,
+        checks_preload: bool = False,
     ) -> None:
         """Start one process for each handler, as its first worker would be started. ``on_output``
         receives the handler and each line that its import printed."""
         self._on_done = on_done
         self._is_killed = False
+        self._not_preloaded: dict[str, str] = {}
         directory, executable = release or (None, None)
         options = ["--check", *(f"--import-path={folder}" for folder in import_path)]
 
         def spawn(handler: str) -> Process:
             pool = next(pool for pool in config.pools if pool.handler == handler)
+            environment, template = worker_environment(config, pool, 1), []
+            if checks_preload and config.preloads(pool):
+                if why := why_not_preloaded(config, pool):
+                    self._not_preloaded[handler] = why
+                else:
+                    environment, template = template_environment(environment), ["--template"]
             return Process(
-                [*python("balancer.worker", executable), handler, *options],
+                [*python("balancer.worker", executable), handler, *options, *template],
                 loop.selector,
                 lambda line: on_output(handler, line),
-                environment=worker_environment(config, pool, 1),
+                environment=environment,
                 directory=directory,
             )
 
@@ -92,14 +109,18 @@ class HandlersCheck:
 
     def _report(self) -> None:
         if not self._is_killed:
-            self._on_done([one.result for one in self._imports if one.result is not None])
+            results = [one.result for one in self._imports if one.result is not None]
+            why = self._not_preloaded.get
+            self._on_done(
+                [replace(r, not_preloaded=why(r.handler, r.not_preloaded)) for r in results]
+            )
 
 
 def check(config: Config, on_output: Callable[[str, str], None]) -> list[CheckResult]:
     """Test whether the handlers can be imported, and return the results. Main thread only."""
     done: list[list[CheckResult]] = []
     loop = Loop()
-    work = HandlersCheck(loop, config, done.append, on_output)
+    work = HandlersCheck(loop, config, done.append, on_output, checks_preload=True)
     try:
         while not done:
             loop.turn()
@@ -157,7 +178,13 @@ class _Import:
         self._timer.set(EXIT_GRACE_S, self.kill)
         match report:
             case {"event": "ready", "import_ms": text} if re.fullmatch("[0-9]{1,9}", text):
-                self._conclude("", import_s=int(text) / 1000)
+                assert report is not None
+                self.result = CheckResult(
+                    self._handler,
+                    import_s=int(text) / 1000,
+                    not_preloaded=report.get("hazard"),
+                    left_out=report.get("left_out", ""),
+                )
             case {"event": "unknown_handler", "error": error}:
                 self._conclude(error, is_unknown=True)
             case {"error": error, "traceback": trace}:
@@ -165,9 +192,7 @@ class _Import:
             case _:
                 self._conclude("it sent an invalid message to the launcher")
 
-    def _conclude(
-        self, error: str, traceback: str = "", is_unknown: bool = False, import_s: float = 0.0
-    ) -> None:
+    def _conclude(self, error: str, traceback: str = "", is_unknown: bool = False) -> None:
         """Store whether the handler's test import succeeded, unless a result is stored already."""
         if self.result is None:
-            self.result = CheckResult(self._handler, error, is_unknown, traceback, import_s)
+            self.result = CheckResult(self._handler, error, is_unknown, traceback)

@@ -3,9 +3,10 @@
 import os
 import signal
 import sys
+from collections.abc import Mapping
 
 from balancer.config.cluster import Config
-from balancer.config.cpus_and_thread_limits import thread_limits
+from balancer.config.cpus_and_thread_limits import THREAD_VARIABLES, thread_limits
 from balancer.config.options import OPTIONS
 from balancer.config.pools import Pool
 
@@ -16,6 +17,9 @@ uses this one."""
 _KEPT = ("name", "bind", "config", "runtime_dir")
 """With these options, a command that a handler runs finds the cluster."""
 _REMOVED = {"CLUSTER_HANDLERS", *(one.variable for one in OPTIONS if one.name not in _KEPT)}
+_ONE_THREAD = dict.fromkeys(THREAD_VARIABLES, "1") | {"TOKENIZERS_PARALLELISM": "false"}
+SET_AFTER_FORK = (*_ONE_THREAD, "WORKER_NUMBER")
+"""The variables in which a preloaded worker differs from its template."""
 
 
 def worker_arguments(
@@ -45,3 +49,22 @@ def worker_environment(config: Config, pool: Pool, number: int) -> dict[str, str
     inherited = {name: value for name, value in os.environ.items() if name not in _REMOVED}
     chosen = inherited | pool.variables_of(number) | {"WORKER_NUMBER": str(number)}
     return chosen | thread_limits(chosen, sum(one.workers for one in config.pools))
+
+
+def template_environment(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment of the template for a worker with this environment. It allows one
+    native thread, because a thread pool that has run does not survive a fork."""
+    return {n: value for n, value in environment.items() if n not in SET_AFTER_FORK} | _ONE_THREAD
+
+
+def why_not_preloaded(config: Config, pool: Pool) -> str:
+    """Return why the pool's workers cannot have a template, whatever their handler does. Return an
+    empty text if they can."""
+    if sys.platform != "linux":
+        return "preload needs Linux"
+    if config.on is not None:
+        return "preload is only for workers on this machine"
+    first, *others = (pool.variables_of(number + 1) for number in range(len(pool.worker) or 1))
+    if any(template_environment(one) != template_environment(first) for one in others):
+        return "its workers have different environments; give each a pool of its own"
+    return ""

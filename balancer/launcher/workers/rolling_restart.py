@@ -4,6 +4,7 @@ configuration."""
 from collections.abc import Callable, Iterable, Iterator
 
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.text.number_format import plural
 
@@ -29,12 +30,14 @@ class RollingRestart:
         context: LauncherContext,
         slots: dict[str, WorkerSlot],
         add: Callable[[str, str, str], WorkerSlot],
+        templates: Templates,
     ) -> None:
         self.is_reloading = False
         """True until every slot follows the new configuration, or the reload has stopped."""
         self._context = context
         self._slots = slots
         self._add = add
+        self._templates = templates
         self._queue = ReplacementQueue()
         self._pending_handlers: dict[str, str] = {}
         """Handlers of the slots that must still get a new process, by the name of the slot."""
@@ -63,6 +66,7 @@ class RollingRestart:
         self._is_new_config = is_new_config
         config = self._context.config
         self.is_reloading = True
+        self._templates.renew(pool.name for pool in config.pools)
         self._pending_handlers = {slot: handler for slot, _, handler in config.worker_slots()}
         for name, pool, handler in config.worker_slots():
             if name not in self._slots:
@@ -79,6 +83,7 @@ class RollingRestart:
         """Replace the processes of these workers, with the same handlers. Return how many of them
         were not about to be replaced already."""
         added = [name for name in names if name not in self._requested | self._by_request]
+        self._templates.renew(self._slots[name].pool for name in added)
         for name in added:
             self._requested.add(name)
             self._queue.add(self._slots[name].pool, name)
@@ -190,10 +195,11 @@ class RollingRestart:
         if handler is not None:
             under_way = self._by_reload if self.is_reloading else self._by_request
             under_way.add(name)
-            slot.replace(handler, "reload" if self.is_reloading else "scaled")
+            why = "reload" if self.is_reloading else "scaled"
+            slot.replace(handler, why, has_new_code=self.is_reloading)
         elif was_requested:
             self._by_request.add(name)
-            slot.replace(slot.handler, "restart asked for")
+            slot.replace(slot.handler, "restart asked for", has_new_code=True)
         elif slot.processes.recycle_reason:
             slot.replace(slot.handler, slot.processes.recycle_reason)
         else:

@@ -6,8 +6,10 @@ from typing import Any, Protocol
 
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL, worker_arguments
+from balancer.launcher.workers.templates import TemplateProcess
 from balancer.process.child_process import ABORT_GRACE_S, Process, python
 from balancer.process.event_loop import ResettableTimer
+from balancer.process.forked_process import ForkedProcess
 from balancer.process.restart_policy import RestartCause
 from balancer.process.worker_reports import Report, read_reports
 
@@ -52,10 +54,12 @@ class WorkerProcess:
         environment: dict[str, str],
         context: LauncherContext,
         observer: ProcessObserver,
+        template: TemplateProcess | None = None,
     ) -> None:
         """Start the worker process. Raise NoProcess if the system cannot create one."""
         self.handler = handler
         self.endpoint = endpoint
+        self.template = template
         self.incarnation = 0
         """Number of its latest link; 0 before the first."""
         self.is_linked = False
@@ -88,24 +92,31 @@ class WorkerProcess:
         self._stream_path = context.directory.stream_path(endpoint)
         selector = context.loop.selector
         directory, executable = context.release() or (None, None)
-        self._process = Process(
-            [
-                *python("balancer.worker", executable),
-                *worker_arguments(context.config, name, handler, endpoint, self._stream_path),
-                *(f"--import-path={folder}" for folder in context.import_path),
-            ],
-            selector,
-            self._on_output,
-            outlives_sigterm=True,
-            environment=environment,
-            directory=directory,
-        )
+        program = python("balancer.worker", executable)
+        arguments = worker_arguments(context.config, name, handler, endpoint, self._stream_path)
+        arguments += [f"--import-path={folder}" for folder in context.import_path]
+        self._process: Process
+        if template is None:
+            self._process = Process(
+                [*program, *arguments],
+                selector,
+                self._on_output,
+                outlives_sigterm=True,
+                environment=environment,
+                directory=directory,
+            )
+        else:
+            callbacks = self._on_output, self.limit_start
+            self._process = ForkedProcess(
+                program, arguments, context.loop, *callbacks, environment, directory
+            )
+            template.start_worker(self._process)
         self._reports = read_reports(self._process.connection, selector, self._on_report)
         context.loop.on_exit(self._process, self._on_exit)
-        self._timer.set(context.config.startup_timeout_s, self._on_startup_timeout)
+        self.limit_start()
 
     @property
-    def pid(self) -> int:
+    def pid(self) -> int | None:
         return self._process.pid
 
     @property
@@ -132,9 +143,8 @@ class WorkerProcess:
         self._in_rotation_at = None
         self._send("dial", endpoint=self.endpoint, stream_path=self._stream_path, beside=beside)
 
-    def expect_rotation(self) -> None:
-        """Set a timer that kills this worker process unless the balancer reports it ready within
-        ``startup_timeout``. The process that it replaces must not wait for ever."""
+    def limit_start(self) -> None:
+        """Kill the process unless the next step of its start ends within ``startup_timeout``."""
         self._timer.set(self._context.config.startup_timeout_s, self._on_startup_timeout)
 
     def on_in_rotation(self) -> None:
@@ -159,6 +169,7 @@ class WorkerProcess:
         elif not self.is_stopping:
             self._timer.cancel()
             self.booted_at = time.monotonic()
+            self.load_ms = report.get("load_ms", "")
             self.routes = tuple(report.get("routes", "").split())
             self.descriptions = report.get("descriptions", "")
             self._observer.on_booted(self)

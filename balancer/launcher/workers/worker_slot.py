@@ -8,6 +8,7 @@ from balancer.config.pools import Pool
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.arguments_and_environment import worker_environment
 from balancer.launcher.workers.deaths_and_log_lines import DeathRecord, WorkerLog
+from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_process import ProcessObserver, WorkerProcess
 from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import ResettableTimer
@@ -18,9 +19,11 @@ from balancer.process.worker_reports import Report
 class SlotObserver(Protocol):
     """The callbacks by which one worker reports events that concern its pool or the cluster."""
 
+    templates: Templates
+
     def on_boot_error(self, slot: "WorkerSlot", process: WorkerProcess, report: Report) -> None: ...
     def on_failed(self, slot: "WorkerSlot") -> None: ...
-    def on_routes(self, pool: str, routes: tuple[str, ...], descriptions: str) -> None: ...
+    def on_booted(self, pool: str, process: WorkerProcess) -> None: ...
     def on_restart(self, restart_cause: RestartCause) -> None: ...
 
 
@@ -85,7 +88,7 @@ class WorkerSlot:
         if self.processes.successor is not None:
             return  # it takes over, or its failure starts another process
         try:
-            self.processes.current = self.processes.start(self.handler)
+            self.processes.current = self.processes.start(self.handler, self._observer.templates)
         except NoProcess as error:
             self.death_record.record_start_error(str(error))
             self.log.write(f"{error}; {self._restart()}", "warning", event="died")
@@ -129,7 +132,7 @@ class WorkerSlot:
         if process is self.processes.current:
             self.was_ever_ready = True
             self.why = "connecting"
-        self._observer.on_routes(self.pool, process.routes, process.descriptions)
+        self._observer.on_booted(self.pool, process)
         self.processes.connect(process)
 
     def on_ready(self, process: WorkerProcess) -> None:
@@ -150,9 +153,10 @@ class WorkerSlot:
     def fill(self, handler: str, why: str) -> None:
         """Start a process for a worker that a user had stopped, or that had failed for good."""
         self.is_drained = self.has_failed = False
-        self.replace(handler, why)
+        self._observer.templates.renew([self.pool])
+        self.replace(handler, why, has_new_code=True)
 
-    def replace(self, handler: str, why: str) -> None:
+    def replace(self, handler: str, why: str, *, has_new_code: bool = False) -> None:
         """Start a new process for this worker, which takes over from the current one, if any.
 
         ``on_settled`` follows when that is finished. If the replacement fails, ``on_not_replaced``
@@ -163,7 +167,8 @@ class WorkerSlot:
             self._context.send_to_balancer({"op": "add", "slot": self.name, "pool": self.pool})
         self._replacement_reason, self._replacement_at = why, monotonic()
         try:
-            self.processes.successor = self.processes.start(handler)
+            templates = self._observer.templates
+            self.processes.successor = self.processes.start(handler, templates, has_new_code)
         except NoProcess as error:
             trouble = str(error)
             self._context.loop.after(0, lambda: self._on_no_successor(trouble))
@@ -276,6 +281,8 @@ class WorkerSlot:
             self._observer.on_boot_error(self, process, report)
 
     def on_ended(self, process: WorkerProcess) -> None:
+        if process.template is not None and process.booted_at is None:
+            self._observer.templates.on_worker_started(process.template, is_ready=False)
         if process is self.processes.current:
             self.processes.current = None
             self._on_current_ended(process)
@@ -360,21 +367,22 @@ class SlotProcesses:
         """Return the worker's process whose latest connection to the balancer has this number."""
         return next((process for process in self if process.incarnation == incarnation), None)
 
-    def start(self, handler: str) -> WorkerProcess:
-        """Start a worker process. Raise NoProcess if the system cannot create one."""
+    def start(
+        self, handler: str, templates: Templates, has_new_code: bool = False
+    ) -> WorkerProcess:
+        """Start a worker process. Raise NoProcess if the system cannot create one. With
+        ``has_new_code`` it runs the code on disk even if its pool has an older template."""
         self._started += 1
         endpoint = self._context.directory.worker_endpoint(self._slot_number, self._started)
-        environment = self._environment(handler)
-        return WorkerProcess(
-            self._slot, handler, endpoint, environment, self._context, self._observer
-        )
-
-    def _environment(self, handler: str) -> dict[str, str]:
         config = self._context.config
         name, _, number = self._slot.rpartition("-")
         self._pools |= {pool.handler: pool for pool in config.pools if pool.name == name}
         pool = self._pools.get(handler) or Pool(name=name, handler=handler)
-        return worker_environment(config, pool, int(number))
+        environment = worker_environment(config, pool, int(number))
+        template = templates.for_worker(pool, environment, has_new_code=has_new_code)
+        return WorkerProcess(
+            self._slot, handler, endpoint, environment, self._context, self._observer, template
+        )
 
     # --- which one is current ---------------------------------------------------------------------
 
@@ -414,7 +422,7 @@ class SlotProcesses:
             return
         if process is self.successor:
             self._dial(process)
-            process.expect_rotation()
+            process.limit_start()  # the process that it replaces must not wait for ever
         elif self.successor is None or not self.successor.is_linked:
             self._dial(process)
 

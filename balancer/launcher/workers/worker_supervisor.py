@@ -1,5 +1,6 @@
 """Manage all local workers, pass them the balancer's messages, and detect a failed pool."""
 
+import re
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
@@ -15,11 +16,16 @@ from balancer.config.pools import (
 )
 from balancer.control.channel import Message
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
+from balancer.launcher.workers.arguments_and_environment import why_not_preloaded
 from balancer.launcher.workers.rolling_restart import RollingRestart
+from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.process.restart_policy import RestartCause
 from balancer.process.worker_reports import Report
+
+SLOW_LOAD_S = 2.0
+"""The log suggests ``--preload`` for a handler that takes this long to load."""
 
 
 class WorkerSupervisor:
@@ -29,7 +35,8 @@ class WorkerSupervisor:
         self._context = context
         self._slots: dict[str, WorkerSlot] = {}
         self._slot_numbers = count()
-        self.rolling_restart = RollingRestart(context, self._slots, self._add)
+        self.templates = Templates(context)
+        self.rolling_restart = RollingRestart(context, self._slots, self._add, self.templates)
         self._tracebacks: set[str] = set()
         self._boot_failed: set[str] = set()
         self._routes: dict[str, tuple[str, ...]] = {}
@@ -75,6 +82,9 @@ class WorkerSupervisor:
     def start(self) -> None:
         for note in standby_notes(self._context.config.pools):
             self._context.console.write("cluster", note, "warning")
+        config = self._context.config
+        if config.on is not None and any(map(config.preloads, config.pools)):
+            self._context.log(why_not_preloaded(config, config.pools[0]), "warning")
         for slot in self:
             slot.start()
 
@@ -118,12 +128,31 @@ class WorkerSupervisor:
         )
         return self._slots[name]
 
+    def on_booted(self, pool: str, process: WorkerProcess) -> None:
+        """Handle a worker process that has loaded its handler and bound its socket."""
+        if process.template is not None:
+            self.templates.on_worker_started(process.template, is_ready=True)
+        elif pool not in self._routes:
+            self._suggest_preload(pool, process)
+        self.on_routes(pool, process.routes, process.descriptions)
+
     def on_routes(self, pool: str, routes: tuple[str, ...], descriptions: str) -> None:
         """Record the routes and descriptions that a new worker reports for its handler. The
         balancer and the HTTP gateway learn of a change before the worker is connected."""
         if (self._routes.get(pool), self.descriptions.get(pool)) != (routes, descriptions):
             self._routes[pool], self.descriptions[pool] = routes, descriptions
             self.reconfigure_balancer()
+
+    def _suggest_preload(self, name: str, process: WorkerProcess) -> None:
+        """Log one line if the handler of a pool without a template is slow to load."""
+        config = self._context.config
+        load_s = int(process.load_ms) / 1000 if re.fullmatch("[0-9]{1,9}", process.load_ms) else 0
+        for pool in [pool for pool in config.pools if pool.name == name and load_s >= SLOW_LOAD_S]:
+            if not why_not_preloaded(config, pool) and pool.preload is None:
+                self._context.log(
+                    f"{process.handler} took {load_s:.1f} s to load, as it will after each crash; "
+                    "--preload loads it once for all workers"
+                )
 
     def follow_loading_pools(self) -> None:
         """Tell the balancer which pools still wait for their first worker, if that has changed."""

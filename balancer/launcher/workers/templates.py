@@ -1,0 +1,179 @@
+"""Supervise the template processes of ``preload``, and have workers forked from them."""
+
+import signal
+import socket
+from collections.abc import Iterable, Iterator, Mapping
+
+from balancer.config.pools import Pool
+from balancer.control.channel import Message, encode_message
+from balancer.launcher.context import LauncherContext
+from balancer.launcher.supervised_process import END_GRACE_S, SupervisedProcess
+from balancer.launcher.workers.arguments_and_environment import (
+    SET_AFTER_FORK,
+    STOP_SIGNAL,
+    template_environment,
+    why_not_preloaded,
+)
+from balancer.process.child_process import Process, python
+from balancer.process.forked_process import ForkedProcess
+
+
+class TemplateProcess(SupervisedProcess):
+    """A process that has loaded the handler of one pool, and forks its workers.
+
+    Workers wait while it loads. If it turns out to be unusable, they start as new interpreters.
+    """
+
+    log_event = "template"
+    effect_of_restart = "the workers go on"
+
+    def __init__(self, context: LauncherContext, pool: Pool, environment: dict[str, str]) -> None:
+        super().__init__(context)
+        self.name = self.pool = pool.name
+        self.handler, self.environment = str(pool.handler), environment
+        self.why_unusable = ""
+        self.is_loaded = False
+        self.waiting: list[ForkedProcess] = []
+        if why := why_not_preloaded(context.config, pool):
+            self._give_up(why)
+        self.start()
+
+    def start_worker(self, worker: ForkedProcess) -> None:
+        """Fork the worker now or when the handler is loaded, or start it as a new interpreter."""
+        if self.why_unusable:
+            worker.start_interpreter()
+        elif self.is_loaded:
+            worker.fork(self._request_fork)
+        else:
+            self.waiting = [*(one for one in self.waiting if one.exit_code is None), worker]
+
+    def hand_over(self, newer: "TemplateProcess | None") -> None:
+        """End this process after the forks that it was asked for. Workers that wait for it go to
+        the newer template, if that loads the same."""
+        self.ask_to_stop({"op": "stop"}, END_GRACE_S)
+        for worker in self._take_waiting():
+            if newer is not None and newer.loads(self.handler, self.environment):
+                newer.start_worker(worker)
+            else:
+                worker.start_interpreter()
+
+    def loads(self, handler: str | None, environment: Mapping[str, str]) -> bool:
+        return (self.handler, self.environment) == (handler, environment)
+
+    def _take_waiting(self) -> list[ForkedProcess]:
+        waiting, self.waiting = self.waiting, []
+        return [one for one in waiting if one.exit_code is None]
+
+    def _request_fork(self, worker: ForkedProcess, descriptors: list[int]) -> None:
+        assert self.process is not None
+        environment = {name: worker.environment.get(name) for name in SET_AFTER_FORK}
+        message = {"op": "fork", "arguments": worker.arguments, "environment": environment}
+        socket.send_fds(self.process.connection, [encode_message(message)], descriptors)
+
+    def _spawn(self) -> Process:
+        self._context.loop.adopt_orphans()
+        directory, executable = self._context.release() or (None, None)
+        options = ["--fork-workers", f"--stop-signal={int(STOP_SIGNAL)}"]
+        options += [f"--import-path={folder}" for folder in self._context.import_path]
+        return Process(
+            [*python("balancer.worker", executable), self.handler, *options],
+            self._context.loop.selector,
+            self._on_output,
+            outlives_sigterm=True,
+            environment=self.environment,
+            directory=directory,
+        )
+
+    def _on_message(self, message: Message) -> None:
+        match message:
+            case {"op": "unusable", "why": why} if self.is_wanted:
+                self._give_up(why)
+            case {"op": "loaded", "left_out": left_out} if self.is_wanted:
+                self.is_loaded = True
+                loaded = f"has loaded {self.handler} (pid {self.pid})"
+                self._log(f"{loaded}; {left_out}" if left_out else loaded)
+                for worker in self._take_waiting():
+                    self.start_worker(worker)
+
+    def _on_ended(self, process: Process) -> None:
+        # Only a kill from outside says nothing about the handler.
+        if self.is_wanted and not self.is_loaded and process.exit_code != -signal.SIGKILL:
+            self._give_up(f"its import {process.exit_cause}")
+        self.is_loaded = False
+
+    def _on_failing(self, cause: str) -> None:
+        self._give_up(f"its template was {cause} again and again")
+
+    def _give_up(self, why: str) -> None:
+        self.is_wanted, self.why_unusable = False, why
+        self._log(f"is not used, so each worker loads {self.handler} itself: {why}", "warning")
+        for worker in self._take_waiting():
+            self.start_worker(worker)
+
+    def _on_output(self, line: str) -> None:
+        self._context.console.write(self.name, f"| {line}", output=True)
+
+    def _log(self, text: str, level: str = "info") -> None:
+        super()._log(f"template {text}", level)
+
+
+class Templates:
+    """The templates of all pools.
+
+    A restart or a reload loads the code on disk into a candidate. That replaces the pool's template
+    only once a worker from it is ready, so broken code leaves the old one in use.
+    """
+
+    def __init__(self, context: LauncherContext) -> None:
+        self._context = context
+        self._in_use: dict[str, TemplateProcess] = {}
+        self._candidates: dict[str, TemplateProcess] = {}
+        self._outdated: set[str] = set()
+        """Pools whose next worker with new code needs a new candidate."""
+
+    def __iter__(self) -> Iterator[TemplateProcess]:
+        return iter([*self._in_use.values(), *self._candidates.values()])
+
+    def for_worker(
+        self, pool: Pool, environment: Mapping[str, str], *, has_new_code: bool
+    ) -> TemplateProcess | None:
+        """Return the template to fork a worker from, or None if it needs a new interpreter."""
+        if not self._context.config.preloads(pool):
+            return None
+        name, shared = pool.name, template_environment(environment)
+        if name not in self._in_use:
+            self._in_use[name] = TemplateProcess(self._context, pool, shared)
+            self._outdated.discard(name)
+        elif has_new_code and name in self._outdated:
+            self._outdated.remove(name)
+            _replace(self._candidates, name, TemplateProcess(self._context, pool, shared))
+        template = (self._candidates.get(name) if has_new_code else None) or self._in_use[name]
+        return template if template.loads(pool.handler, shared) else None
+
+    def renew(self, pools: Iterable[str]) -> None:
+        """Have the workers of a restart or a reload in these pools run the code on disk. End the
+        templates of pools that the configuration no longer preloads."""
+        self._outdated.update(pools)
+        config = self._context.config
+        preloaded = {pool.name for pool in config.pools if config.preloads(pool)}
+        for templates in (self._in_use, self._candidates):
+            for name in templates.keys() - preloaded:
+                _replace(templates, name, None)
+
+    def on_worker_started(self, template: TemplateProcess, *, is_ready: bool) -> None:
+        """Put a candidate into use after its first worker is ready, or end it after a failure."""
+        if self._candidates.get(template.pool) is not template:
+            return
+        if is_ready:
+            _replace(self._in_use, template.pool, self._candidates.pop(template.pool))
+        elif not template.waiting:
+            _replace(self._candidates, template.pool, None)
+            self._outdated.add(template.pool)
+
+
+def _replace(templates: dict[str, TemplateProcess], pool: str, new: TemplateProcess | None) -> None:
+    old = templates.pop(pool, None)
+    if new is not None:
+        templates[pool] = new
+    if old is not None:
+        old.hand_over(new)

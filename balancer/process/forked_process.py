@@ -1,0 +1,122 @@
+"""A child process that a template forks, and that this process adopts. Linux only."""
+
+import os
+import selectors
+import signal
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+
+from balancer.process.child_process import Process
+from balancer.process.event_loop import Loop
+
+_NOT_STARTED = 1
+"""The exit code of a process that never began."""
+
+
+class ForkedProcess(Process):
+    """A process that begins later: after ``fork``, or after ``start_interpreter`` if no template
+    can fork it. Until then its ``pid`` is None, and any signal cancels it."""
+
+    def __init__(
+        self,
+        program: Sequence[str],
+        arguments: Sequence[str],
+        loop: Loop,
+        on_output: Callable[[str], None],
+        on_interpreter: Callable[[], None],
+        environment: Mapping[str, str],
+        directory: str | None,
+    ) -> None:
+        """Create its socket and pipe. A start without a template calls ``on_interpreter``."""
+        self.arguments, self.environment = arguments, environment
+        self._loop = loop
+        self._on_interpreter = on_interpreter
+        self._their_ends: list[int] = []
+        self._pid_pipe: int | None = None
+        super().__init__(
+            [*program, *arguments],
+            loop.selector,
+            on_output,
+            outlives_sigterm=True,
+            environment=environment,
+            directory=directory,
+        )
+
+    def _start(self, descriptors: Sequence[int]) -> None:
+        try:
+            self._their_ends.extend(map(os.dup, descriptors))
+        except OSError:
+            self._close_their_ends()
+            raise
+
+    def fork(self, request: Callable[["ForkedProcess", list[int]], None]) -> None:
+        """Call ``request``, which sends the descriptors to a template, and wait for the pid."""
+        try:
+            self._pid_pipe, writer = os.pipe()
+            self._their_ends.append(writer)
+            os.set_blocking(self._pid_pipe, False)
+            self._loop.selector.register(self._pid_pipe, selectors.EVENT_READ, self._loop.reap)
+            request(self, self._their_ends)
+        except OSError:
+            self._cancel(_NOT_STARTED)
+        self._close_their_ends()
+
+    def start_interpreter(self) -> None:
+        """Start the process as any other, without a template."""
+        try:
+            super()._start(self._their_ends)
+            self._on_interpreter()
+        except OSError:
+            self._cancel(_NOT_STARTED)
+        self._close_their_ends()
+
+    def signal(self, number: int) -> None:
+        if self.pid is None:
+            self._cancel(-number)
+        super().signal(number)
+
+    def kill_group(self) -> None:
+        if self.pid is None:
+            self._cancel(-signal.SIGKILL)
+        super().kill_group()
+
+    def reap(self) -> bool:
+        self._read_pid()
+        if self.pid is not None:
+            with suppress(ChildProcessError):  # it ended at once, and was reaped as an orphan
+                return super().reap()
+            self.exit_code = _NOT_STARTED
+        if self.exit_code is not None and self._output is not None:
+            self._output.finish()
+        return self.exit_code is not None
+
+    def _read_pid(self) -> None:
+        """Read the pid if it has come. The pipe ends without one if the fork has failed."""
+        if self._pid_pipe is None:
+            return
+        with suppress(BlockingIOError):
+            text = os.read(self._pid_pipe, 32)
+            self._close_pid_pipe()
+            if text:
+                self.pid = int(text)
+            else:
+                self.exit_code = _NOT_STARTED
+
+    def _cancel(self, exit_code: int) -> None:
+        """End a process without a pid. If it is forked meanwhile, it finds its socket closed."""
+        if self.exit_code is None:
+            self.exit_code = exit_code
+            self._close_pid_pipe()
+            self._close_their_ends()
+            self._loop.after(0, self._loop.reap)
+
+    def _close_pid_pipe(self) -> None:
+        if self._pid_pipe is not None:
+            with suppress(KeyError):
+                self._loop.selector.unregister(self._pid_pipe)
+            os.close(self._pid_pipe)
+            self._pid_pipe = None
+
+    def _close_their_ends(self) -> None:
+        while self._their_ends:
+            os.close(self._their_ends.pop())

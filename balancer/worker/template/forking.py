@@ -1,0 +1,211 @@
+"""Load a handler once, then fork a worker for each request of the launcher. Linux only.
+
+Each worker is forked by an intermediate process that ends at once. The launcher, a subreaper
+(prctl(2)), then becomes its parent. So it learns of a worker's death as of any other child's, and
+the workers outlive their template.
+"""
+
+import gc
+import os
+import socket
+import threading
+import time
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any, NamedTuple
+
+from balancer.control.channel import Message, decode_message, encode_message
+from balancer.text.number_format import plural
+from balancer.worker import fork_guard
+from balancer.worker.exception_text import describe
+from balancer.worker.template.fork_hazards import (
+    MOVE_TO_SETUP,
+    find_hazard,
+    open_descriptors,
+)
+from balancer.worker.template.native_threads import NativeThreads
+from balancer.worker.template.unshare import is_connection, keep_temporary_files, make_private
+
+HAZARD_CHECKS, HAZARD_CHECK_INTERVAL_S = 20, 0.05
+"""A thread or a process of the import may be about to end, so a hazard is checked again."""
+_READS_NUMBER = f"it reads WORKER_NUMBER, which differs between workers; {MOVE_TO_SETUP}"
+
+
+class Descriptors(NamedTuple):
+    """The file descriptors that come with a request for a worker."""
+
+    reports: int
+    output: int
+    output_reader: int
+    """Kept open, so that a print cannot fail with a broken pipe if the launcher is killed."""
+    pid: int
+    """A pipe for the worker's pid."""
+
+
+class Template:
+    """A process that has loaded a handler, and knows whether workers can be forked from it."""
+
+    def __init__(self, build: Callable[[], Any]) -> None:
+        """Call ``build``, which imports the handler and creates its instance. It may raise."""
+        self._own_descriptors, began_at = open_descriptors(), time.monotonic()
+        self._own_threads = threading.enumerate()
+        with _watched_environment() as (read, self._written):
+            try:
+                self.built = build()
+            except Exception:
+                if "WORKER_NUMBER" not in read:  # the template has none
+                    raise
+        self.load_s = time.monotonic() - began_at
+        for _ in range(HAZARD_CHECKS):
+            _in_child(lambda: None)  # OpenBLAS, for example, stops its threads at a fork
+            gc.collect()
+            self.hazard = find_hazard(self._opened_by_handler())
+            """Why no worker can be forked, with the fix; empty if they can."""
+            if not self.hazard:
+                break
+            time.sleep(HAZARD_CHECK_INTERVAL_S)
+        if "WORKER_NUMBER" in read:
+            self.hazard = _READS_NUMBER
+        self._threads = NativeThreads()
+        self.hazard = self.hazard or self._threads.problem
+
+    def _opened_by_handler(self) -> dict[int, str]:
+        return dict(open_descriptors().items() - self._own_descriptors.items())
+
+    @property
+    def left_out(self) -> str:
+        """A sentence that names what the template has and its workers lack; empty if nothing."""
+        names = sorted(thread.name for thread in {*threading.enumerate()} - {*self._own_threads})
+        parts = (
+            [f"{plural(len(names), 'thread')} ({', '.join(dict.fromkeys(names))})"] if names else []
+        )
+        if connections := sum(map(is_connection, self._opened_by_handler())):
+            parts.append(plural(connections, "open connection"))
+        text = f"workers do not get {' and '.join(parts)}; create what they need in setup()"
+        return text if parts else ""
+
+    def fork_workers(self, launcher: socket.socket) -> tuple[list[str], int]:
+        """Answer the launcher until it stops this process. Return only in a new worker: its
+        command-line arguments, and the descriptor for its reports."""
+        keep_temporary_files()
+        gc.freeze()  # else each worker's collector would write to all pages, and so copy them
+        for message, descriptors in _messages(launcher):
+            if message["op"] == "pulse":
+                launcher.sendall(encode_message(message))
+            elif message["op"] == "stop":
+                break
+            elif len(descriptors) == len(Descriptors._fields) and _fork_orphan():
+                launcher.close()
+                self._become_worker(message, Descriptors(*descriptors))
+                return message["arguments"], descriptors[0]
+            else:
+                for descriptor in descriptors:
+                    os.close(descriptor)
+        os._exit(0)  # exit functions of the handler are for the workers
+
+    def _become_worker(self, message: Message, descriptors: Descriptors) -> None:
+        os.setsid()
+        try:
+            os.write(descriptors.pid, b"%d" % os.getpid())
+        except OSError:
+            os._exit(0)  # the launcher no longer wants this worker
+        for standard in (1, 2):
+            os.dup2(descriptors.output, standard)
+        os.close(descriptors.output)
+        os.close(descriptors.pid)
+        os.set_inheritable(descriptors.output_reader, False)
+        fork_guard.is_original[0] = 1
+        for name, value in message["environment"].items():
+            if name in self._written:
+                continue
+            if value is None:
+                os.environ.pop(name, None)
+            else:
+                os.environ[name] = value
+        make_private(self._opened_by_handler().keys() - {*descriptors})
+        self._threads.follow_environment()
+
+
+def serve_as_template(build: Callable[[], Any], launcher_fd: int) -> tuple[Any, list[str], int]:
+    """Run the template process. Return only in a forked worker: the result of ``build``, the
+    worker's command-line arguments, and the descriptor for its reports."""
+    launcher = socket.socket(fileno=launcher_fd)
+    launcher.set_inheritable(False)
+    try:
+        template = Template(build)
+        hazard = template.hazard
+    except BaseException as error:  # the workers that start instead report it in full
+        hazard = f"it raised {describe(error)}"
+    if hazard:
+        launcher.sendall(encode_message({"op": "unusable", "why": hazard}))
+        os._exit(0)
+    launcher.sendall(encode_message({"op": "loaded", "left_out": template.left_out}))
+    return template.built, *template.fork_workers(launcher)
+
+
+def _messages(launcher: socket.socket) -> Iterator[tuple[Message, Sequence[int]]]:
+    """Yield the launcher's messages, each with the descriptors that were sent with it."""
+    launcher.setblocking(True)  # the handler may have set a default timeout
+    rest, descriptors = b"", list[int]()
+    while True:
+        data, received, _, _ = socket.recv_fds(launcher, 1 << 16, len(Descriptors._fields))
+        if not data:
+            return
+        descriptors += received
+        *lines, rest = (rest + data).split(b"\n")
+        for message in filter(None, map(decode_message, lines)):
+            own, descriptors = (descriptors, []) if message["op"] == "fork" else ([], descriptors)
+            yield message, own
+
+
+def _fork_orphan() -> bool:
+    """Fork a process whose parent is the launcher. Return True in it, and False in this one."""
+    is_worker = False
+
+    def fork_and_wait_for_adoption() -> bool:
+        nonlocal is_worker
+        intermediate = os.getpid()
+        is_worker = os.fork() == 0
+        while is_worker and os.getppid() == intermediate:
+            time.sleep(0.0005)
+        return is_worker
+
+    with suppress(OSError):  # the launcher sees that no pid comes
+        _in_child(fork_and_wait_for_adoption)
+    return is_worker
+
+
+def _in_child(work: Callable[[], bool | None]) -> None:
+    """Call ``work`` in a forked process, and wait for its end. If ``work`` returns True, the
+    process in which it did so goes on."""
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # about threads
+        if pid := os.fork():
+            with suppress(ChildProcessError):  # the handler may ignore SIGCHLD
+                os.waitpid(pid, 0)
+            return
+        with suppress(BaseException):
+            if work():
+                return
+    os._exit(0)
+
+
+@contextmanager
+def _watched_environment() -> Iterator[tuple[set[str], set[str]]]:
+    """Yield the names of the variables that are read, and of those that are set, in this block."""
+    read, written, usual = set[str](), set[str](), type(os.environ)
+
+    class Watched(usual):  # type: ignore[valid-type, misc]  # the class has no public name
+        def __getitem__(self, name: str) -> str:
+            read.add(name)
+            return str(super().__getitem__(name))
+
+        def __setitem__(self, name: str, value: str) -> None:
+            written.add(name)
+            super().__setitem__(name, value)
+
+    os.environ.__class__ = Watched
+    try:
+        yield read, written
+    finally:
+        os.environ.__class__ = usual
