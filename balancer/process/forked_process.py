@@ -42,6 +42,11 @@ class ForkedProcess(Process):
             directory=directory,
         )
 
+    @property
+    def exit_cause(self) -> str | None:
+        never_began = self.pid is None and self.exit_code is not None
+        return "was not forked by its template" if never_began else super().exit_cause
+
     def _start(self, descriptors: Sequence[int]) -> None:
         try:
             self._their_ends.extend(map(os.dup, descriptors))

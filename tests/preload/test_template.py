@@ -91,6 +91,7 @@ def test_the_cluster_stops_while_workers_wait_for_their_template(tmp_path):
         c.kill("Jobs-1")
         wait_until(lambda: (w := c.worker("Jobs-1"))["state"] == "starting" and w["pid"] is None)
         assert command_here("status", "--name", c.name).returncode == 0
+        assert "no process yet" in command_here("kill", "Jobs-1", "--name", c.name).stdout
         c.launcher.terminate()
         wait_until(lambda: c.launcher.poll() is not None)
         assert c.launcher.returncode == 0

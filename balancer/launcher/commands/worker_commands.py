@@ -146,6 +146,8 @@ class Operations:
         process = next((process for process in slot.processes if process.is_alive), None)
         if process is None:
             return CommandResult(f"{worker} is down already", False)
+        if process.pid is None:
+            return CommandResult(f"{worker} has no process yet: it waits for its template", False)
         if process.kill_reason:
             return CommandResult(f"{worker} (pid {process.pid}) is about to end already", False)
         process.kill("killed by hand")

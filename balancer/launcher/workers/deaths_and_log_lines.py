@@ -126,7 +126,9 @@ class WorkerLog:
 def _describe_end(process: WorkerProcess) -> str:
     """Return how and why a process ended."""
     lived_s = process.died_at - process.started_at
-    text = f"{process.cause} after {lived_s:.1f} s (pid {process.pid})"
+    text = f"{process.cause} after {lived_s:.1f} s"
+    if process.pid is not None:
+        text += f" (pid {process.pid})"
     if process.kill_reason:
         return f"{text}: {process.kill_reason}"
     if process.held_request:
