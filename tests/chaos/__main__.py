@@ -9,7 +9,7 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
-from tests.chaos.faults import FAULTS
+from tests.chaos.faults import FAULTS, TEMPLATE_FAULTS
 from tests.chaos.run import Verdict, run
 from tests.chaos.sabotage import SABOTAGES, play_all
 from tests.chaos.table import print_table
@@ -21,7 +21,7 @@ BATCH_SIZES = (1, 4, 16)
 def main() -> int:
     arguments = _arguments()
     if arguments.table:
-        return print_table()
+        return print_table(has_preload=arguments.preload)
     if arguments.sabotage:
         return play_all(arguments.sabotage)
     kinds = arguments.faults.split(",") if arguments.faults else None
@@ -33,7 +33,16 @@ def main() -> int:
     has_overtime = arguments.overtime or random.Random(f"overtime {seed}").random() < 0.5
     has_overtime |= "long" in (kinds or ())  # a run without overtime leaves that fault out
     print(f"a free worker may be handed {batch_max} at once; overtime is {has_overtime}")
-    playing = run(directory, seconds, seed, kinds, pace, batch_max, has_overtime=has_overtime)
+    playing = run(
+        directory,
+        seconds,
+        seed,
+        kinds,
+        pace,
+        batch_max,
+        has_overtime=has_overtime,
+        has_preload=arguments.preload,
+    )
     verdict = asyncio.run(playing)
     if not verdict.violations and not arguments.keep:
         shutil.rmtree(directory)
@@ -48,12 +57,15 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--pace", type=float, default=1.0, help="so many times as often (1)")
     parser.add_argument("--batch-max", type=int, help="as for the cluster (drawn by the seed)")
     parser.add_argument("--overtime", action="store_true", help="as for the cluster (drawn, too)")
+    parser.add_argument("--preload", action="store_true", help="and break the template, too")
     parser.add_argument("--table", action="store_true", help="measure the fault table instead")
     parser.add_argument("--sabotage", choices=[*SABOTAGES, "all"], help="see a bug being found")
     parser.add_argument("--keep", help="the directory for the histories and the cluster's log")
     arguments = parser.parse_args()
     if unknown := set((arguments.faults or "").split(",")) - {"", *FAULTS}:
         parser.error(f"no faults of ours: {', '.join(sorted(unknown))}")
+    if not arguments.preload and TEMPLATE_FAULTS.keys() & (arguments.faults or "").split(","):
+        parser.error("the faults of the template need --preload")
     if arguments.seconds <= 0 or arguments.pace <= 0:
         parser.error("--seconds and --pace must be above 0")
     if arguments.keep and list(Path(arguments.keep).glob("*.jsonl")):
@@ -75,6 +87,8 @@ def report(verdict: Verdict) -> int:
         f"the balancer took {verdict.baseline} before and {verdict.final} after, "
         f"and none grew by more than {verdict.growth.largest_bytes() / 2**20:.1f} MiB"
     )
+    if verdict.is_fork:
+        print(f"{sum(verdict.is_fork.values())} of {len(verdict.is_fork)} workers seen were forks")
     _print_counts("faults", verdict.injected)
     _print_counts("endings", endings)
     _print_counts("violations", Counter(violation.check for violation in verdict.violations))

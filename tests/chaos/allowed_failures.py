@@ -83,6 +83,7 @@ _PROXY = Excuse(
 
 EXCUSES: dict[str, Excuse] = {
     "kill": _WORKER,
+    "kill-forking": _WORKER,
     "stop": _WORKER,
     "crash": _WORKER,
     "hang": _WORKER,
@@ -104,7 +105,7 @@ EXCUSES: dict[str, Excuse] = {
     "blackhole": _PROXY,
 }
 """What is not here excuses nothing."""
-TAKE_WORKERS_AWAY = {"kill", "stop", "crash", "hang"}
+TAKE_WORKERS_AWAY = {"kill", "kill-forking", "stop", "crash", "hang"}
 
 
 class Faults:

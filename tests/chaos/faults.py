@@ -17,6 +17,8 @@ from tests.chaos.world import World, until
 IDLE_CONNECTIONS = 60
 SPARE_DESCRIPTORS = 8
 GONE_TIMEOUT_S = 10.0
+FORK_S = 0.005
+TEMPLATE_LOAD_S = 1.0
 
 Deed = Callable[[World, random.Random], Awaitable[bool]]
 """Returns when the fault is over; False if there was nothing to do it to."""
@@ -35,10 +37,13 @@ async def inject(world: World, kind: str, seed: int) -> bool:
 
 
 async def kill_worker(world: World, dice: random.Random) -> bool:
-    workers = world.cluster.workers()
-    if not workers:
+    return _kill_one_of(world.cluster.workers(), dice)
+
+
+def _kill_one_of(pids: list[int], dice: random.Random) -> bool:
+    if not pids:
         return False
-    with held(dice.choice(workers)) as target:
+    with held(dice.choice(pids)) as target:
         return target.send(signal.SIGKILL)
 
 
@@ -71,6 +76,62 @@ async def _freeze(pid: int, seconds: float) -> bool:
                 await asyncio.sleep(seconds)
         finally:
             target.send(signal.SIGCONT)
+    return has_happened
+
+
+# --- the template of --preload ------------------------------------------------------------------
+
+
+def _in_turn(deed: Deed) -> Deed:
+    """Let the template load between its faults. After five kills while it loads the launcher gives
+    it up, and the rest of the run would test a cluster without one."""
+
+    async def take_turn(world: World, dice: random.Random) -> bool:
+        async with world.is_breaking_template:
+            has_happened = await deed(world, dice)
+            if has_happened:
+                await asyncio.sleep(TEMPLATE_LOAD_S)
+        return has_happened
+
+    return take_turn
+
+
+async def kill_template(world: World, dice: random.Random) -> bool:
+    return _kill_one_of(world.cluster.templates(), dice)
+
+
+async def stop_template(world: World, dice: random.Random) -> bool:
+    """Freeze a template, at times for so long that the launcher replaces it."""
+    templates = world.cluster.templates()
+    seconds = 7.0 if dice.random() < 0.25 else dice.uniform(0.1, 2.0)
+    return bool(templates) and await _freeze(dice.choice(templates), seconds)
+
+
+async def kill_loading(world: World, dice: random.Random) -> bool:
+    """Kill a template, and then its replacement before that has had the time to load."""
+    old = world.cluster.templates()
+
+    def new() -> list[int]:
+        return [pid for pid in world.cluster.templates() if pid not in old]
+
+    if not _kill_one_of(old, dice) or not await until(lambda: bool(new()), GONE_TIMEOUT_S):
+        return False
+    await asyncio.sleep(dice.uniform(0.0, 0.1))
+    return _kill_one_of(new(), dice)
+
+
+async def kill_forking(world: World, dice: random.Random) -> bool:
+    """Kill a worker, and then the template while that forks the replacement."""
+    templates = world.cluster.templates()
+    if not templates:
+        return False
+    with held(templates[0]) as template:
+        template.send(signal.SIGSTOP)  # so the request for the fork waits, and its time is known
+        has_happened = await kill_worker(world, dice)
+        await asyncio.sleep(0.15)
+        template.send(signal.SIGCONT)
+        time.sleep(dice.uniform(0.0, FORK_S))  # the event loop is not exact enough
+        template.send(signal.SIGKILL)
     return has_happened
 
 
@@ -173,7 +234,15 @@ def asking(request: Callable[[random.Random], Request]) -> Deed:
     return ask
 
 
+TEMPLATE_FAULTS: dict[str, Deed] = {
+    "kill-template": _in_turn(kill_template),
+    "stop-template": _in_turn(stop_template),
+    "kill-loading": _in_turn(kill_loading),
+    "kill-forking": _in_turn(kill_forking),
+}
+"""These need a cluster with ``--preload``."""
 FAULTS: dict[str, Deed] = {
+    **TEMPLATE_FAULTS,
     "kill": kill_worker,
     "stop": stop_worker,
     "kill-balancer": kill_balancer,

@@ -29,6 +29,8 @@ class Worker:
 
     def __init__(self) -> None:
         self._journal = Journal(os.environ[RUNS_VARIABLE])
+
+    def setup(self) -> None:
         self._name = f"{os.getpid()}.{time.monotonic_ns()}"
         self._numbers = itertools.count(1)
 

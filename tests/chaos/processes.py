@@ -9,15 +9,50 @@ from dataclasses import dataclass
 from pathlib import Path
 
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+FORKED_WITHOUT_EXEC = 0x40
+"""PF_FORKNOEXEC, one of the kernel's flags of a process."""
 
 
 def children_of(pid: int, module: str) -> list[int]:
     """The processes that ``pid`` has started as ``python -m module``, the oldest first."""
+    return [child for child in _children(pid) if module in arguments_of(child)[:4]]
+
+
+def _children(pid: int) -> list[int]:
     try:
-        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+        return [*map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())]
     except OSError:
         return []
-    return [int(child) for child in children if module in arguments_of(int(child))[:4]]
+
+
+def workers_of(launcher: int) -> list[int]:
+    """Return its workers, without templates and without the processes that only try a handler."""
+    pids = children_of(launcher, "balancer.worker")
+    return [pid for pid in pids if "--bind" in arguments_of(pid) or is_fork(pid)]
+
+
+def templates_of(launcher: int) -> list[int]:
+    """Return its templates, the oldest first. Their forks have the same command line."""
+    pids = children_of(launcher, "balancer.worker")
+    return [pid for pid in pids if not is_fork(pid) and "--fork-workers" in arguments_of(pid)]
+
+
+def zombies_of(pid: int) -> list[int]:
+    """Return its children that have ended and are not reaped yet."""
+    return [child for child in _children(pid) if _state_and_flags(child)[0] == "Z"]
+
+
+def is_fork(pid: int) -> bool:
+    """Return True if the process still runs the program of the one that forked it."""
+    return bool(_state_and_flags(pid)[1] & FORKED_WITHOUT_EXEC)
+
+
+def _state_and_flags(pid: int) -> tuple[str, int]:
+    try:
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    except OSError:
+        return "", 0
+    return fields[0], int(fields[6])
 
 
 def arguments_of(pid: int) -> list[str]:
@@ -99,3 +134,35 @@ class Size:
 def size_of(pid: int) -> Size:
     pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
     return Size(pages * PAGE_BYTES, len(list(Path(f"/proc/{pid}/fd").iterdir())))
+
+
+class PreloadCheck:
+    """Compares the processes of a cluster with ``--preload`` with those that it had when new."""
+
+    def __init__(self, launcher: int) -> None:
+        self._workers = len(workers_of(launcher))
+        self._descriptors = self._count_descriptors(launcher)
+
+    def problems(self, launcher: int) -> list[str]:
+        """Return what is missing or left over. Only a cluster at rest must have no problem."""
+        found = []
+        workers, templates = workers_of(launcher), templates_of(launcher)
+        if len(templates) != 1:
+            found.append(f"templates {templates}")
+        if len(workers) != self._workers:
+            found.append(f"workers {workers}")
+        if interpreters := [pid for pid in workers if not is_fork(pid)]:
+            found.append(f"workers {interpreters} are no forks")
+        if strays := zombies_of(launcher) + [pid for one in templates for pid in _children(one)]:
+            found.append(f"zombies or children of the template {strays}")
+        for name, count in self._count_descriptors(launcher).items():
+            if count > (before := self._descriptors.get(name, 0)):
+                found.append(f"the {name} has {count} descriptors, and had {before}")
+        return found
+
+    @staticmethod
+    def _count_descriptors(launcher: int) -> dict[str, int]:
+        counts = {"launcher": size_of(launcher).descriptors}
+        with suppress(IndexError, OSError):  # there is no template just now
+            counts["template"] = size_of(templates_of(launcher)[0]).descriptors
+        return counts

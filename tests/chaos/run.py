@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import signal
 import time
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -11,10 +12,10 @@ from pathlib import Path
 from balancer.control.runtime_directory import path_of
 from tests.chaos.checks import Violation, violations, violations_at_any_speed
 from tests.chaos.configuration import WORKERS
-from tests.chaos.faults import FAULTS, inject
+from tests.chaos.faults import FAULTS, TEMPLATE_FAULTS, inject
 from tests.chaos.growth import SAMPLE_INTERVAL_S, Growth, watch
 from tests.chaos.history import History, load
-from tests.chaos.processes import Size, marked, size_of
+from tests.chaos.processes import PreloadCheck, Size, held, is_fork, marked, size_of, zombies_of
 from tests.chaos.request_kinds import Request
 from tests.chaos.schedule import Due, plan
 from tests.chaos.world import BY_HAND, PROXIED_SHELLS, SHELLS, World, until
@@ -28,6 +29,8 @@ GROWTH_MAX_BYTES = 96 * 2**20
 LASTING_GROWTH_MAX_BYTES = 64 * 2**20
 """The same: 41 MiB were seen, in steps of 10."""
 GROWTH_MAX_DESCRIPTORS = 12
+PRELOAD = "C14 preload"
+ZOMBIE_SAMPLES_MAX = 6
 
 
 @dataclass(slots=True)
@@ -42,6 +45,8 @@ class Verdict:
     final: Size | None = None
     growth: Growth = field(default_factory=Growth)
     healed_within_s: float = 0.0
+    is_fork: dict[int, bool] = field(default_factory=dict)
+    """By the pid of each worker that was seen in a run with ``--preload``."""
 
 
 async def run(
@@ -53,6 +58,7 @@ async def run(
     batch_max: int = 1,
     *,
     has_overtime: bool = False,
+    has_preload: bool = False,
     is_timed: bool = True,
 ) -> Verdict:
     """Play it in this directory, which keeps the histories and the cluster's log.
@@ -61,14 +67,25 @@ async def run(
     """
     found: list[Violation] = []
     verdict = Verdict(seed, History(), found)
-    world = World(directory, seed, batch_max, has_overtime=has_overtime, is_timed=is_timed)
+    world = World(
+        directory,
+        seed,
+        batch_max,
+        has_overtime=has_overtime,
+        has_preload=has_preload,
+        is_timed=is_timed,
+    )
+    kinds = set(kinds or FAULTS).difference(() if has_preload else TEMPLATE_FAULTS)
     if not has_overtime:
-        kinds = set(kinds or FAULTS) - {"long"}  # there it is the same as a hang
+        kinds -= {"long"}  # there it is the same as a hang
     async with world:
         await world.wait_until_serving()
         await _prove_well(world, verdict, "at the start")
         verdict.baseline = _balancer_size(world)
-        watching = asyncio.create_task(watch(verdict.growth, world.cluster.balancer))
+        watching = [asyncio.create_task(watch(verdict.growth, world.cluster.balancer))]
+        if has_preload:
+            preload_check = PreloadCheck(world.cluster.launcher.pid)
+            watching.append(asyncio.create_task(_watch_children(world, verdict)))
         for shell, via_proxy in (*SHELLS, *PROXIED_SHELLS):
             world.start_client(shell, via_proxy)
         await world.wait_for_clients()
@@ -78,7 +95,10 @@ async def run(
         await _prove_well(world, verdict, "at the end")
         verdict.healed_within_s = time.monotonic() - began_at
         verdict.final = _balancer_size(world)
-        watching.cancel()
+        if has_preload:
+            found += await _prove_preloaded(world, preload_check)
+        for task in watching:
+            task.cancel()
         exit_code = await world.stop_cluster()
         found += _left_behind(world, verdict, exit_code)
         found += world.violations
@@ -106,6 +126,19 @@ async def _play(world: World, schedule: Iterable[Due]) -> Counter[str]:
 
     await asyncio.gather(*map(play, schedule))
     return injected
+
+
+async def _watch_children(world: World, verdict: Verdict) -> None:
+    """Note which workers are forks, and find lasting zombies: few launchers live until the end."""
+    zombies: Counter[int] = Counter()
+    while True:
+        for pid in world.cluster.workers():
+            verdict.is_fork[pid] = verdict.is_fork.get(pid) or is_fork(pid)
+        for pid in zombies_of(world.cluster.launcher.pid):
+            zombies[pid] += 1
+            if zombies[pid] == ZOMBIE_SAMPLES_MAX and world.is_timed:
+                verdict.violations.append(Violation(PRELOAD, str(pid), "stays a zombie"))
+        await asyncio.sleep(SAMPLE_INTERVAL_S)
 
 
 # --- after the last fault -----------------------------------------------------------------------
@@ -168,6 +201,25 @@ async def _wait_for_all_to_answer(world: World) -> int:
         replies = await asyncio.gather(*map(world.ask, requests))
         pids |= {reply.body["run"].split(".")[0] for reply in replies if reply.status == 200}
     return len(pids)
+
+
+async def _prove_preloaded(world: World, check: PreloadCheck) -> list[Violation]:
+    """C14: one template is left and nothing else, and it forks the replacement of each worker.
+
+    A worker that died during a reload may have come back as a new interpreter, so each is replaced.
+    """
+    launcher, old = world.cluster.launcher.pid, world.cluster.workers()
+    for pid in old:
+        with held(pid) as target:
+            target.send(signal.SIGTERM)
+
+    def problems() -> list[str]:
+        staying = [f"worker {pid} stays" for pid in world.cluster.workers() if pid in old]
+        return staying + check.problems(launcher)
+
+    if await until(lambda: not problems(), world.limit_s(HEAL_TIMEOUT_S)):
+        return []
+    return [Violation(PRELOAD, "the end", text) for text in problems()]
 
 
 def _balancer_size(world: World) -> Size | None:

@@ -195,8 +195,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 "balancer/launcher/workers/worker_slot.py",
-                "process.descriptions)\n        self.processes.connect(process)\n",
-                "process.descriptions)\n"
+                "self.pool, process)\n        self.processes.connect(process)\n",
+                "self.pool, process)\n"
                 "        if not self.death_record.restarts or self.name[-1] != '1':\n"
                 "            self.processes.connect(process)\n",
             ),

@@ -7,12 +7,13 @@ it are answered, and its latency counts from that time.
 import os
 import signal
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.chaos.processes import children_of, held
+from tests.chaos.processes import PreloadCheck, children_of, held, templates_of
 from tests.cluster.load import WORKERS, Fault, offer
 from tests.support.clients import Asker, Record, asker
 from tests.support.cluster import Cluster
@@ -50,9 +51,30 @@ class Bench:
     def kill_worker(self) -> None:
         os.kill(self.victim(), signal.SIGKILL)
 
-    def freeze_worker(self, seconds: float) -> Callable[[], None]:
+    def template(self) -> int:
+        return wait_until(lambda: templates_of(self.cluster.launcher.pid), what="a template")[0]
+
+    def kill_template(self) -> None:
+        os.kill(self.template(), signal.SIGKILL)
+
+    def kill_loading_template(self) -> None:
+        """Kill the template, and its replacement as soon as that is there."""
+        os.kill(old := self.template(), signal.SIGKILL)
+        wait_until(lambda: self.template() != old, what="a new template")
+        self.kill_template()
+
+    def kill_forking_template(self, after_s: float) -> None:
+        """Kill a worker, and the template so long after the launcher has reaped that worker."""
+        template, worker = self.template(), self.victim()
+        os.kill(worker, signal.SIGKILL)
+        deadline = time.monotonic() + RECOVERY_S
+        while Path(f"/proc/{worker}").exists() and time.monotonic() < deadline:
+            time.sleep(0.0002)  # a fork takes less time than a step of wait_until
+        time.sleep(after_s)
+        os.kill(template, signal.SIGKILL)
+
+    def freeze(self, pid: int) -> Callable[[], None]:
         """Stop it; what is returned lets it go on, if it is still there."""
-        pid = self.victim()
         os.kill(pid, signal.SIGSTOP)
 
         def thaw() -> None:
@@ -82,7 +104,7 @@ class Row:
 def _freeze_for_a_while(bench: Bench) -> list[Fault]:
     thaws: list[Callable[[], None]] = []
     return [
-        (3.0, lambda: thaws.append(bench.freeze_worker(6.0))),
+        (3.0, lambda: thaws.append(bench.freeze(bench.victim()))),
         (9.0, lambda: thaws.pop()()),
     ]
 
@@ -125,6 +147,29 @@ ROWS = [
         by_client=True,
     ),
 ]
+TEMPLATE_ROWS = [
+    Row("kill -9 of the template", lambda bench: [(3.0, bench.kill_template)], 0.04, 0.1),
+    Row(
+        "kill -9 of the template while it loads",
+        lambda bench: [(3.0, bench.kill_loading_template)],
+        0.04,
+        0.1,
+    ),
+    Row(
+        "kill -9 of the template as it forks, 5 times",
+        lambda bench: [
+            (1.0 + 2 * n, partial(bench.kill_forking_template, 0.001 * n)) for n in range(5)
+        ],
+        0.04,
+        0.1,
+    ),
+    Row(
+        "SIGSTOP of the template, kill -9 of a worker",
+        lambda bench: [(3.0, lambda: bench.freeze(bench.template())), (3.5, bench.kill_worker)],
+        0.04,
+        0.1,
+    ),
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,11 +191,13 @@ class Result:
         return f"{self.row.name:44} {answered:>9} {times} {bounds}  {verdict}{said}"
 
 
-def measure(row: Row, seconds: float = SECONDS) -> Result:
+def measure(row: Row, seconds: float = SECONDS, *, has_preload: bool = False) -> Result:
     """Play one row on a cluster of its own."""
     arguments = ("tests.cluster.jobs:work", "-w", str(WORKERS), "--try-timeout", "1s")
+    arguments += ("--preload",) if has_preload else ()
     with TemporaryDirectory() as directory, Cluster(*arguments) as cluster:
         cluster.wait_for_workers(WORKERS)
+        preload_check = PreloadCheck(cluster.launcher.pid)
         with asker(cluster.address) as stranger:
             bench = Bench(cluster, stranger, Record(Path(directory) / "runs"))
             load = offer(cluster, seconds, row.faults(bench), by_client=row.by_client)
@@ -160,6 +207,11 @@ def measure(row: Row, seconds: float = SECONDS) -> Result:
         cluster.wait_for_workers(WORKERS)
         if time.monotonic() - began_at > RECOVERY_S:
             broken.append(f"no {WORKERS} workers within {RECOVERY_S:g} s")
+        while has_preload and (problems := preload_check.problems(cluster.launcher.pid)):
+            if time.monotonic() - began_at > RECOVERY_S:
+                broken += map(str.upper, problems)
+                break
+            time.sleep(0.05)
     return Result(row, load, _judge(row, load) + broken, endings)
 
 
@@ -189,12 +241,12 @@ def _judge_bad(bench: Bench) -> list[str]:
     return broken
 
 
-def print_table(rows: Sequence[Row] = ROWS) -> int:
+def print_table(*, has_preload: bool) -> int:
     """Play and print row after row; the exit status tells whether a bound was broken."""
     print(f"{'latencies in ms':44} {'answered':>9} {'p50':>8} {'p99':>8} {'longest':>8}   bounds")
     is_broken = False
-    for row in rows:
-        result = measure(row)
+    for row in ROWS + TEMPLATE_ROWS if has_preload else ROWS:
+        result = measure(row, has_preload=has_preload)
         is_broken = is_broken or bool(result.broken)
         print(result, flush=True)
     return int(is_broken)

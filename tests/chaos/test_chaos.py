@@ -6,19 +6,30 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.faults import FAULTS
+from tests.chaos.faults import FAULTS, TEMPLATE_FAULTS
 from tests.chaos.run import run
 
-pytestmark = pytest.mark.system
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="some builds of Python lack it"),
+]
 
 SECONDS = 3.0
 
 
-@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="some builds of Python lack it")
 def test_no_promise_is_broken_while_everything_else_is(tmp_path: Path) -> None:
     kinds = set(FAULTS) - {"hang", "long"}  # which take several seconds to be over
+    kinds -= set(TEMPLATE_FAULTS)
     verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds, is_timed=False))
     assert verdict.violations == [], "\n".join(map(str, verdict.violations))
     assert set(+verdict.injected) == kinds
     answered = {one.shell for one, outcome in verdict.history.endings() if outcome.status == 200}
     assert {"sync", "async"} <= answered
+
+
+def test_no_promise_is_broken_and_nothing_is_left_while_templates_die(tmp_path: Path) -> None:
+    kinds = {*TEMPLATE_FAULTS, "kill", "crash", "reload"}
+    playing = run(tmp_path, SECONDS, seed=1, kinds=kinds, has_preload=True, is_timed=False)
+    verdict = asyncio.run(playing)
+    assert verdict.violations == [], "\n".join(map(str, verdict.violations))
+    assert set(+verdict.injected) == kinds

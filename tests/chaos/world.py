@@ -21,7 +21,7 @@ from tests.chaos.client import Recorder, send
 from tests.chaos.configuration import REVIVE_GRACE_S, TRY_TIMEOUT_S, Configuration, edition_of
 from tests.chaos.history import Journal
 from tests.chaos.jobs import RUNS_VARIABLE
-from tests.chaos.processes import arguments_of, children_of
+from tests.chaos.processes import arguments_of, children_of, templates_of, workers_of
 from tests.chaos.request_kinds import Request
 from tests.support.cluster import Cluster
 from tests.support.ports import free_address
@@ -64,9 +64,10 @@ class ChaosCluster(Cluster):
         self.start()
 
     def workers(self) -> list[int]:
-        """Without the short-lived ones that only try a handler."""
-        pids = children_of(self.launcher.pid, "balancer.worker")
-        return [pid for pid in pids if "--check" not in arguments_of(pid)]
+        return workers_of(self.launcher.pid)
+
+    def templates(self) -> list[int]:
+        return templates_of(self.launcher.pid)
 
     def editions(self) -> list[int]:
         """Which edition of the configuration each worker follows."""
@@ -81,7 +82,14 @@ class World:
     """Use it as an asynchronous context manager; everything that it started ends with it."""
 
     def __init__(
-        self, directory: Path, seed: int, batch_max: int, *, has_overtime: bool, is_timed: bool
+        self,
+        directory: Path,
+        seed: int,
+        batch_max: int,
+        *,
+        has_overtime: bool,
+        has_preload: bool,
+        is_timed: bool,
     ) -> None:
         self.is_timed = is_timed
         self.directory = directory
@@ -91,6 +99,7 @@ class World:
         self.journal = Journal(directory / "faults.jsonl")
         self.is_changing = asyncio.Lock()
         """Held by whoever takes the whole cluster down and up again."""
+        self.is_breaking_template = asyncio.Lock()
         self.clients: dict[tuple[str, bool], tuple[str, subprocess.Popen[bytes]]] = {}
         self._dice = random.Random(seed)
         self._numbers = itertools.count(1)
@@ -111,6 +120,7 @@ class World:
         }
         arguments = [*itertools.chain.from_iterable(options.items())]
         arguments += ["--overtime"] if has_overtime else []
+        arguments += ["--preload"] if has_preload else []
         self.log = directory / "cluster.log"
         self.log.touch()
         self.cluster = ChaosCluster(*arguments, log=self.log, env=dict(self._environment))

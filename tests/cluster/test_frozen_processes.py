@@ -14,7 +14,7 @@ from balancer import Client
 from balancer.launcher.supervised_process import MISSED_WHILE_FROZEN_MAX, PING_INTERVAL_S
 from balancer.net.keys.curve import new_secret
 from balancer.process.process_state import descendants
-from tests.chaos.processes import arguments_of
+from tests.chaos.processes import arguments_of, is_fork
 from tests.cluster import jobs
 from tests.engines.test_dask import dask_cluster
 from tests.keys.files import write_keys
@@ -82,6 +82,22 @@ def dask_site(folder):
         yield SimpleNamespace(cluster=cluster, other_pid=dask.pid, check=check)
 
 
+@contextmanager
+def preload_site(folder):
+    """Run a cluster whose worker is forked from a template."""
+    with (
+        Cluster("jobs:work", "--preload", "-w", "1", cwd=folder) as cluster,
+        Client(cluster.address, timeout=PATIENCE_S) as client,
+    ):
+
+        def check():
+            cluster.wait_for_workers(1)
+            wait_until(lambda: cluster.look()["templates"][0]["is_loaded"], what="the template")
+            assert is_fork(client.call({})["pid"])
+
+        yield SimpleNamespace(cluster=cluster, other_pid=None, check=check)
+
+
 @pytest.fixture(scope="module")
 def site_of(tmp_path_factory):
     """Return a function that starts a site at its first use."""
@@ -100,13 +116,15 @@ def site_of(tmp_path_factory):
 
 
 def processes(site):
-    launcher = site.cluster.launcher.pid
-    return [launcher, *descendants(launcher), site.other_pid, *descendants(site.other_pid)]
+    roots = filter(None, (site.cluster.launcher.pid, site.other_pid))
+    return [pid for root in roots for pid in (root, *descendants(root))]
 
 
 def find(site, word):
-    """Return the youngest process with this word in its command."""
-    found = [pid for pid in processes(site) if word in " ".join(arguments_of(pid))]
+    """Return the youngest process with this word in its command. A fork has the command of its
+    template, and is left out."""
+    started = [pid for pid in processes(site) if not is_fork(pid)]
+    found = [pid for pid in started if word in " ".join(arguments_of(pid))]
     return found[-1] if found else None
 
 
@@ -116,7 +134,7 @@ def send(pids, number):
             os.kill(pid, number)
 
 
-@pytest.mark.parametrize("start", [local_site, dask_site])
+@pytest.mark.parametrize("start", [local_site, dask_site, preload_site])
 def test_a_cluster_that_is_stopped_and_continued_keeps_its_processes(site_of, start):
     """As after a sleep of the machine. The launcher wakes up first, when nothing can answer."""
     site = site_of(start)
@@ -141,6 +159,7 @@ KINDS = {
     "DNS": (local_site, "dns_lookups"),
     "watcher of saved files": (local_site, "saved_files"),
     "worker with a key": (local_site, "--private-dir"),
+    "template": (preload_site, "--fork-workers"),
     "Dask process": (dask_site, "balancer.dask_engine"),
     "supervisor on Dask": (dask_site, "balancer.remote.supervisor"),
     "worker on Dask": (dask_site, "--private-dir"),
