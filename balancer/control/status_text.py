@@ -39,14 +39,16 @@ _NO_FAILURES = {"answer", "empty", "hedged"}
 def render(status: Mapping[str, Any]) -> str:
     """Format a cluster's status as the text that the command ``status`` prints."""
     pools = pool_lines(status["pools"])
+    unusable = [template for template in status.get("templates", ()) if template["why"]]
     blocks = (
         _cluster_lines(status["cluster"]),
         _worker_lines(status["workers"]),
-        *([pools] if pools else []),
+        pools,
+        [f"{one['pool']} is not preloaded: {printable_line(one['why'])}" for one in unusable],
         *(_stack_lines(worker) for worker in status["workers"] if worker["stack"]),
         _totals_lines(status["queue"], status["totals"]),
     )
-    return "\n\n".join("\n".join(lines) for lines in blocks) + "\n"
+    return "\n\n".join("\n".join(lines) for lines in blocks if lines) + "\n"
 
 
 def _cluster_lines(cluster: Mapping[str, Any]) -> list[str]:

@@ -25,13 +25,20 @@ HAZARDS = {
         from concurrent.futures import ThreadPoolExecutor
         pool = ThreadPoolExecutor(1)
         pool.submit(int).result()""",
-    "uses a lock": """
+    "shares data or a lock": """
         import threading
         lock = threading.Lock()
         def refresh():
             with lock:
                 time.sleep(600)
         threading.Thread(target=refresh, daemon=True).start()""",
+    "shares data": """
+        import threading
+        def load():
+            global MODEL
+            time.sleep(600)
+            MODEL = 1
+        threading.Thread(target=load, daemon=True).start()""",
     "has started a process": "import subprocess; child = subprocess.Popen(['sleep', '600'])",
     "holds an event loop": "import asyncio; loop = asyncio.new_event_loop()",
     "data.db for writing": """
@@ -67,7 +74,12 @@ def test_workers_with_different_environments_load_by_themselves(tmp_path):
 
 
 def test_check_says_what_the_workers_would_lack(tmp_path):
-    top = "import threading\nthreading.Thread(target=time.sleep, args=[600], name='idle').start()"
+    top = """
+        import threading
+        def idle():
+            while True:
+                time.sleep(600)
+        threading.Thread(target=idle, name="idle").start()"""
     write_handler(tmp_path, top)
     assert "; can be preloaded; workers do not get 1 thread (idle)" in check(
         tmp_path, "model:Jobs", "--preload"
@@ -78,7 +90,10 @@ def test_no_worker_can_use_a_connection_of_the_template(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as server:
         top = f"import socket; db = socket.create_connection({server.getsockname()})"
         with preloaded(tmp_path, top=top) as cluster, server.accept()[0] as accepted:
-            assert "1 open connection" in cluster.wait_for_log("template has loaded")
+            assert (
+                f"1 open connection (127.0.0.1:{server.getsockname()[1]})"
+                in cluster.wait_for_log("template has loaded")
+            )
             assert set(cluster.in_every_worker("db.recv(1)").values()) == {b""}
             assert "BrokenPipeError" in cluster.client.send("db.send(b'x')").error
             with pytest.raises(BlockingIOError):
@@ -86,7 +101,7 @@ def test_no_worker_can_use_a_connection_of_the_template(tmp_path):
 
 
 TOP = """
-    import functools, multiprocessing, random, tempfile
+    import mmap, multiprocessing, random, tempfile
     import numpy, threadpoolctl
     random.seed(1), numpy.random.seed(1)
     numpy.ones((300, 300)) @ numpy.ones((300, 300))
@@ -96,9 +111,14 @@ TOP = """
     source = open(__file__, "rb", buffering=0)
     source.read(1)
     lock = multiprocessing.get_context("fork").Lock()
+    memory = mmap.mmap(-1, 1)
+    log = open("log", "a")
+    os.environ.setdefault("TOKENIZERS_PARALLELISM", "true")
+    os.environ["NUMEXPR_NUM_THREADS"] = "1"
     folder = tempfile.TemporaryDirectory(dir=".")
 """
 SETUP = "self.first = random.random(), numpy.random.rand(), source.read(6), lock.acquire(False)"
+SETUP += "; memory[0] = int(os.environ['WORKER_NUMBER'])"
 
 
 def test_each_worker_has_its_own_generators_offsets_locks_and_threads(tmp_path):
@@ -109,8 +129,14 @@ def test_each_worker_has_its_own_generators_offsets_locks_and_threads(tmp_path):
         assert one[1] != other[1]
         assert list(one[2:]) == list(other[2:]) == [b"import", True]
         assert cluster.evaluate("THREADS_AT_IMPORT + threads()") == [1, 2]
-        names = "OMP_NUM_THREADS", "MKL_NUM_THREADS"
-        assert cluster.evaluate(f"[*map(os.environ.get, {names})]") == ["2", None]
+        assert sorted(cluster.in_every_worker("memory[0]").values()) == [1, 2]
+        names = (
+            "OMP_NUM_THREADS",
+            "MKL_NUM_THREADS",
+            "TOKENIZERS_PARALLELISM",
+            "NUMEXPR_NUM_THREADS",
+        )
+        assert cluster.evaluate(f"[*map(os.environ.get, {names})]") == ["2", None, "true", "1"]
         stopped = cluster.kill("Jobs-1", 15)
         wait_until(lambda: stopped not in cluster.processes())
         assert cluster.evaluate("os.path.isdir(folder.name)")
@@ -126,3 +152,19 @@ def test_max_rss_counts_only_what_a_worker_adds(tmp_path):
         wait_until(lambda: cluster.in_every_worker("0") and "above max_rss" in cluster.log())
         [mebibytes] = re.findall(r"([0-9.]+) MiB of [a-z ]*memory are above", cluster.log())
         assert 100 < float(mebibytes) < 200
+
+
+def test_each_worker_gets_the_replies_to_its_own_datagrams(tmp_path):
+    with socket.socket(type=socket.SOCK_DGRAM) as server:
+        server.bind(("127.0.0.1", 0))
+        top = f"import socket; s = socket.socket(type=2); s.connect({server.getsockname()})"
+        with preloaded(tmp_path, top=top, setup="s.send(b'x')") as cluster:
+            cluster.template_pid()
+            server.settimeout(PATIENCE_S)
+            assert server.recvfrom(1)[1] != server.recvfrom(1)[1]
+
+
+def test_check_fails_for_broken_code_that_reads_the_number_of_its_worker(tmp_path):
+    write_handler(tmp_path, "os.environ['WORKER_NUMBER']; import missing_module")
+    with pytest.raises(subprocess.CalledProcessError):
+        check(tmp_path, "model:Jobs", "--preload")

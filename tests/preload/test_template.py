@@ -2,12 +2,13 @@
 
 import os
 import signal
+import subprocess
 import sys
 
 import pytest
 
 from tests.preload.running import preloaded, write_handler
-from tests.support.cluster import command_here
+from tests.support.cluster import command_here, run_cluster_command
 from tests.support.processes import is_alive
 from tests.support.waiting import Gate, wait_until
 
@@ -152,3 +153,65 @@ def test_without_the_option_a_slow_import_gets_one_line(tmp_path):
         cluster.wait_for_workers(2)
         assert cluster.log().count("--preload loads it once") == 1
         assert cluster.look()["templates"] == []
+
+
+def waits_for(gate):
+    return (
+        f"open('loading', 'w').close()\nwhile not os.path.exists({gate.path!r}): time.sleep(0.01)"
+    )
+
+
+def test_a_restart_waits_for_the_new_code_in_workers_that_crash_or_are_added_meanwhile(tmp_path):
+    gate = Gate(tmp_path / "gate")
+    with preloaded(tmp_path, top="VERSION = 1") as cluster:
+        cluster.wait_for_workers(2)
+        write_handler(tmp_path, f"VERSION = 2\n{waits_for(gate)}")
+        command = run_cluster_command("restart", "--wait", "--name", cluster.name)
+        with subprocess.Popen(command) as restarting:
+            wait_until((tmp_path / "loading").exists)
+            killed = cluster.kill("Jobs-2")
+            cluster.wait_for_log(f"(pid {killed})")
+            assert command_here("scale", "Jobs", "3", "--name", cluster.name).returncode == 0
+            gate.open()
+        assert restarting.returncode == 0
+        assert {*cluster.in_every_worker("VERSION").values()} == {2}
+
+
+def test_what_an_import_has_started_ends_with_the_launcher(tmp_path):
+    with preloaded(tmp_path) as cluster:
+        write_handler(tmp_path, "os.system('touch loading; sleep 600')")
+        restart(cluster)
+        wait_until((tmp_path / "loading").exists)
+        processes = cluster.processes()
+        cluster.launcher.kill()
+        wait_until(lambda: not any(map(is_alive, processes)))
+
+
+@pytest.mark.parametrize(
+    ("end", "cause"), [("os._exit(7)", "exited with code 7"), ("os.kill(0, 9)", "again and again")]
+)
+def test_workers_load_by_themselves_if_only_the_template_dies_of_the_import(tmp_path, end, cause):
+    with preloaded(tmp_path, top=f"'WORKER_NUMBER' in [*os.environ] or {end}") as cluster:
+        assert cause in cluster.wait_for_log("template is not used")
+        assert cause in command_here("status", "--name", cluster.name).stdout
+        assert cluster.evaluate("LOADED_IN == os.getpid()")
+
+
+def test_a_worker_ignores_the_signals_for_its_launcher(tmp_path):
+    with preloaded(tmp_path) as cluster:
+        assert cluster.client.send("os.kill(os.getpid(), 2), time.sleep(0.1)").status == 200
+
+
+def test_a_worker_is_not_forked_from_a_template_with_another_environment(tmp_path):
+    config, text = tmp_path / "cluster.toml", '[[pool]]\nhandler = "model:Jobs"\nenv = {{ A = {} }}'
+    config.write_text(text.format(1))
+    top, arguments = "A = os.environ['A']", ["--config", str(config), "--preload"]
+    with preloaded(tmp_path, top=top, arguments=arguments) as cluster:
+        cluster.wait_for_workers(2)
+        config.write_text(text.format(2))
+        write_handler(tmp_path, top, setup="assert os.path.exists('fixed')")
+        hang_up(cluster)
+        cluster.wait_for_log("reload stopped")
+        (tmp_path / "fixed").touch()
+        replace_first_worker(cluster)
+        assert sorted(cluster.in_every_worker("A").values()) == ["1", "2"]

@@ -118,7 +118,7 @@ class Operations:
                 raise CommandRefused(f"{slot.name} {describe_failed_restart(trouble)}")
         self._rolling_restart.restart(one.name for one in outdated if not one.processes.successor)
         processes = (process for slot in slots for process in slot.processes)
-        return not outdated and all(process.started_at > since for process in processes)
+        return not outdated and all(process.code_from > since for process in processes)
 
     def _slots_to_restart(self, worker: str | None) -> list[WorkerSlot]:
         self._refuse_at_the_end()

@@ -97,7 +97,7 @@ class RollingRestart:
             if name not in self._slots:
                 slot = self._add(name, pool, handler)
                 slot.is_given_up = True
-                slot.replace(handler, "scaled")
+                slot.replace(handler, "scaled", has_new_code=True)
             elif self._slots[name].is_retired:
                 self._pending_handlers[name] = handler  # started after its last process has ended
         names = {name for name, _, _ in wanted}
@@ -142,7 +142,7 @@ class RollingRestart:
         self._queue.end(slot.name)
         self._by_reload.discard(slot.name)
         self._by_request.discard(slot.name)
-        if slot.name in self._pending_handlers and not slot.is_retired:
+        if slot.name in (*self._pending_handlers, *self._requested) and not slot.is_retired:
             self._queue.add(slot.pool, slot.name)  # a successor was starting at its turn
         if slot.is_retired and self._slots.get(slot.name) is slot:
             self._forget(slot)
@@ -185,6 +185,8 @@ class RollingRestart:
         if slot is not None and slot.processes.successor is not None:
             # A successor that is starting is as good as a restart. A slot of the reload is queued
             # again after that.
+            if was_requested and slot.processes.successor.template is not None:
+                self._requested.add(name)  # its template may have the old code
             return False
         handler = self._pending_handlers.pop(name, None)
         if slot is None:
@@ -195,8 +197,7 @@ class RollingRestart:
         if handler is not None:
             under_way = self._by_reload if self.is_reloading else self._by_request
             under_way.add(name)
-            why = "reload" if self.is_reloading else "scaled"
-            slot.replace(handler, why, has_new_code=self.is_reloading)
+            slot.replace(handler, "reload" if self.is_reloading else "scaled", has_new_code=True)
         elif was_requested:
             self._by_request.add(name)
             slot.replace(slot.handler, "restart asked for", has_new_code=True)

@@ -2,6 +2,7 @@
 
 import signal
 import socket
+import time
 from collections.abc import Iterable, Iterator, Mapping
 
 from balancer.config.pools import Pool
@@ -32,6 +33,7 @@ class TemplateProcess(SupervisedProcess):
         self.name = self.pool = pool.name
         self.handler, self.environment = str(pool.handler), environment
         self.why_unusable = ""
+        self.created_at = time.monotonic()
         self.is_loaded = False
         self.waiting: list[ForkedProcess] = []
         if why := why_not_preloaded(context.config, pool):
@@ -91,7 +93,8 @@ class TemplateProcess(SupervisedProcess):
             case {"op": "loaded", "left_out": left_out} if self.is_wanted:
                 self.is_loaded = True
                 loaded = f"has loaded {self.handler} (pid {self.pid})"
-                self._log(f"{loaded}; {left_out}" if left_out else loaded)
+                level = "warning" if "connection" in left_out else "info"
+                self._log(f"{loaded}; {left_out}" if left_out else loaded, level)
                 for worker in self._take_waiting():
                     self.start_worker(worker)
 
@@ -166,9 +169,8 @@ class Templates:
             return
         if is_ready:
             _replace(self._in_use, template.pool, self._candidates.pop(template.pool))
-        elif not template.waiting:
+        elif all(worker.exit_code is not None for worker in template.waiting):
             _replace(self._candidates, template.pool, None)
-            self._outdated.add(template.pool)
 
 
 def _replace(templates: dict[str, TemplateProcess], pool: str, new: TemplateProcess | None) -> None:

@@ -120,6 +120,12 @@ class WorkerProcess:
         return self._process.pid
 
     @property
+    def code_from(self) -> float:
+        """When the process, or the template that it is forked from, began to load its code."""
+        is_forked = self.template is not None and not self.template.why_unusable
+        return self.template.created_at if self.template and is_forked else self.started_at
+
+    @property
     def is_alive(self) -> bool:
         return self._process.exit_cause is None
 

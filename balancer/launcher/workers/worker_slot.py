@@ -359,9 +359,9 @@ class SlotProcesses:
         return self.current.recycle_reason if self.current is not None else ""
 
     def serves_since(self, instant: float) -> bool:
-        """Return True if the worker's current process started after this time and became ready."""
+        """Return True if the current process loaded its code after this time, and is ready."""
         current = self.current
-        return current is not None and current.was_ever_in_rotation and current.started_at > instant
+        return current is not None and current.was_ever_in_rotation and current.code_from > instant
 
     def find(self, incarnation: int) -> WorkerProcess | None:
         """Return the worker's process whose latest connection to the balancer has this number."""

@@ -4,16 +4,17 @@ A fork copies only the thread that calls it, and shares all open files. A worker
 for a thread pool that it lacks, or mix its data with that of the other workers.
 """
 
+import dis
 import fcntl
 import os
 import sys
 import sysconfig
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from traceback import walk_stack
-from types import FrameType
+from types import BuiltinFunctionType, FrameType, ModuleType, NoneType
 
 from balancer.process.process_state import descendants
 
@@ -22,7 +23,8 @@ MOVE_TO_SETUP = "move that into setup()"
 _FORK_SAFE_THREADS = {"jemalloc_bg_thd"}
 _SERVING_MODULES = {"asyncio", "concurrent", "multiprocessing", "queue"}
 """A thread that waits in one of these modules does work that other threads wait for."""
-_LOCKS = (type(threading.Lock()), type(threading.RLock()))
+_STATELESS = (ModuleType, BuiltinFunctionType, NoneType, int, float, str, bytes)
+_STORES = {"STORE_GLOBAL", "STORE_DEREF", "STORE_ATTR", "STORE_SUBSCR"}
 
 
 def open_descriptors() -> dict[int, str]:
@@ -34,15 +36,15 @@ def open_descriptors() -> dict[int, str]:
     return found
 
 
-def find_hazard(descriptors: Mapping[int, str]) -> str:
+def find_hazard(descriptors: Mapping[int, str], threads: Iterable[threading.Thread]) -> str:
     """Return why this process cannot be forked safely, with the fix; empty if it can.
 
-    ``descriptors`` are those that the handler has opened.
+    ``descriptors`` and ``threads`` are those that the handler has opened and started.
     """
-    return next(_hazards(descriptors), "")
+    return next(_hazards(descriptors, threads), "")
 
 
-def _hazards(descriptors: Mapping[int, str]) -> Iterator[str]:
+def _hazards(descriptors: Mapping[int, str], threads: Iterable[threading.Thread]) -> Iterator[str]:
     cuda = sys.modules.get("torch.cuda")
     has_gpu = any(path.startswith(("/dev/nvidia", "/dev/kfd")) for path in descriptors.values())
     if has_gpu or (cuda is not None and cuda.is_initialized()):
@@ -53,7 +55,7 @@ def _hazards(descriptors: Mapping[int, str]) -> Iterator[str]:
             "load with one thread, and set more threads or create the session in setup()"
         )
     frames = sys._current_frames()
-    for thread in {*threading.enumerate()} - {threading.current_thread()}:
+    for thread in threads:
         if thread.ident in frames and (need := _why_needed(frames[thread.ident])):
             yield f"the thread {thread.name!r} {need}; {MOVE_TO_SETUP}"
     for pid in descendants(os.getpid()):
@@ -77,20 +79,26 @@ def _native_threads() -> list[str]:
 
 
 def _why_needed(innermost: FrameType) -> str:
-    """Return why a worker could hang without the Python thread of this stack; empty if it cannot.
+    """Return why a worker would need the Python thread of this stack; empty if it would not.
 
     Other threads, such as the monitor of a progress bar, are simply missing in the workers.
     """
-    libraries = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
     for frame, _ in walk_stack(innermost):
         if frame.f_globals.get("__name__", "").partition(".")[0] in _SERVING_MODULES:
             return "serves a pool, a queue or an event loop"
-        if not frame.f_code.co_filename.startswith(libraries):
-            named = [frame.f_globals.get(name) for name in frame.f_code.co_names]
-            own = getattr(frame.f_locals.get("self"), "__dict__", {}).values()
-            if any(isinstance(one, _LOCKS) for one in (*named, *frame.f_locals.values(), *own)):
-                return "uses a lock, which would stay locked in a worker"
+        path = frame.f_code.co_filename
+        is_library = path.startswith(sysconfig.get_path("stdlib")) or "-packages/" in path
+        if not is_library and _touches_state(frame):
+            return "shares data or a lock with the handler"
     return ""
+
+
+def _touches_state(frame: FrameType) -> bool:
+    """Return True unless the running function uses only modules and constants."""
+    named = [frame.f_globals.get(name) for name in frame.f_code.co_names]
+    if not all(isinstance(one, _STATELESS) for one in (*named, *frame.f_locals.values())):
+        return True
+    return any(one.opname in _STORES for one in dis.get_instructions(frame.f_code))
 
 
 def _writes_in_place(descriptor: int) -> bool:

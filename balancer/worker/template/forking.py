@@ -5,6 +5,7 @@ Each worker is forked by an intermediate process that ends at once. The launcher
 the workers outlive their template.
 """
 
+import fcntl
 import gc
 import os
 import socket
@@ -13,9 +14,11 @@ import time
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from balancer.control.channel import Message, decode_message, encode_message
+from balancer.process.parent_death import kill_group_on_hangup
 from balancer.text.number_format import plural
 from balancer.worker import fork_guard
 from balancer.worker.exception_text import describe
@@ -25,7 +28,7 @@ from balancer.worker.template.fork_hazards import (
     open_descriptors,
 )
 from balancer.worker.template.native_threads import NativeThreads
-from balancer.worker.template.unshare import is_connection, keep_temporary_files, make_private
+from balancer.worker.template.unshare import connections_among, keep_temporary_files, make_private
 
 HAZARD_CHECKS, HAZARD_CHECK_INTERVAL_S = 20, 0.05
 """A thread or a process of the import may be about to end, so a hazard is checked again."""
@@ -50,22 +53,18 @@ class Template:
         """Call ``build``, which imports the handler and creates its instance. It may raise."""
         self._own_descriptors, began_at = open_descriptors(), time.monotonic()
         self._own_threads = threading.enumerate()
-        with _watched_environment() as (read, self._written):
-            try:
-                self.built = build()
-            except Exception:
-                if "WORKER_NUMBER" not in read:  # the template has none
-                    raise
+        with _watched_environment() as self._environment:
+            self.built = build()
         self.load_s = time.monotonic() - began_at
         for _ in range(HAZARD_CHECKS):
             _in_child(lambda: None)  # OpenBLAS, for example, stops its threads at a fork
             gc.collect()
-            self.hazard = find_hazard(self._opened_by_handler())
+            self.hazard = find_hazard(self._opened_by_handler(), self._started_by_handler())
             """Why no worker can be forked, with the fix; empty if they can."""
             if not self.hazard:
                 break
             time.sleep(HAZARD_CHECK_INTERVAL_S)
-        if "WORKER_NUMBER" in read:
+        if self._environment.has_read_number:
             self.hazard = _READS_NUMBER
         self._threads = NativeThreads()
         self.hazard = self.hazard or self._threads.problem
@@ -73,15 +72,18 @@ class Template:
     def _opened_by_handler(self) -> dict[int, str]:
         return dict(open_descriptors().items() - self._own_descriptors.items())
 
+    def _started_by_handler(self) -> list[threading.Thread]:
+        return [thread for thread in threading.enumerate() if thread not in self._own_threads]
+
     @property
     def left_out(self) -> str:
         """A sentence that names what the template has and its workers lack; empty if nothing."""
-        names = sorted(thread.name for thread in {*threading.enumerate()} - {*self._own_threads})
+        names = sorted(thread.name for thread in self._started_by_handler())
         parts = (
             [f"{plural(len(names), 'thread')} ({', '.join(dict.fromkeys(names))})"] if names else []
         )
-        if connections := sum(map(is_connection, self._opened_by_handler())):
-            parts.append(plural(connections, "open connection"))
+        if peers := [*connections_among(self._opened_by_handler())]:
+            parts.append(f"{plural(len(peers), 'open connection')} ({', '.join(peers[:3])})")
         text = f"workers do not get {' and '.join(parts)}; create what they need in setup()"
         return text if parts else ""
 
@@ -117,8 +119,9 @@ class Template:
         os.set_inheritable(descriptors.output_reader, False)
         fork_guard.is_original[0] = 1
         for name, value in message["environment"].items():
-            if name in self._written:
+            if name in self._environment.assigned:
                 continue
+            value = self._environment.defaults.get(name) if value is None else value
             if value is None:
                 os.environ.pop(name, None)
             else:
@@ -132,11 +135,16 @@ def serve_as_template(build: Callable[[], Any], launcher_fd: int) -> tuple[Any, 
     worker's command-line arguments, and the descriptor for its reports."""
     launcher = socket.socket(fileno=launcher_fd)
     launcher.set_inheritable(False)
+    # If the launcher ends or sends "stop" during the import, the kernel kills what that started.
+    launcher.recv(1, socket.MSG_PEEK)  # the first ping must not count
+    flags = fcntl.fcntl(launcher_fd, fcntl.F_GETFL)
+    kill_group_on_hangup(launcher_fd)
     try:
         template = Template(build)
         hazard = template.hazard
     except BaseException as error:  # the workers that start instead report it in full
         hazard = f"it raised {describe(error)}"
+    fcntl.fcntl(launcher_fd, fcntl.F_SETFL, flags)
     if hazard:
         launcher.sendall(encode_message({"op": "unusable", "why": hazard}))
         os._exit(0)
@@ -190,22 +198,36 @@ def _in_child(work: Callable[[], bool | None]) -> None:
     os._exit(0)
 
 
+@dataclass
+class _EnvironmentUse:
+    """What a handler did with ``os.environ`` while it was loaded."""
+
+    has_read_number: bool = False
+    assigned: set[str] = field(default_factory=set)
+    defaults: dict[str, str] = field(default_factory=dict)
+
+
 @contextmanager
-def _watched_environment() -> Iterator[tuple[set[str], set[str]]]:
-    """Yield the names of the variables that are read, and of those that are set, in this block."""
-    read, written, usual = set[str](), set[str](), type(os.environ)
+def _watched_environment() -> Iterator[_EnvironmentUse]:
+    """Record the use of ``os.environ`` in this block."""
+    use, usual = _EnvironmentUse(), type(os.environ)
 
     class Watched(usual):  # type: ignore[valid-type, misc]  # the class has no public name
         def __getitem__(self, name: str) -> str:
-            read.add(name)
-            return str(super().__getitem__(name))
+            # The template lacks this variable, so a copy of all variables does not read it.
+            use.has_read_number |= name == "WORKER_NUMBER"
+            return "1" if name == "WORKER_NUMBER" else str(super().__getitem__(name))
 
         def __setitem__(self, name: str, value: str) -> None:
-            written.add(name)
+            use.assigned.add(name)
             super().__setitem__(name, value)
+
+        def setdefault(self, name: str, value: str) -> str:
+            use.defaults.setdefault(name, value)
+            return str(super().setdefault(name, value))
 
     os.environ.__class__ = Watched
     try:
-        yield read, written
+        yield use
     finally:
         os.environ.__class__ = usual

@@ -1,15 +1,18 @@
-"""Give a forked worker its own connections, file offsets, semaphores and random numbers."""
+"""Give a forked worker its own connections, file offsets, shared memory and random numbers."""
 
 import ctypes
 import fcntl
 import gc
 import mmap
 import os
+import re
 import socket
 import sys
 import weakref
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 _MAP_FIXED = 0x10
 
@@ -17,11 +20,12 @@ _MAP_FIXED = 0x10
 def make_private(descriptors: Iterable[int]) -> None:
     """Replace what this new worker shares with its template, such as these descriptors."""
     for descriptor in descriptors:
-        if is_connection(descriptor):
-            _disconnect(descriptor)
-        elif os.path.isfile(f"/proc/self/fd/{descriptor}"):
-            _open_again(descriptor)
-    for address, size_bytes in _semaphores():
+        with _as_socket(descriptor) as shared:
+            if shared is not None:
+                _replace_socket(shared)
+            elif os.path.isfile(f"/proc/self/fd/{descriptor}"):
+                _open_again(descriptor)
+    for address, size_bytes in _shared_memory():
         _copy_in_place(address, size_bytes)
     _seed_generators()
 
@@ -33,24 +37,50 @@ def keep_temporary_files() -> None:
             one.atexit = False
 
 
-def is_connection(descriptor: int) -> bool:
-    """Return True for a socket, unless it sends datagrams, as those for syslog and statsd do."""
+def connections_among(descriptors: Iterable[int]) -> Iterator[str]:
+    """Yield the peer's address of each socket that a worker will find closed."""
+    for descriptor in descriptors:
+        with _as_socket(descriptor) as found:
+            if found is not None and found.type != socket.SOCK_DGRAM:
+                peer = _peer_of(found)
+                yield f"{peer[0]}:{peer[1]}" if isinstance(peer, tuple) else str(peer or "no peer")
+
+
+@contextmanager
+def _as_socket(descriptor: int) -> Iterator[socket.socket | None]:
+    """Yield the socket with this descriptor, or None. It stays open, in its blocking mode."""
     try:
+        is_blocking = os.get_blocking(descriptor)
         found = socket.socket(fileno=descriptor)
     except OSError:
-        return False
+        yield None
+        return
     try:
-        return found.type != socket.SOCK_DGRAM
+        yield found
     finally:
-        found.detach()
+        os.set_blocking(found.detach(), is_blocking)
 
 
-def _disconnect(descriptor: int) -> None:
-    """Make the socket look as if its peer had closed it. A pool of connections then opens another.
-    Closing the descriptor would free its number while its owner still uses it."""
-    closed, peer = socket.socketpair()
-    with closed, peer:
-        os.dup2(closed.fileno(), descriptor, inheritable=False)
+def _peer_of(shared: socket.socket) -> Any:
+    with suppress(OSError):
+        return shared.getpeername()
+
+
+def _replace_socket(shared: socket.socket) -> None:
+    """Put another socket under the same descriptor, which its owner may still use.
+
+    A connection then looks as if its peer had closed it, so a pool of connections opens another.
+    A socket for datagrams, as for syslog or statsd, is opened again.
+    """
+    if shared.type == socket.SOCK_DGRAM:
+        own = socket.socket(shared.family, shared.type)
+        if peer := _peer_of(shared):
+            own.connect_ex(peer)
+    else:
+        own, other_end = socket.socketpair()
+        other_end.close()
+    with own:
+        os.dup2(own.fileno(), shared.fileno(), inheritable=False)
 
 
 def _open_again(descriptor: int) -> None:
@@ -62,11 +92,11 @@ def _open_again(descriptor: int) -> None:
     os.close(own)
 
 
-def _semaphores() -> list[tuple[int, int]]:
-    """Return the address and size of each lock of ``multiprocessing``, such as that of tqdm. If
-    they were shared, a worker that is killed with one would block all others."""
-    lines = Path("/proc/self/maps").read_text(errors="replace").splitlines()
-    spans = [line.split()[0].split("-") for line in lines if " /dev/shm/sem." in line]
+def _shared_memory() -> list[tuple[int, int]]:
+    """Return the address and size of each anonymous ``mmap`` and lock of ``multiprocessing``, such
+    as that of tqdm. A worker that is killed with a shared lock would block all others."""
+    maps = Path("/proc/self/maps").read_text("latin-1")
+    spans = re.findall(r"^(\w+)-(\w+) rw-s .* /dev/(?:shm/sem\.|zero )", maps, re.MULTILINE)
     return [(int(start, 16), int(end, 16) - int(start, 16)) for start, end in spans]
 
 
