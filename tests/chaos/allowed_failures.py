@@ -87,6 +87,7 @@ EXCUSES: dict[str, Excuse] = {
     "stop": _WORKER,
     "crash": _WORKER,
     "hang": _WORKER,
+    "stop-template": Excuse(1.0),  # see _has_lacked_a_template
     "kill-balancer": _CUT,
     "stop-balancer": Excuse(0.5, delays=True, of_hurried=frozenset({UNREACHABLE})),
     "kill-launcher": _CUT,
@@ -169,6 +170,8 @@ class Faults:
         if is_hurried and outcome.label == NO_REPLY and self.held_up(operation, outcome.at):
             return True
         kinds = self._to_blame(operation, outcome.at)
+        if _has_lacked_a_template(operation, outcome, kinds):
+            return True
         is_fragile = operation.once or operation.shell in ("req", "dealer")
         if operation.kind == "empty" and outcome.label == EXHAUSTED:
             is_lost = operation.once and _has_lost_its_worker(outcome, kinds)
@@ -247,6 +250,14 @@ def _has_lost_its_worker(outcome: Outcome, kinds: Sequence[str]) -> bool:
     """Return True if a fault ended the last attempt, and no earlier one."""
     strikes = [number for number, (_, why) in enumerate(outcome.tried, 1) if why in STRIKES]
     return strikes == [len(outcome.tried)] and not TAKE_WORKERS_AWAY.isdisjoint(kinds)
+
+
+def _has_lacked_a_template(operation: Operation, outcome: Outcome, kinds: Sequence[str]) -> bool:
+    """No worker starts while the template is frozen, and to find it frozen takes longer than
+    ``revive_grace``. So a request may wait in vain if workers were lost, too."""
+    has_waited = outcome.at - operation.invoked_at >= REVIVE_GRACE_S
+    has_lost = not {*TAKE_WORKERS_AWAY, "kill-launcher", "drain"}.isdisjoint(kinds)
+    return outcome.label == EXHAUSTED and "stop-template" in kinds and has_waited and has_lost
 
 
 def _has_lacked_one(operation: Operation, outcome: Outcome, kinds: Sequence[str]) -> bool:

@@ -18,7 +18,7 @@ IDLE_CONNECTIONS = 60
 SPARE_DESCRIPTORS = 8
 GONE_TIMEOUT_S = 10.0
 FORK_S = 0.005
-TEMPLATE_LOAD_S = 1.0
+TEMPLATE_LOAD_S = 1.2
 
 Deed = Callable[[World, random.Random], Awaitable[bool]]
 """Returns when the fault is over; False if there was nothing to do it to."""
@@ -83,15 +83,16 @@ async def _freeze(pid: int, seconds: float) -> bool:
 
 
 def _in_turn(deed: Deed) -> Deed:
-    """Let the template load between its faults. After five kills while it loads the launcher gives
+    """Let the template load before each fault. After five kills while it loads the launcher gives
     it up, and the rest of the run would test a cluster without one."""
 
     async def take_turn(world: World, dice: random.Random) -> bool:
+        if world.is_breaking_template.locked():
+            return False
         async with world.is_breaking_template:
-            has_happened = await deed(world, dice)
-            if has_happened:
-                await asyncio.sleep(TEMPLATE_LOAD_S)
-        return has_happened
+            before = set(world.cluster.templates())
+            await asyncio.sleep(TEMPLATE_LOAD_S)
+            return not before.isdisjoint(world.cluster.templates()) and await deed(world, dice)
 
     return take_turn
 

@@ -211,7 +211,7 @@ async def _prove_preloaded(world: World, check: PreloadCheck) -> list[Violation]
     launcher, old = world.cluster.launcher.pid, world.cluster.workers()
     for pid in old:
         with held(pid) as target:
-            target.send(signal.SIGTERM)
+            target.send(signal.SIGKILL)
 
     def problems() -> list[str]:
         staying = [f"worker {pid} stays" for pid in world.cluster.workers() if pid in old]

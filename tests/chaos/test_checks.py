@@ -203,6 +203,25 @@ def test_a_frozen_balancer_excuses_late_replies_to_whoever_does_not_look_at_the_
     assert history.found() == ["C7"]
 
 
+@pytest.mark.parametrize(
+    ("faults", "waited_s", "found"),
+    [
+        (["stop-template", "kill"], 3.1, []),
+        (["stop-template", "kill"], 1.0, ["C9"]),
+        (["stop-template"], 3.1, ["C9"]),
+        (["kill-template", "kill"], 3.1, ["C9"]),
+    ],
+)
+def test_a_frozen_template_excuses_only_a_long_wait_for_lost_workers(
+    history, faults, waited_s, found
+) -> None:
+    for kind in faults:
+        history.broke(kind, 0.1, 5.0)
+    history.asked()
+    history.replied("a", 503, "exhausted", at=waited_s)
+    assert history.found() == found
+
+
 def test_what_a_thawed_balancer_leaves_lying_is_found(history) -> None:
     history.broke("stop-balancer", 0.1, 1.5)
     history.asked(kind="hurried", timeout_s=0.2, shell="dealer")

@@ -1,6 +1,7 @@
 """The life of a template: workers are forked from it, and it dies, freezes and is renewed."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -70,6 +71,22 @@ def test_the_workers_outlive_their_template_and_it_is_rebuilt(tmp_path, number):
         loaded_in = cluster.in_every_worker("LOADED_IN")
         assert loaded_in.pop(survivor) == first
         assert list(loaded_in.values()) == [cluster.template_pid()] != [first]
+
+
+def test_a_template_that_is_killed_again_and_again_gets_no_long_backoff(tmp_path):
+    gate = Gate(tmp_path / "gate")
+    gate.open()
+    with preloaded(tmp_path, top=f"while not os.path.exists({gate.path!r}): time.sleep(0.01)") as c:
+        killed = [c.template_pid()]
+        gate.close()
+        os.kill(killed[0], signal.SIGKILL)
+        for _ in range(4):  # a fifth failed start would end its use
+            wait_until(lambda: c.look()["templates"][0]["pid"] not in (None, *killed))
+            killed.append(c.look()["templates"][0]["pid"])
+            os.kill(killed[-1], signal.SIGKILL)
+        gate.open()
+        c.wait_for_log(f"(pid {killed[-1]}); restarting")
+        assert max(map(float, re.findall(r"restarting in ([\d.]+) s", c.log()))) <= 0.6
 
 
 def test_nothing_is_left_after_the_launcher_is_killed(tmp_path):

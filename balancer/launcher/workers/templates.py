@@ -27,6 +27,8 @@ class TemplateProcess(SupervisedProcess):
 
     log_event = "template"
     effect_of_restart = "the workers go on"
+    backoff_max_s = 0.5
+    """Short, because no dead worker is replaced meanwhile."""
 
     def __init__(self, context: LauncherContext, pool: Pool, environment: dict[str, str]) -> None:
         super().__init__(context)
