@@ -55,6 +55,13 @@ def test_each_kind_of_block_is_run_or_compared(page: Page) -> None:
         assert is_tested or block.file_name, block.text
 
 
+def test_the_model_that_is_shown_is_the_one_that_is_measured() -> None:
+    """The page cannot run it without PyTorch. ``python -m tests.preload`` does."""
+    blocks = page("balancer/docs/handlers.md").blocks
+    [shown] = [block.text for block in blocks if block.file_name == "embed.py"]
+    assert shown == "# embed.py\n" + page("tests/preload/embed.py").text
+
+
 def test_the_loop_that_is_shown_is_a_balancer() -> None:
     """Run it on the real parts: it answers a request, and ends when told to drain."""
     loop = next(block.text for block in HOW_IT_WORKS.blocks if LOOP_MARK in block.text)

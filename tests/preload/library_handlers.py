@@ -62,7 +62,7 @@ class ScikitLearn(Model):
     def build(self):
         from sklearn.ensemble import HistGradientBoostingRegressor
 
-        self.model = HistGradientBoostingRegressor(max_iter=10, random_state=1)
+        self.model = HistGradientBoostingRegressor(max_iter=10, max_depth=3, random_state=1)
         self.model.fit(self.rows, self.targets)
 
     def compute(self):
@@ -81,11 +81,11 @@ class ScikitLearnSearchWithTwoJobs(ScikitLearn):
     must_be_forked = False
 
     def build(self):
+        from sklearn.linear_model import Ridge
         from sklearn.model_selection import GridSearchCV
 
+        GridSearchCV(Ridge(), {"alpha": [1, 2]}, n_jobs=2).fit(self.rows[:99], self.targets[:99])
         super().build()
-        search = GridSearchCV(self.model, {"max_depth": [2, 8]}, cv=2, n_jobs=2)
-        self.model = search.fit(self.rows, self.targets)
 
 
 class XGBoost(Model):
@@ -94,7 +94,8 @@ class XGBoost(Model):
     def build(self):
         from xgboost import XGBRegressor
 
-        self.model = XGBRegressor(n_estimators=20, n_jobs=self.jobs).fit(self.rows, self.targets)
+        self.model = XGBRegressor(n_estimators=10, max_depth=3, n_jobs=self.jobs)
+        self.model.fit(self.rows, self.targets)
 
     def compute(self):
         return self.model.predict(self.rows)
