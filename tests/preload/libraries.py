@@ -26,7 +26,8 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 HANDLERS = [one for one in vars(library_handlers).values() if getattr(one, "package", "")]
 PACKAGES = list(dict.fromkeys(handler.package for handler in HANDLERS))
-TWO_THREADS = {"OMP_NUM_THREADS": "2"}
+ENVIRONMENT = {"OMP_NUM_THREADS": "2", "ORT_DISABLE_TELEMETRY": "1"}
+"""With its telemetry, ONNX Runtime would use the network, and have a native thread for that."""
 HANGS_AFTER_S = 10
 
 
@@ -34,7 +35,7 @@ def ask_cluster(handler, workers, *options):
     """Return an answer of each worker, and the log's reason if the template is not used."""
     arguments = f"{handler.__module__}:{handler.__name__}", "-w", str(workers), *LONG_TIMEOUTS
     with (
-        Cluster(*arguments, *options, env=TWO_THREADS) as cluster,
+        Cluster(*arguments, *options, env=ENVIRONMENT) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         cluster.wait_for_workers(workers)
@@ -61,7 +62,7 @@ def ask_gunicorn(handler):
         with suppress(ConnectionRefusedError), HttpClient(port).connect():
             return True
 
-    environment = os.environ | TWO_THREADS
+    environment = os.environ | ENVIRONMENT
     with subprocess.Popen(command, cwd=PROJECT, env=environment, start_new_session=True) as server:
         try:
             wait_until(is_listening, what="the start of gunicorn")

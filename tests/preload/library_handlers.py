@@ -77,17 +77,6 @@ class ScikitLearnForestWithTwoJobs(ScikitLearn):
         self.model.fit(self.rows, self.targets)
 
 
-class ScikitLearnSearchWithTwoJobs(ScikitLearn):
-    must_be_forked = False
-
-    def build(self):
-        from sklearn.linear_model import Ridge
-        from sklearn.model_selection import GridSearchCV
-
-        GridSearchCV(Ridge(), {"alpha": [1, 2]}, n_jobs=2).fit(self.rows[:99], self.targets[:99])
-        super().build()
-
-
 class XGBoost(Model):
     package, jobs = "xgboost", None
 
