@@ -192,6 +192,7 @@ class Manager(threading.Thread):
             self.failure.__cause__ = error
             for process in list(self.processes.values()):
                 process.kill()
+                process.close()
         for call in list(self.open.values()):
             if not isinstance(self.failure, WorkerDied) or not call.future.cancel():
                 self._fail(call, self.failure or RuntimeError("the Executor was shut down"))

@@ -25,10 +25,9 @@ from balancer.launcher.context import (
 from balancer.launcher.log import Console, as_json
 from balancer.launcher.reload.config_reload import Reload, missing_package
 from balancer.launcher.services.balancer_process import BalancerProcess
-from balancer.launcher.services.curve_process import CurveProcess
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.services.dns_process import DnsProcess
-from balancer.launcher.services.web_process import DashboardProcess, HttpProcess
+from balancer.launcher.services.gateway_processes import CurveProcess, DashboardProcess, HttpProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.process.event_loop import Loop

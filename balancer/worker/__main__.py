@@ -133,7 +133,7 @@ def _handle_signals(options: argparse.Namespace) -> None:
 
 def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace, tuple[Any, Any]]:
     """Be a template process. Return only in a forked worker: its options, and the built handler."""
-    from balancer.worker.template.forking import serve_as_template
+    from balancer.worker.template_process import serve_as_template
 
     parent_death.die_with_parent(options.launcher_pid)
     built, arguments, fd = serve_as_template(partial(build, options.handler), options.launcher_fd)
@@ -161,7 +161,7 @@ def _freeze_what_is_loaded() -> None:
 def _check(options: argparse.Namespace, launcher: Launcher) -> None:
     began_at, spec, fields = time.monotonic(), options.handler, {}
     if options.template:
-        from balancer.worker.template.forking import Template
+        from balancer.worker.template_process import Template
 
         template = Template(partial(build, spec))
         took_s, fields = template.load_s, {"hazard": template.hazard, "left_out": template.left_out}

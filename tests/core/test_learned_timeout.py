@@ -1,6 +1,6 @@
 """How long it is remembered that requests took long."""
 
-from balancer.core.pools.learned_timeout import LONG_FACTOR, LONG_MEMORY_S, LearnedTimeout
+from balancer.core.pools.pool import LONG_FACTOR, LONG_MEMORY_S, LearnedTimeout
 
 
 def test_a_request_half_as_long_renews_the_memory_of_the_longest() -> None:

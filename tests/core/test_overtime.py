@@ -3,7 +3,7 @@
 from typing import Any
 
 from balancer.core.events import Batching, SlotAdded, WorkerLost
-from balancer.core.pools.learned_timeout import LONG_MEMORY_S
+from balancer.core.pools.pool import LONG_MEMORY_S
 from tests.core.story import (
     POOL,
     Story,

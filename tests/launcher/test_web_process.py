@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 from balancer.config.cluster import Config
 from balancer.launcher import supervised_process
-from balancer.launcher.services.web_process import WebProcess
+from balancer.launcher.services.gateway_processes import WebProcess
 from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import Timer
 from balancer.process.restart_policy import DELAY_MAX_S, FAILED_STARTS_MAX

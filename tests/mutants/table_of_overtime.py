@@ -123,8 +123,6 @@ OVERTIME: dict[str, Slips] = {
             "if one.held is not None and one.held.is_replaced]",
             "if one.held is None]",
         ),
-    },
-    "pools/learned_timeout.py": {
         "a try may take only as long as the longest": ("LONG_FACTOR = 2\n", "LONG_FACTOR = 1\n"),
     },
     "requests/requests.py": {

@@ -21,14 +21,18 @@ from balancer.control.channel import Message, decode_message, encode_message
 from balancer.process.parent_death import kill_group_on_hangup
 from balancer.text.number_format import plural
 from balancer.worker import fork_guard
+from balancer.worker.after_fork import (
+    NativeThreads,
+    connections_among,
+    keep_temporary_files,
+    make_private,
+)
 from balancer.worker.exception_text import describe
-from balancer.worker.template.fork_hazards import (
+from balancer.worker.fork_hazards import (
     MOVE_TO_SETUP,
     find_hazard,
     open_descriptors,
 )
-from balancer.worker.template.native_threads import NativeThreads
-from balancer.worker.template.unshare import connections_among, keep_temporary_files, make_private
 
 HAZARD_CHECKS, HAZARD_CHECK_INTERVAL_S = 20, 0.05
 """A thread or a process of the import may be about to end, so a hazard is checked again."""

@@ -1,7 +1,8 @@
-"""The launcher's side of the HTTP gateway and the dashboard: their addresses and settings."""
+"""The launcher's side of the HTTP gateway, the dashboard and the gateway for CURVE clients."""
 
 import contextlib
 import socket
+from collections.abc import Callable
 from typing import Any
 
 from balancer.control.channel import Message
@@ -11,6 +12,10 @@ from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.web.address import Address, CannotBind, listen, parse_address, send_listener
 
 TOKEN_FILE = "dashboard.token"
+
+
+CURVE_STOP_GRACE_S = 3.0
+"""Time that the gateway gets to send its last replies."""
 
 
 class WebProcess(SupervisedProcess):
@@ -170,3 +175,42 @@ class DashboardProcess(WebProcess):
             return super().announcement(url)
         path = self._context.directory.write_secret(TOKEN_FILE, self._token)
         return f"on {url}; its buttons want the token in {path}"
+
+
+class CurveProcess(SupervisedProcess):
+    """The supervised gateway process for encrypted client connections. If the cluster's address
+    needs the key, it listens there in place of the balancer."""
+
+    name = "gateway"
+    module = "balancer.remote.gateway"
+    effect_of_restart = "and its clients connect again"
+    missed_pings_max = 5  # it only copies bytes, so no turn of its loop is long
+
+    def __init__(self, context: LauncherContext, on_listening: Callable[[], None]) -> None:
+        super().__init__(context, is_wanted=context.config.clients_need_key)
+        self._on_listening = on_listening
+
+    def stop(self) -> None:
+        self.ask_to_stop({"op": "stop"}, CURVE_STOP_GRACE_S)
+
+    def _on_started(self) -> None:
+        config = self._context.config
+        self.send(
+            {
+                "op": "configure",
+                "bind": config.bind,
+                "key": config.key,
+                "balancer": self._context.balancer_address.removeprefix("ipc://"),
+                "max_body_bytes": config.limits.max_body_bytes,
+            }
+        )
+
+    def _on_ready(self) -> None:
+        self._on_listening()
+
+    def _on_message(self, message: Message) -> None:
+        match message:
+            case {"op": "cannot_serve", "error": error} if not self.was_ever_ready:
+                self._fail_cluster(error, CANNOT_BIND)
+            case {"error": text} | {"text": text}:
+                self._log(text, "warning")

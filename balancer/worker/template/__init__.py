@@ -1,1 +1,0 @@
-"""The template process of ``--preload``: it loads a handler once, and forks the workers."""
