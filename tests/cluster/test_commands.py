@@ -94,7 +94,15 @@ def test_status_as_json_has_stable_keys_and_true_pids(
     done = command_here("status", "--json", "--name", cluster.name)
     assert (done.returncode, done.stderr) == (0, "")
     status = json.loads(done.stdout)
-    assert set(status) == {"cluster", "workers", "pools", "queue", "totals", "restarts"}
+    assert set(status) == {
+        "cluster",
+        "workers",
+        "pools",
+        "templates",
+        "queue",
+        "totals",
+        "restarts",
+    }
     assert [set(pool) for pool in status["pools"]] == [documented_keys("pools")] * 2
     assert set(status["cluster"]) == documented_keys("cluster")
     assert [set(worker) for worker in status["workers"]] == [documented_keys("workers")] * 2
