@@ -11,6 +11,8 @@ import threading
 from contextlib import suppress
 from pathlib import Path
 
+from tests.support.waiting import wait_until
+
 
 class Model:
     """Answers with its result, the number of threads that computed it, and random numbers."""
@@ -168,6 +170,12 @@ def count_threads(compute):
         while not has_ended.wait(0.005):
             read()
 
+    def others_are_asleep():
+        others = {*os.listdir("/proc/self/task")} - {str(threading.get_native_id())}
+        with suppress(OSError):  # one has ended
+            return not any(") R " in Path(f"/proc/self/task/{n}/stat").read_text() for n in others)
+
+    wait_until(others_are_asleep)  # new threads of OpenBLAS spin for a while, without work
     read()
     before_ns = dict(used_ns)
     (watcher := threading.Thread(target=watch)).start()
