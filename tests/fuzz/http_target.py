@@ -3,8 +3,9 @@
 from starlette.requests import Request
 
 from balancer.web.gateway.application import _pack
-from balancer.web.gateway.http_request import BodyMemory, read_options, read_payload
+from balancer.web.gateway.http_request import read_options, read_payload
 from balancer.web.gateway.http_response import Refusal
+from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.gateway.streamed_response import accepted_format
 from balancer.web.guards import Guard, _read_token
 from tests.fuzz.damage import cut, damage_bytes

@@ -13,8 +13,9 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from balancer.web.connection_limits import LimitedProtocol, Server
-from balancer.web.gateway.http_request import BINARY, BodyMemory, read_payload
+from balancer.web.gateway.http_request import BINARY, read_payload
 from balancer.web.gateway.http_response import Refusal
+from balancer.web.gateway.request_body import BodyMemory
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.system

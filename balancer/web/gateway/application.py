@@ -10,13 +10,9 @@ from balancer.client.calls_and_resending import PlainRequest, Request
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool
 from balancer.web.gateway.documentation import Documentation
-from balancer.web.gateway.http_request import (
-    BodyMemory,
-    read_options,
-    read_payload,
-    while_connected,
-)
+from balancer.web.gateway.http_request import read_options, read_payload
 from balancer.web.gateway.http_response import Refusal, to_response
+from balancer.web.gateway.request_body import BodyMemory, while_connected
 from balancer.web.gateway.streamed_response import StreamedResponse, accepted_format
 from balancer.wire.reply import Reply
 

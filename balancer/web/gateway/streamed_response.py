@@ -9,7 +9,6 @@ from starlette.requests import ClientDisconnect
 from starlette.types import Receive, Scope, Send
 
 from balancer.client.streams import CHUNK, END, ONE
-from balancer.web.gateway.http_request import while_connected
 from balancer.web.gateway.http_response import (
     NOT_JSON,
     encode_json,
@@ -17,6 +16,7 @@ from balancer.web.gateway.http_response import (
     not_json_reply,
     reply_headers,
 )
+from balancer.web.gateway.request_body import while_connected
 from balancer.wire.reply import Reply
 
 
