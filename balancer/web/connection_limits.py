@@ -26,6 +26,11 @@ IDLE_BEFORE_EVICTION_S = 0.5
 SEND_BUFFER_BYTES = 256 * 1024
 
 
+class ResponseAborted(Exception):
+    """Raised by an application to end a response that has begun, so that the client sees it as
+    incomplete."""
+
+
 class Server(uvicorn.Server):
     """A uvicorn server for one ASGI application. It runs until its task is cancelled or the process
     is killed."""
