@@ -3,7 +3,7 @@
 from starlette.requests import Request
 
 from balancer.web.gateway.application import _pack
-from balancer.web.gateway.http_request import read_options, read_payload
+from balancer.web.gateway.http_request import read_headers, read_options, read_payload
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.gateway.streamed_response import accepted_format
@@ -15,10 +15,12 @@ HEADERS = [
     *((b"x-key", "é".encode()), (b"x-once", b"true"), (b"idempotency-key", b"key")),
     *((b"x-request-id", b"id"), (b"accept", b"text/event-stream;q=0.5, */*")),
     (b"content-type", b"application/octet-stream; a=b"),
+    (b"content-type", b'multipart/form-data; boundary="cut"'),
     *((b"authorization", b"Bearer token"), (b"authorization", b"Basic dXNlcjp0b2tlbg==")),
     *((b"origin", b"http://localhost"), (b"sec-fetch-site", b"same-origin")),
 ]
 BODIES = ['{"a": [1, -2.5e3, null, true], "b": {"c": "\\u00e9 é"}}', "[[1]]", '"text"', "12"]
+BODIES += ['--cut\r\nContent-Disposition: form-data; filename="a"\r\n\r\nfile\r\n--cut--\r\n']
 WORDS = [
     *(b"NaN", b"inf", b"-", b"e999", b"9" * 30, b"9" * 5000, b"\\ud800", b"\xed\xa0\x80"),
     *(b"[" * 5000, b"[" * 600 + b"]" * 600, b"\xff", b"\xef\xbb\xbf", "²".encode(), b";", b","),
@@ -52,11 +54,12 @@ def http(dice):
 async def _read_request(scope, receive, send):
     request, memory = Request(scope, receive), BodyMemory()
     _read_token(request.headers.get("authorization", ""))
-    accepted_format(request.headers.getlist("accept"))
+    headers = read_headers(scope)
+    accepted_format(headers.get(b"accept", b""))
     try:
-        options = read_options(request, default_timeout_s=30.0, max_s=300.0)
+        options = read_options(headers, default_timeout_s=30.0, max_s=300.0)
         with memory.share(body_max=8000, total_max=8000) as share:
-            packed = _pack(await read_payload(request, share), **options)
+            packed = _pack(await read_payload(request, headers, share), **options)
         assert 0 < packed.timeout_s <= 300, options
     except Refusal as refusal:
         await refusal.response()(scope, receive, send)

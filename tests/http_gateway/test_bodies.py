@@ -13,7 +13,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from balancer.web.connection_limits import LimitedProtocol, Server
-from balancer.web.gateway.http_request import BINARY, read_payload
+from balancer.web.gateway.http_request import BINARY, read_headers, read_payload
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
 from tests.support.waiting import PATIENCE_S
@@ -45,7 +45,9 @@ async def payloads_of(reads: Sequence[bytes]) -> list[Any]:
     async def application(scope: Scope, receive: Receive, send: Send) -> None:
         try:
             with memory.share(body_max=BODY_MAX, total_max=BODY_MAX) as share:
-                found.append(await read_payload(Request(scope, receive), share))
+                found.append(
+                    await read_payload(Request(scope, receive), read_headers(scope), share)
+                )
         except Refusal as refusal:
             found.append(refusal)
         await Response()(scope, receive, send)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from balancer.web.gateway.http_request import BINARY
 from tests.http_gateway.running import Gateway, gateway
 from tests.support.waiting import wait_until
 
@@ -69,6 +70,16 @@ def test_the_openapi_document(api: Gateway) -> None:
     assert {"X-Timeout", "Idempotency-Key"} < headers
     wildcard = document["paths"]["/a <b>'/{text}"]["post"]["parameters"][0]
     assert (wildcard["name"], wildcard["in"], wildcard["required"]) == ("text", "path", True)
+
+
+def test_bytes_are_described_as_they_travel(api):
+    paths = api.get("/openapi.json").json["paths"]
+    takes = paths["/type_of"]["post"]["requestBody"]
+    assert {*takes["content"]} == {BINARY, "application/json", "multipart/form-data"}
+    assert schema(takes) == {"anyOf": [{"type": "null"}]}
+    assert [*paths["/picture"]["post"]["responses"]["200"]["content"]] == [BINARY]
+    page = api.get("/", Accept="text/html;q=0").text
+    assert f"curl -F file=@FILE http://{api.host}/type_of" in page.splitlines()
 
 
 def schema(part: Any) -> Any:

@@ -37,9 +37,49 @@ def test_the_fields_of_the_reply_are_headers(api: Gateway) -> None:
     assert answer.headers["x-request-id"].encode("latin-1").decode() == "order-ü"
 
 
-def test_a_key_finds_its_worker_again(api: Gateway) -> None:
+@pytest.mark.parametrize(
+    ("path", "body", "headers", "status"),
+    [
+        ("/echo", 1, {"Idempotency_Key": "Schlüssel", "X_Once": "True"}, 200),
+        ("/chunks", 2, {"Accept": "text/event-stream"}, 200),
+        ("/fail", "no", {}, 500),
+        ("/echo", b"{", {}, 400),
+        ("/echo", 1, {"X_Timeout": "soon"}, 400),
+        ("/ecko", 1, {}, 404),
+    ],
+)
+def test_every_response_repeats_the_request_id(api, path, body, headers, status):
+    answer = api.post(path, body, X_Request_Id="José", **headers)
+    assert (answer.status, answer.headers["x-request-id"]) == (status, "José")
+
+
+def test_the_idempotency_key_stands_in_for_a_request_id(api):
+    assert api.post("/echo", 1, Idempotency_Key="alone").headers["x-request-id"] == "alone"
+    assert "x-request-id" not in api.post("/echo", 1).headers
+
+
+@pytest.mark.parametrize(
+    ("accept", "content_type"),
+    [
+        ("application/json, text/event-stream;q=0", "application/json"),
+        ("Text/Event-Stream ; charset=utf-8; Q=0.000", "application/json"),
+        ("text/*, application/x-ndjson-seq", "application/json"),
+        ("application/json, text/event-stream", "text/event-stream; charset=utf-8"),
+        (
+            "*/*, application/x-ndjson;q=0.1, text/event-stream;q=.2",
+            "text/event-stream; charset=utf-8",
+        ),
+        ("text/event-stream;q=0.9, application/x-ndjson", "application/x-ndjson"),
+    ],
+)
+def test_the_weights_of_accept_choose_the_format(api, accept, content_type):
+    assert api.post("/chunks", 1, Accept=accept).headers["content-type"] == content_type
+
+
+@pytest.mark.parametrize("key", ["ann", "José"])
+def test_a_key_finds_its_worker_again(api: Gateway, key: str) -> None:
     api.cluster.wait_for_workers(2)
-    answers = [api.post("/echo", number, X_Key="ann") for number in range(6)]
+    answers = [api.post("/echo", number, X_Key=key) for number in range(6)]
     assert {answer.headers["x-sticky"] for answer in answers} == {"hit"}
     assert len({answer.headers["x-worker"] for answer in answers}) == 1
 
@@ -143,7 +183,6 @@ def test_a_timeout_longer_than_any_number_of_the_protocol(api: Gateway) -> None:
         ({"X_Timeout": "0"}, "X-Timeout: '0' is not a duration"),
         ({"X_Priority": "9"}, "X-Priority: '9' is not a choice; write 0 or 1 or 2"),
         ({"X_Once": "maybe"}, "X-Once: 'maybe' is not a choice"),
-        ({"X_Key": "\xff"}, "the header X-Key is not valid UTF-8"),
         ({"Idempotency_Key": "x" * 256}, "id must be at most 255 long"),
     ],
 )

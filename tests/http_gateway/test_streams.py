@@ -49,7 +49,7 @@ def test_the_client_chooses_the_format(api: Gateway, accept: str, expected: byte
     answer = api.post("/rows", 2, Accept=accept)
     assert (answer.status, answer.body) == (200, expected)
     named = next((one for one in (EVENTS, LINES) if one in accept), "application/json")
-    assert answer.headers["content-type"] == named
+    assert answer.headers["content-type"].partition(";")[0] == named
     assert answer.headers["x-worker"].startswith("Streams-")
     assert answer.headers["x-content-type-options"] == "nosniff"
 

@@ -10,10 +10,10 @@ from balancer.client.calls_and_resending import PlainRequest, Request
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool
 from balancer.web.gateway.documentation import Documentation
-from balancer.web.gateway.http_request import read_options, read_payload
-from balancer.web.gateway.http_response import Refusal, to_response
+from balancer.web.gateway.http_request import RawHeaders, read_headers, read_options, read_payload
+from balancer.web.gateway.http_response import Refusal, to_response, with_request_id
 from balancer.web.gateway.request_body import BodyMemory, while_connected
-from balancer.web.gateway.streamed_response import StreamedResponse, accepted_format
+from balancer.web.gateway.streamed_response import ChunkFormat, StreamedResponse, accepted_format
 from balancer.wire.reply import Reply
 
 
@@ -29,22 +29,24 @@ class Application:
         self._memory = BodyMemory()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        request = HttpRequest(scope, receive)
+        request, headers = HttpRequest(scope, receive), read_headers(scope)
+        if request_id := headers.get(b"x-request-id") or headers.get(b"idempotency-key"):
+            send = with_request_id(send, request_id)
         try:
-            response = await self._respond(request)
+            response = await self._respond(request, headers)
         except Refusal as refusal:
             response = refusal.response()
         except ClientDisconnect:
             return
         await response(scope, receive, send)
 
-    async def _respond(self, request: HttpRequest) -> ASGIApp:
+    async def _respond(self, request: HttpRequest, headers: RawHeaders) -> ASGIApp:
         if request.method != "POST":
-            return self._documentation.respond(request)
+            return self._documentation.respond(request, headers)
         if self._paths.is_draining:
             raise _draining()
         options = read_options(
-            request, default_timeout_s=self._paths.deadline_s, max_s=self._paths.deadline_max_s
+            headers, default_timeout_s=self._paths.deadline_s, max_s=self._paths.deadline_max_s
         )
         path = request.scope["path"]
         if not self._paths.has(path):
@@ -53,10 +55,12 @@ class Application:
         with self._memory.share(
             body_max=self._paths.max_body_bytes, total_max=self._paths.queue_limit_bytes
         ) as share:
-            packed = _pack(await read_payload(request, share), route=route, **options)
+            packed = _pack(await read_payload(request, headers, share), route=route, **options)
             if self._clients.is_closed:
                 raise _draining()
-            answer = await while_connected(request.receive, self._ask(request, packed))
+            format = accepted_format(headers.get(b"accept", b""))
+            asking = self._clients.send(packed) if format is None else self._stream(packed, format)
+            answer = await while_connected(request.receive, asking)
         if not isinstance(answer, Reply):
             return answer
         if answer.reason == "no_route":
@@ -65,12 +69,9 @@ class Application:
             raise _draining()  # the balancer had refused it, and no other one has started
         return to_response(answer)
 
-    async def _ask(self, request: HttpRequest, packed: Request) -> Reply | StreamedResponse:
-        """Send the request to the cluster and return its reply. If the client accepts a stream,
-        return a streaming response as soon as the first chunk has arrived."""
-        format = accepted_format(request.headers.getlist("accept"))
-        if format is None:
-            return await self._clients.send(packed)
+    async def _stream(self, packed: Request, format: ChunkFormat) -> Reply | StreamedResponse:
+        """Send the request to the cluster. Return a streaming response as soon as the first chunk
+        has arrived, or else the reply with the error."""
         response = StreamedResponse(self._clients.stream(packed), format)
         return await response.begin() or response
 

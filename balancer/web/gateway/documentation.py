@@ -11,9 +11,9 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, Response
 
 from balancer.web.gateway.cluster_paths import ClusterPaths
-from balancer.web.gateway.http_request import HEADERS
-from balancer.web.gateway.http_response import Refusal, json_response
-from balancer.web.gateway.openapi import Operation, Schema, openapi, operations
+from balancer.web.gateway.http_request import BINARY, HEADERS, RawHeaders, read_qualities
+from balancer.web.gateway.http_response import USE_AN_APP, Refusal, json_response
+from balancer.web.gateway.openapi import Operation, Schema, content_of, openapi, operations
 
 STYLE = (Path(__file__).parent / "overview.css").read_bytes()
 _TOKEN_HEADER = {"Authorization": "Required: 'Bearer' and a token of the cluster's token file."}
@@ -36,22 +36,23 @@ class Documentation:
     paths: ClusterPaths
     needs_token: bool
 
-    def respond(self, request: Request) -> Response:
+    def respond(self, request: Request, headers: RawHeaders) -> Response:
         """Return the page at the path of a GET request. Raise Refusal if there is none."""
         path = request.scope["path"]
         if path in ("/", "/docs"):
-            return self._overview(request)
+            return self._overview(request, headers)
         if path == "/openapi.json":
             return json_response(openapi(self.name, operations(self.paths), self.needs_token))
         if path == "/docs.css":
             return Response(STYLE, media_type="text/css")
         if self.paths.has(path):
-            raise Refusal(405, "send a POST with a JSON value", headers={"Allow": "POST"})
+            error = f"send a POST with a JSON value or a file; {USE_AN_APP}"
+            raise Refusal(405, error, headers={"Allow": "POST"})
         raise self.paths.refusal(path)
 
-    def _overview(self, request: Request) -> Response:
+    def _overview(self, request: Request, headers: RawHeaders) -> Response:
         url = f"{request.scope['scheme']}://{request.headers.get('host', 'localhost')}"
-        if "text/html" in request.headers.get("accept", ""):
+        if read_qualities(headers.get(b"accept", b"")).get("text/html"):
             return HTMLResponse(as_html(self.name, url, operations(self.paths), self.needs_token))
         return PlainTextResponse(as_text(url, operations(self.paths), self.needs_token))
 
@@ -65,7 +66,7 @@ def as_text(url: str, operations: Iterable[Operation], needs_token: bool) -> str
 def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: bool) -> str:
     """Return the overview as an HTML page. All text of users is escaped."""
     sections = "".join(
-        f"<section><h2>{escape(one.path)}</h2><p class=text>{escape(one.handler.text)}</p>"
+        f"<section><h2>{escape(one.path)}</h2><p class=text>{escape(_text(one))}</p>"
         f"<pre>{escape(_command(url, one, needs_token))}</pre></section>"
         for one in operations
     )
@@ -78,20 +79,29 @@ def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: b
         "<!doctype html><html lang=en><meta charset=utf-8>"
         "<meta name=viewport content='width=device-width'>"
         f"<title>{escape(name)}</title><link rel=stylesheet href=/docs.css>"
-        f"<h1>{escape(name)}</h1><p>Send a POST with a JSON value. The answer is JSON, too. "
+        f"<h1>{escape(name)}</h1><p>Send a POST with a JSON value or a file. "
         "<a href=/openapi.json>OpenAPI document</a></p>"
         f"{sections}<h2>Headers of a request</h2><table>{rows}</table></html>\n"
     )
 
 
 def _command(url: str, operation: Operation, needs_token: bool) -> str:
-    example = json.dumps(_example(operation.handler.request))
+    request = operation.handler.request
+    body = f"-d '{json.dumps(_example(request))}'"
+    if BINARY in content_of(request):
+        body = "-F file=@FILE"
     token = ' -H "Authorization: Bearer $TOKEN"' if needs_token else ""
-    return f"curl{token} -d '{example}' {url}{quote(operation.path, safe='/*')}"
+    return f"curl{token} {body} {url}{quote(operation.path, safe='/*')}"
+
+
+def _text(operation: Operation) -> str:
+    """Return the docstring of the handler, and the list of its parameters if it has several."""
+    handler = operation.handler
+    return "\n".join(filter(None, (handler.text, handler.request.get("description"))))
 
 
 def _indented(operation: Operation) -> str:
-    return "".join(f"    {line}\n" for line in operation.handler.text.splitlines())
+    return "".join(f"    {line}\n" for line in _text(operation).splitlines())
 
 
 def _example(schema: Schema) -> object:

@@ -4,19 +4,28 @@ import asyncio
 import gzip
 import io
 import json
+import re
 import zlib
 from typing import Any, NoReturn
 
 from starlette.requests import Request
+from starlette.types import Scope
 
 from balancer.text.printable_text import quoted
 from balancer.text.units import parse_duration_s
-from balancer.web.gateway.http_response import Refusal
+from balancer.web.gateway.http_response import USE_AN_APP, Refusal
 from balancer.web.gateway.request_body import BodyShare, read_body
+from balancer.web.gateway.upload import only_file
 
 BINARY = "application/octet-stream"
+FORM = "multipart/form-data"
+_BYTES_TYPES = re.compile(rf"{BINARY}|application/pdf|(image|audio|video)/(?!.*json).*")
+_JSON_TYPES = re.compile(r"|.*json.*|text/plain|application/x-www-form-urlencoded")
+"""With the types that curl, urllib and fetch() send if the caller names none."""
+_QUALITY = re.compile(rb";\s*q\s*=\s*([01](?:\.\d*)?|\.\d+)")
 UNPACK_STEP_BYTES = 1 << 20
 _CODING_HEADERS = (b"content-encoding", b"transfer-encoding")
+_LIST_HEADERS = (b"accept", *_CODING_HEADERS)
 _NO_COMPRESSION = ("", "identity", "chunked", "utf-8", "utf8")
 """The parser has already joined the chunks. Some clients name their character set as a coding."""
 
@@ -35,16 +44,41 @@ HEADERS = {
     "X-Request-Id": "The response repeats it.",
 }
 """The headers that a request may have, each with its meaning."""
+_OPTION_HEADERS = frozenset(name.lower().encode() for name in HEADERS)
 
 
-def read_options(request: Request, *, default_timeout_s: float, max_s: float) -> dict[str, Any]:
+def read_headers(scope: Scope) -> RawHeaders:
+    """Return the headers of a request. Of repeated ones the first counts, but lists are joined."""
+    # Looking up each header in Starlette's list would take several times as long.
+    pairs = scope["headers"]
+    headers: RawHeaders = dict(pairs)
+    if len(headers) < len(pairs):
+        headers = dict(reversed(pairs))
+        for listed in headers.keys() & _LIST_HEADERS:
+            headers[listed] = b",".join(value for name, value in pairs if name == listed)
+    return headers
+
+
+def read_qualities(accept: bytes) -> dict[str, float]:
+    """Return the media types of an Accept header with their weights. 0 means not acceptable."""
+    return {
+        _media_type(entry): float(found[1]) if (found := _QUALITY.search(entry)) else 1.0
+        for entry in accept.lower().split(b",")
+    }
+
+
+def _media_type(value: bytes) -> str:
+    return value.partition(b";")[0].strip().lower().decode("latin-1")
+
+
+def read_options(headers: RawHeaders, *, default_timeout_s: float, max_s: float) -> dict[str, Any]:
     """Read the request's options from its headers, as arguments for ``Request.pack``. Raise Refusal
     if a header is invalid.
 
     Times above ``max_s`` are lowered to that, as the balancer would do.
     """
-    # Looking up each header in Starlette's list would take several times as long.
-    headers: RawHeaders = dict(reversed(request.scope["headers"]))  # the first of a name counts
+    if _OPTION_HEADERS.isdisjoint(headers):
+        return {"timeout_s": default_timeout_s, "once": False}
     idempotency_key = _text(headers, "Idempotency-Key")
     is_once = _choice(headers, "X-Once", SWITCH)
     return {
@@ -58,14 +92,14 @@ def read_options(request: Request, *, default_timeout_s: float, max_s: float) ->
 
 
 def _text(headers: RawHeaders, name: str) -> str | None:
-    """Return the value of a header, or None. Clients send UTF-8."""
+    """Return the value of a header, or None. curl sends UTF-8, Python and browsers Latin-1."""
     value = headers.get(name.lower().encode())
     if not value:
         return None
     try:
         return value.decode()
     except UnicodeDecodeError:
-        raise Refusal(400, f"the header {name} is not valid UTF-8") from None
+        return value.decode("latin-1")
 
 
 def _seconds(headers: RawHeaders, name: str, max_s: float) -> float | None:
@@ -85,23 +119,45 @@ def _choice(headers: RawHeaders, name: str, choices: dict[str, Any]) -> Any:
     text = _text(headers, name)
     if text is None:
         return None
-    if text not in choices:
+    if text.lower() not in choices:
         fix = f"write {' or '.join(choices)}"
         raise Refusal(400, f"{name}: {quoted(text)} is not a choice; {fix}")
-    return choices[text]
+    return choices[text.lower()]
 
 
-async def read_payload(request: Request, share: BodyShare) -> Any:
+async def read_payload(request: Request, headers: RawHeaders, share: BodyShare) -> Any:
     """Read and decode the request's body. Raise Refusal if it is too large or invalid."""
-    is_gzip = _is_gzip(request)
+    is_gzip = not headers.keys().isdisjoint(_CODING_HEADERS) and _is_gzip(headers)
     body = await read_body(request, share)
     if is_gzip:
         body = await _unpacked(body, share)
-    content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
-    if content_type == BINARY:
+    content_type = headers.get(b"content-type", b"")
+    if content_type == b"application/json":
+        return _decode_json(body)
+    return _decode_by_type(body, content_type)
+
+
+def _decode_by_type(body: bytearray, content_type: bytes) -> Any:
+    """Return the bytes of a file, or the value of JSON. Raise Refusal for anything else."""
+    media_type = _media_type(content_type)
+    if _BYTES_TYPES.fullmatch(media_type):
         return bytes(body)
+    try:
+        return _decode_json(body)  # clients send JSON under all kinds of types
+    except Refusal as refusal:
+        if media_type == FORM:
+            return only_file(body, content_type)
+        if not _JSON_TYPES.fullmatch(media_type):
+            return bytes(body)
+        if not body or "json" in media_type:
+            raise
+        fix = f"send a file with its own Content-Type or {BINARY}; {USE_AN_APP}"
+        raise Refusal(400, f"{refusal}; {fix}") from None
+
+
+def _decode_json(body: bytearray) -> Any:
     if not body:
-        raise Refusal(400, "the body is empty: send a JSON value, for example null")
+        raise Refusal(400, f"the body is empty: send a JSON value, for example null; {USE_AN_APP}")
     try:
         return _DECODER.decode(body.decode(json.detect_encoding(body), "surrogatepass"))
     except RecursionError:
@@ -110,13 +166,12 @@ async def read_payload(request: Request, share: BodyShare) -> Any:
         raise Refusal(400, f"the body is not valid JSON: {error}") from None
 
 
-def _is_gzip(request: Request) -> bool:
+def _is_gzip(headers: RawHeaders) -> bool:
     """Return True if the body is compressed with gzip. Raise Refusal for any other coding."""
     codings = [
         coding
-        for name, value in request.scope["headers"]
-        if name in _CODING_HEADERS
-        for word in value.decode("latin-1").split(",")
+        for name in _CODING_HEADERS
+        for word in headers.get(name, b"").decode("latin-1").split(",")
         if (coding := word.strip().lower()) not in _NO_COMPRESSION
     ]
     if codings and codings not in (["gzip"], ["x-gzip"]):

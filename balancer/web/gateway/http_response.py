@@ -9,12 +9,14 @@ from dataclasses import replace
 from typing import Any
 
 from starlette.responses import Response
+from starlette.types import Message, Send
 
 from balancer.wire.reply import Reply
 from balancer.wire.value_paths import find_problem
 
 NOT_JSON = (TypeError, ValueError, RecursionError)
 """What ``encode_json`` raises if the value has something that JSON lacks."""
+USE_AN_APP = "for forms, queries or several files, serve a web application with --app"
 
 
 class Refusal(Exception):
@@ -88,12 +90,21 @@ def reply_headers(reply: Reply) -> dict[str, str]:
         headers["X-Sticky"] = reply.sticky
     if reply.tried:
         headers["X-Tried"] = ", ".join(f"{one.worker} {one.why}" for one in reply.tried)
-    if isinstance(reply.id, str):
-        headers["X-Request-Id"] = reply.id.encode().decode("latin-1")
     if reply.retry_after_ms is not None:
         # The header has whole seconds. 0 would invite a client to try again at once.
         headers["Retry-After"] = str(max(1, math.ceil(reply.retry_after_ms / 1000)))
     return headers
+
+
+def with_request_id(send: Send, request_id: bytes) -> Send:
+    """Wrap ``send`` so that the response has the header X-Request-Id."""
+
+    async def send_with_id(message: Message) -> None:
+        if message["type"] == "http.response.start":
+            message["headers"] = [*message["headers"], (b"x-request-id", request_id)]
+        await send(message)
+
+    return send_with_id
 
 
 def error_fields(reply: Reply) -> dict[str, object]:

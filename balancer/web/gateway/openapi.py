@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from balancer.web.gateway.cluster_paths import ClusterPaths
-from balancer.web.gateway.http_request import HEADERS
+from balancer.web.gateway.http_request import BINARY, FORM, HEADERS
 from balancer.web.gateway.streamed_response import CHUNK_FORMATS
 
 ANY_TEXT = "text"
@@ -84,6 +84,9 @@ _CHUNKS = {
     for one in CHUNK_FORMATS
 }
 
+_FILE = {"type": "string", "format": "binary", "contentMediaType": BINARY}
+_UPLOAD = {"type": "object", "properties": {"file": _FILE}, "required": ["file"]}
+
 _ERROR_SCHEMA = {
     "type": "object",
     "required": ["error", "reason", "may_have_run"],
@@ -100,7 +103,9 @@ _ERROR_SCHEMA = {
 
 def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]:
     text, request, answer, has_chunks = operation.handler
-    chunks = _CHUNKS if has_chunks else {}
+    takes, gives = content_of(request), content_of(answer) | (_CHUNKS if has_chunks else {})
+    if BINARY in takes:
+        takes[FORM] = {"schema": _UPLOAD}
     errors = {
         status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
         for status, meaning in sorted(meanings.items())
@@ -113,12 +118,21 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
         **described,
         "tags": [operation.pools],
         "parameters": parameters,
-        "requestBody": {"required": True, "content": _json(request)},
+        "requestBody": {"required": True, "content": takes},
         "responses": {
-            "200": {"description": "The handler's answer.", "content": _json(answer) | chunks},
+            "200": {"description": "The handler's answer.", "content": gives},
             **errors,
         },
     }
+
+
+def content_of(schema: Schema) -> dict[str, Any]:
+    """Return the media types of a body with their schemas. Bytes are base64 only within JSON."""
+    choices = schema.get("anyOf", [schema])
+    others = [one for one in choices if "contentEncoding" not in one]
+    if len(others) == len(choices):
+        return _json(schema)
+    return {BINARY: {"schema": _FILE}} | (_json({"anyOf": others}) if others else {})
 
 
 def _parameter(name: str, place: str, meaning: str) -> dict[str, Any]:

@@ -1,7 +1,8 @@
 """Stream a result to an HTTP client, as server-sent events or as lines of JSON."""
 
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
+from functools import lru_cache
 from typing import NamedTuple
 
 from starlette.datastructures import Headers
@@ -9,6 +10,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import Receive, Scope, Send
 
 from balancer.client.streams import CHUNK, END, ONE
+from balancer.web.gateway.http_request import read_qualities
 from balancer.web.gateway.http_response import (
     NOT_JSON,
     encode_json,
@@ -28,17 +30,24 @@ class ChunkFormat(NamedTuple):
     """The template of a chunk; one line of JSON replaces ``%b``."""
     error: bytes
     """The template of the error that ends a stream."""
+    parameters: str = ""
+    """What follows the media type in the header Content-Type."""
 
 
-EVENTS = ChunkFormat("text/event-stream", b"data: %b\n\n", b"event: error\ndata: %b\n\n")
+# Without a charset, some clients read a text/… type as Latin-1.
+EVENTS = ChunkFormat(
+    "text/event-stream", b"data: %b\n\n", b"event: error\ndata: %b\n\n", "; charset=utf-8"
+)
 LINES = ChunkFormat("application/x-ndjson", b"%b\n", b"%b\n")
 CHUNK_FORMATS = (EVENTS, LINES)
 
 
-def accepted_format(accept_headers: Iterable[str]) -> ChunkFormat | None:
-    """Return the streaming format that the Accept headers name, or None."""
-    accepted = ",".join(accept_headers).lower()
-    return next((one for one in CHUNK_FORMATS if one.media_type in accepted), None)
+@lru_cache(maxsize=32)
+def accepted_format(accept: bytes) -> ChunkFormat | None:
+    """Return the streaming format that an Accept header prefers, or None if it accepts none."""
+    qualities = read_qualities(accept)
+    best = max(CHUNK_FORMATS, key=lambda one: qualities.get(one.media_type, 0))
+    return best if qualities.get(best.media_type) else None
 
 
 class StreamedResponse:
@@ -85,7 +94,7 @@ class StreamedResponse:
     def _start(self) -> dict[str, object]:
         headers = {
             **self._headers,
-            "Content-Type": self._format.media_type,
+            "Content-Type": self._format.media_type + self._format.parameters,
             "X-Accel-Buffering": "no",  # NGINX would collect the chunks
         }
         return {"type": "http.response.start", "status": 200, "headers": Headers(headers).raw}

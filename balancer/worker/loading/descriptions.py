@@ -136,6 +136,8 @@ def _schema(hint: Any, depth: int = 0) -> Json:
         return {}
     if kind in _JSON_TYPES:
         return {"type": _JSON_TYPES[kind]}
+    if kind in (bytes, bytearray, memoryview):
+        return {"type": "string", "contentEncoding": "base64"}
     if kind in (list, set, frozenset, abc.Sequence, abc.Iterable):
         return _array_of(arguments, depth)
     if issubclass(kind, tuple):

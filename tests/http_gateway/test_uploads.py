@@ -1,0 +1,95 @@
+"""The type of a body decides whether the handler gets JSON or the bytes of a file."""
+
+import asyncio
+
+import pytest
+from starlette.requests import Request
+
+from balancer.web.gateway.http_request import read_headers, read_payload
+from balancer.web.gateway.http_response import Refusal
+from balancer.web.gateway.request_body import BodyMemory
+
+FORM = "multipart/form-data; boundary=cut"
+FILE = b'Content-Disposition: form-data; name="file"; filename="a.jpg"\r\n'
+FIELD = b'Content-Disposition: form-data; name="size"\r\n'
+PICTURE = b"\xff\xd8" + bytes(range(256))
+
+
+def payload_of(body, content_type):
+    async def receive():
+        return {"type": "http.request", "body": body, "more_body": False}
+
+    scope = {"type": "http", "headers": [(b"content-type", content_type.encode())]}
+    with BodyMemory().share(body_max=1 << 20, total_max=1 << 20) as share:
+        return asyncio.run(read_payload(Request(scope, receive), read_headers(scope), share))
+
+
+def form(*parts):
+    return b"".join(b"--cut\r\n%b\r\n%b\r\n" % part for part in parts) + b"--cut--\r\n"
+
+
+@pytest.mark.parametrize("kind", ["Image/JPEG; a=b", "audio/wav", "application/pdf"])
+@pytest.mark.parametrize("body", [PICTURE, b"12"], ids=["picture", "like JSON"])
+def test_media_arrive_as_bytes(kind, body):
+    assert payload_of(body, kind) == body
+
+
+@pytest.mark.parametrize("kind", ["text/csv", "application/zip"])
+def test_other_files_arrive_as_bytes(kind):
+    assert payload_of(b"a,b\r\n", kind) == b"a,b\r\n"
+
+
+@pytest.mark.parametrize(
+    "kind",
+    ["", "text/plain", "application/x-www-form-urlencoded", "text/html", "image/x+json", FORM],
+)
+def test_json_may_have_a_wrong_type(kind):
+    assert payload_of(b'{"a": 1}', kind) == {"a": 1}
+
+
+@pytest.mark.parametrize(
+    "content", [PICTURE, b"", b"12", b"\r\n\r\n", b"\n\r", b"a--cut\r\n--cutlery\r\n--cut--x\r"]
+)
+def test_the_only_file_of_a_form_arrives_exactly(content):
+    assert payload_of(form((FILE, content)), FORM) == content
+
+
+@pytest.mark.parametrize(
+    ("body", "kind"),
+    [
+        (b"preamble\r\n" + form((FILE, PICTURE)) + b"epilogue", FORM),
+        (form((FILE, PICTURE)).removesuffix(b"\r\n"), FORM),
+        (form((FILE, PICTURE)).replace(b"cut\r", b"cut \t\r"), FORM),
+        (form((FILE, PICTURE)).replace(b"cut", b"(a+ b"), 'Multipart/Form-Data; Boundary="(a+ b"'),
+        (form((FILE.replace(b"a.jpg", "猫".encode()), PICTURE)), FORM),
+        (form((FILE.replace(b'="a.jpg"', b"*=utf-8''a.jpg"), PICTURE)), FORM),
+        (form((FIELD + b"Content-Type: image/jpeg\r\n", PICTURE)), FORM),
+        (form((FILE + b"Content-Transfer-Encoding: binary\r\n", PICTURE)), FORM),
+    ],
+    ids=["preamble", "no end", "padding", "quoted", "UTF-8", "RFC 2231", "no name", "binary"],
+)
+def test_forms_as_clients_write_them(body, kind):
+    assert payload_of(body, kind) == PICTURE
+
+
+@pytest.mark.parametrize(
+    ("body", "kind", "why"),
+    [
+        (form((FILE, b"a"), (FILE, b"b")), FORM, "several parts: .* --app"),
+        (form((FILE, b"a"), (FIELD, b"b")), FORM, "several parts: .* --app"),
+        (form((FIELD, b"a")), FORM, "no file: .* --app"),
+        (form((FILE.replace(b"a.jpg", b""), b"")), FORM, "no file"),
+        (form(), FORM, "no file"),
+        (form((FILE, b"a"))[:-6], FORM, "closing boundary is missing"),
+        (form((FILE, b"a")), "multipart/form-data", "no valid boundary"),
+        (form((FILE * 200, b"a")), FORM, "no headers that end within"),
+        (form((FILE + b"Content-Transfer-Encoding: base64\r\n", b"YQ==")), FORM, "as they are"),
+        (b"size=640", "application/x-www-form-urlencoded", "not valid JSON: .* --app"),
+        (b"\xff\xd8\xff", "", "not valid JSON: .* application/octet-stream"),
+        (b"{", "application/ld+json", "not valid JSON"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_anything_else_is_told_the_fix(body, kind, why):
+    with pytest.raises(Refusal, match=why):
+        payload_of(body, kind)
