@@ -6,10 +6,8 @@ from typing import Any
 from balancer.wire.value_paths import at_place
 
 _METHODS = {
-    "model_dump": "model_dump()",
     "to_dict": "to_dict()",
     "toarray": "toarray()",
-    "tolist": "tolist()",
     "isoformat": "isoformat()",
     "getvalue": "getvalue()",
     "read": "what read() returns",

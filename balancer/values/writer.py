@@ -5,7 +5,7 @@ import dataclasses
 import reprlib
 import sys
 from collections import deque
-from collections.abc import Collection, Mapping, MappingView
+from collections.abc import Callable, Collection, Mapping, MappingView
 from enum import Enum
 from typing import Any
 
@@ -79,11 +79,37 @@ class _Writer:
         if numpy is not None and isinstance(value, numpy.ndarray | numpy.generic):
             return self._write_numpy(value, isinstance(value, numpy.generic), depth)
         plain, description = standard_types.to_plain(value) or (value, None)
-        try:
+        with contextlib.suppress(*NOT_PLAIN):
             self.packed += self._packer.pack(plain)
-        except NOT_PLAIN:
-            raise refusal_of(plain) from None
-        return description
+            return description
+        return self._write_converted(plain, depth)
+
+    def _write_converted(self, value: Any, depth: int) -> Description:
+        """Append what an object's own method makes of it, such as a pydantic model or a tensor."""
+        cls = type(value)
+        if self._is_in_key:
+            raise refusal_of(value)
+        if hasattr(cls, "model_dump"):
+            return self._write_model(value, depth)
+        # The list of a pandas.Series would lack its labels.
+        if hasattr(cls, "tolist") and not hasattr(cls, "to_dict"):
+            return self.write(_encoded(value, cls.tolist), depth)
+        raise refusal_of(value)
+
+    def _write_model(self, model: Any, depth: int) -> Description:
+        """Append a pydantic model. Its mode "json" knows more types, such as URLs, but is only the
+        second choice, because it makes text of bytes and dates, and refuses arrays."""
+        size_bytes, opened = len(self.packed), {*self._open}
+        try:
+            return self.write(_encoded(model, type(model).model_dump), depth)
+        except Unsendable as error:
+            try:
+                form = model.model_dump(mode="json")
+            except Exception:
+                raise error from error.__cause__
+        del self.packed[size_bytes:]
+        self._open = opened
+        return self.write(form, depth)
 
     def _write_items(self, items: Collection[Any], depth: int) -> list[Any]:
         self.packed += self._packer.pack_array_header(len(items))
@@ -121,13 +147,7 @@ class _Writer:
             self._is_in_key = was_in_key
 
     def _write_object(self, value: Any, entry: registry.Registered, depth: int) -> Description:
-        try:
-            form = (entry.encode or _default_form)(value)
-        except RecursionError:
-            raise
-        except Exception as error:
-            problem = f"encoding a {type(value).__name__} raised {type(error).__name__}: {error}"
-            raise Unsendable(problem, ValueError) from error
+        form = _encoded(value, entry.encode or _default_form)
         if self._is_in_key and isinstance(form, dict) and entry.cls not in registry.by_class:
             raise Unsendable("a dataclass; send astuple() of it, or use balancer.register_type()")
         # The reader may build the object again. It then needs its tuples and enums as they were.
@@ -148,6 +168,17 @@ class _Writer:
         packed, description = write_array(value)
         self.packed += packed
         return description
+
+
+def _encoded(value: Any, encode: Callable[[Any], Any]) -> Any:
+    """Return what a function of the user's makes of a value. Raise Unsendable if it fails."""
+    try:
+        return encode(value)
+    except RecursionError:
+        raise
+    except Exception as error:
+        problem = f"encoding a {type(value).__name__} raised {type(error).__name__}: {error}"
+        raise Unsendable(problem, ValueError) from error
 
 
 def _entry_for(cls: type) -> registry.Registered | None:

@@ -1,0 +1,58 @@
+"""Objects that can convert themselves, such as pydantic models and tensors, are sent that way."""
+
+import array
+from datetime import date
+
+import pytest
+
+from balancer.values.payloads import pack_value, plain_form, unpack_value
+from balancer.values.unsendable import Unsendable
+
+DAY = date(2024, 5, 17)
+
+
+class Model:
+    def __init__(self, **fields):
+        self.fields = fields
+
+    def model_dump(self):
+        return self.fields
+
+
+class Series:
+    def tolist(self): ...
+    def to_dict(self): ...
+
+
+class Broken:
+    def tolist(self):
+        raise RuntimeError("no data")
+
+
+def test_models_and_tensors_may_be_nested():
+    value = [Model(day=DAY, inner=Model(scores=array.array("d", [0.5])))]
+    assert plain_form(value) == [{"day": "2024-05-17", "inner": {"scores": [0.5]}}]
+    assert unpack_value(pack_value(value))[0]["day"] == DAY
+
+
+def test_pydantic_converts_the_fields_that_only_it_knows():
+    pydantic = pytest.importorskip("pydantic")
+    link = pydantic.create_model("Link", day=date, url=pydantic.AnyUrl)(day=DAY, url="x://y/z")
+    picture = pydantic.create_model("Picture", data=bytes)(data=b"\xff")
+    plain = {"day": "2024-05-17", "url": "x://y/z"}
+    assert plain_form([link, picture, link]) == [plain, {"data": b"\xff"}, plain]
+
+
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        (Model(pages=range(3)), "^at pages: an object of type range"),
+        (Series(), r"send to_dict\(\)"),
+        (Broken(), "encoding a Broken raised RuntimeError: no data"),
+        ({Model(): 1}, "the key .* an object of type Model"),
+        (Model, "an object of type type"),
+    ],
+)
+def test_what_cannot_be_converted_is_named(value, text):
+    with pytest.raises(Unsendable, match=text):
+        pack_value(value)
