@@ -107,7 +107,8 @@ class Client(BaseClient):
     ) -> Any:
         """Send ``payload`` to the cluster and return the handler's result.
 
-        - ``payload``: any value that msgpack can carry.
+        - ``payload``: any value that msgpack can carry. Several positional arguments are sent as a
+          list, for a function with several parameters: ``client.call.add(1, 2)``.
         - ``timeout``: seconds until the call ends; by default the client's timeout. Infinity is the
           longest time that the cluster allows.
         - ``once``: never run the request twice. If it is uncertain whether it has run, the call

@@ -3,24 +3,42 @@
 from collections.abc import Callable
 from functools import partial
 from types import MethodType
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
 Owner = TypeVar("Owner")
 P = ParamSpec("P")
 R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True)
 
 
-def _wrong_arguments(name: str, arguments: tuple[Any, ...]) -> TypeError:
-    """Return the error for a call of ``name`` without a payload, or with several."""
-    what = "an iterable of payloads" if name.partition(".")[0] == "map" else "one payload"
+def _as_payload(name: str, arguments: tuple[Any, ...]) -> list[Any]:
+    """Return several arguments of the method ``name`` as one payload, or raise TypeError."""
+    is_map = name.partition(".")[0] == "map"
+    what = "an iterable of payloads" if is_map else "a payload"
     if arguments and callable(arguments[0]):
-        return TypeError(
+        raise TypeError(
             f"{name}() takes {what} and no function: the cluster has its functions already"
         )
-    return TypeError(
-        f"{name}() takes {what}: pass a list or a dict as a payload of several values, "
-        "or None as an empty one"
-    )
+    if is_map:
+        raise TypeError(
+            f"{name}() takes {what}: pass a list or a dict for each call, as from zip()"
+        )
+    if not arguments:
+        # A parameter may well be called key, id or timeout, and would be taken for the option.
+        raise TypeError(
+            f"{name}() takes keywords only as options of the call: pass the function's arguments "
+            "by position or a dict of them, or None as an empty payload"
+        )
+    return [*arguments]
+
+
+class Method(Protocol[P, R_co]):
+    """A client's method, which takes a payload or several arguments for the cluster's function."""
+
+    @overload
+    def __call__(self, *arguments: P.args, **options: P.kwargs) -> R_co: ...
+    @overload
+    def __call__(self, first: Any, second: Any, /, *more: Any, **options: Any) -> R_co: ...
 
 
 class _NamedCall(partial[R]):
@@ -29,7 +47,7 @@ class _NamedCall(partial[R]):
 
     def __call__(self, /, *arguments: Any, **options: Any) -> R:
         if len(arguments) != 1 and (arguments or not options.keys() & {"payload", "payloads"}):
-            raise _wrong_arguments(f"{self.func.__name__}.{self.keywords['route']}", arguments)
+            arguments = (_as_payload(f"{self.func.__name__}.{self.keywords['route']}", arguments),)
         return self.func(*arguments, **(self.keywords | options))
 
 
@@ -42,15 +60,19 @@ class BoundCall(Generic[P, R]):
         self.__wrapped__ = method
         self._check = check
 
-    def __call__(self, *arguments: P.args, **options: P.kwargs) -> R:
+    @overload
+    def __call__(self, *arguments: P.args, **options: P.kwargs) -> R: ...
+    @overload
+    def __call__(self, first: Any, second: Any, /, *more: Any, **options: Any) -> R: ...
+    def __call__(self, *arguments: Any, **options: Any) -> R:
         if len(arguments) > 1:
-            raise _wrong_arguments(self.__wrapped__.__name__, arguments)
+            arguments = (_as_payload(self.__wrapped__.__name__, arguments),)
         return self.__wrapped__(*arguments, **options)
 
-    def __getattr__(self, name: str) -> Callable[P, R]:
+    def __getattr__(self, name: str) -> Method[P, R]:
         """Return the method with the route ``name``, which selects the function of that name."""
         if name.startswith("_"):  # what Python's own functions ask of a method
-            found: Callable[P, R] = getattr(self.__wrapped__, name)
+            found: Method[P, R] = getattr(self.__wrapped__, name)
             return found
         if self._check is not None:
             self._check(self.__self__, name)

@@ -1,8 +1,8 @@
 """Load the handler, the user's function or class that answers requests, and call it.
 
-A handler is a function that takes one request, or a class. A class is instantiated once per
-process; ``setup()`` is then called if it exists. The instance is called for each request, and
-``close()`` at the end. If the class has ``batch()``, that is called instead, with a list of
+A handler is a function that takes one request or its items, or a class. A class is instantiated
+once per process; ``setup()`` is then called if it exists. The instance is called for each request,
+and ``close()`` at the end. If the class has ``batch()``, that is called instead, with a list of
 requests. If it has neither, each of its public methods serves the route of its name.
 
 Each of these functions may be ``async def``. They all run on one event loop.
@@ -10,6 +10,7 @@ Each of these functions may be ``async def``. They all run on one event loop.
 User code can ask for its current request with ``current()``.
 """
 
+import os
 import signal
 import sys
 import time
@@ -22,7 +23,13 @@ from balancer.errors.handler import Decline as Decline
 from balancer.errors.handler import Retry as Retry
 from balancer.text.printable_text import printable_line
 from balancer.worker.exception_text import ERROR_CHARS_MAX, describe
-from balancer.worker.loading.handler_import import import_handler, routes_of, takes_batches
+from balancer.worker.loading.handler_import import (
+    import_handler,
+    is_plain,
+    parameters_of,
+    routes_of,
+    takes_batches,
+)
 from balancer.worker.loading.return_statements import (
     is_async,
     never_returns_a_value,
@@ -135,6 +142,8 @@ class Handler:
         self.uses_event_loop = uses_event_loop
         """True if any function of the handler is async."""
         self.limits = limits
+        self.unpacks = False
+        """True if the items of a request are the arguments of the user's function."""
         self.has_try_timeout = any(one.limits.try_timeout_s for one in [self, *methods.values()])
         self.begin_stream: Callable[[Any], Any] | None = None
         """The user's function, if it yields its results. ``call`` then returns a list of them."""
@@ -188,7 +197,7 @@ def load(spec: str, built: tuple[Any, Any] | None = None, *, keeps_limits: bool 
     target, instance = built or build(spec)
     if not isinstance(target, type):
         handler = _load_call(target, None, keeps_limits)
-        if limits_of(target) is not None:
+        if limits_of(target) is not None or handler.unpacks:
             handler.routes = [spec.rpartition(":")[2].rpartition(".")[2]]
         return handler
     routes = routes_of(target)
@@ -209,7 +218,8 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
     is_batch_handler = takes_batches(target)
     call = target.batch if is_batch_handler else target
     limits = (limits_of(call) if keeps_limits else None) or NO_LIMITS
-    run = _awaited(call)
+    unpacking = None if is_batch_handler else _unpacking(call)
+    run = _awaited(call, through=unpacking)
     handler = Handler(
         _limited(run, limits),
         close and _awaited(close),
@@ -218,9 +228,35 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
         uses_event_loop=is_async(call) or yields_async(call),
         limits=limits,
     )
+    handler.unpacks = unpacking is not None
     if yields(call) and not is_batch_handler:
         _prepare_streams(handler, run, limits)
     return handler
+
+
+def _unpacking(call: Callable[..., Any]) -> Callable[[Any], Any] | None:
+    """Return a function that calls ``call`` with the items of a request, or None if ``call`` takes
+    the request whole."""
+    parameters = parameters_of(call)
+    if parameters is None:
+        _mention_unpacking(call)
+        return None
+
+    def call_with_items(request: Any) -> Any:
+        arguments, keywords = parameters.arguments_from(request)
+        return call(*arguments, **keywords)
+
+    return call_with_items
+
+
+def _mention_unpacking(call: Callable[..., Any]) -> None:
+    """Name the option ``unpack`` in the log if a function may need it, once for each pool."""
+    if is_plain(call) or os.environ.get("WORKER_NUMBER", "1") != "1":
+        return
+    from balancer.worker.loading.parameters import hint_about_unpacking  # It is slow to import.
+
+    if hint := hint_about_unpacking(call):
+        print(getattr(call, "__qualname__", type(call).__name__), hint, file=sys.stderr)
 
 
 def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: TaskLimits) -> None:
@@ -247,15 +283,18 @@ def _load_methods(
     )
 
 
-def _awaited(call: Callable[..., Any]) -> Callable[..., Any]:
-    """Return the function itself, or if it is async, one that waits for its result."""
+def _awaited(
+    call: Callable[..., Any], through: Callable[..., Any] | None = None
+) -> Callable[..., Any]:
+    """Return the function itself, or if it is async, one that waits for its result. ``through`` is
+    a wrapper of it that is called in its place."""
     if not is_async(call):
-        return call
+        return through or call
     from balancer.worker.async_handlers import (
         run_async,  # It takes a worker 50 ms to import asyncio.
     )
 
-    return run_async(call)
+    return run_async(through or call)
 
 
 def _limited(call: Callable[[Any], Any], limits: TaskLimits) -> Callable[[Any], Any]:

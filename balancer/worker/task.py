@@ -7,8 +7,9 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar, overload
 
 Function = TypeVar("Function", bound=Callable[..., Any])
+Mark = TypeVar("Mark")
 
-_ATTRIBUTE = "_failover_limits"
+_LIMITS, _UNPACK = "_failover_limits", "_failover_unpack"
 TRY_TIMEOUT_MAX_S = 1e8
 """The longest time that the system's timer takes is a little above this."""
 
@@ -29,7 +30,7 @@ NO_LIMITS = TaskLimits(None, None)
 def task(function: Function, /) -> Function: ...
 @overload
 def task(
-    *, try_timeout: float | None = None, retries: int | None = None
+    *, try_timeout: float | None = None, retries: int | None = None, unpack: bool | None = None
 ) -> Callable[[Function], Function]: ...
 def task(
     function: Any = None,
@@ -37,27 +38,34 @@ def task(
     *,
     try_timeout: float | None = None,
     retries: int | None = None,
+    unpack: bool | None = None,
     **others: Any,
 ) -> Any:
     """Mark a function, so that clients can call it by its name: ``client.call.resize(request)``.
 
-    The result is the function itself. The options, if there are any, are its limits:
+    The result is the function itself. The options are:
 
     - ``try_timeout``: seconds for each worker. A worker that needs longer is killed, and the next
       one gets the request.
     - ``retries``: how many further workers may run a request after the first one. With 0 no request
       runs twice.
+    - ``unpack``: True fills the parameters from the request, a map by name or a list by position.
+      False passes the request whole. By default it is unpacked if the function requires several
+      parameters.
 
     Raises TypeError or ValueError if an option cannot be kept.
     """
     for name in others:
         raise TypeError(_explain_unknown(name))
     limits = TaskLimits(_check_seconds(try_timeout), _check_number(retries))
+    if unpack is not None and type(unpack) is not bool:
+        raise TypeError(f"unpack must be True or False, not {unpack!r}")
 
     def mark(function: Function) -> Function:
         if isinstance(function, type) or not callable(function):
             raise TypeError(f"@task marks functions and methods, not {function!r}")
-        setattr(function, _ATTRIBUTE, limits)
+        setattr(function, _LIMITS, limits)
+        setattr(function, _UNPACK, unpack)
         return function
 
     return mark if function is None else mark(function)
@@ -65,15 +73,24 @@ def task(
 
 def limits_of(call: Any) -> TaskLimits | None:
     """Return the timeout and retries that ``@task`` set on a function; None without ``@task``."""
+    return _mark_of(call, _LIMITS, TaskLimits)
+
+
+def unpack_option_of(call: Any) -> bool | None:
+    """Return the option ``unpack`` that ``@task`` set on a function, or None."""
+    return _mark_of(call, _UNPACK, bool)
+
+
+def _mark_of(call: Any, attribute: str, kind: type[Mark]) -> Mark | None:
     for place in (call, type(call).__call__):
-        limits = getattr(place, _ATTRIBUTE, None)
-        if isinstance(limits, TaskLimits):  # some objects have every attribute
-            return limits
+        mark = getattr(place, attribute, None)
+        if isinstance(mark, kind):  # some objects have every attribute
+            return mark
     return None
 
 
 def _explain_unknown(name: str) -> str:
-    text = f"@task has no option {name!r}, only try_timeout and retries"
+    text = f"@task has no option {name!r}, only try_timeout, retries and unpack"
     if name in ("timeout", "priority", "key", "id"):
         return f"{text}: write {name} in each call, for example call.resize(request, {name}=…)"
     if name == "once":

@@ -79,7 +79,7 @@ class Calculator:
 
 def test_what_cannot_be_called_says_how_it_can(capsys):
     with Cluster(Calculator, workers=0) as cluster:
-        assert "Calculator.add serves no route: take several" in capsys.readouterr().err
+        assert "Calculator.add serves no route: write @task" in capsys.readouterr().err
         with pytest.raises(AttributeError, match=r"write cluster\.call\.double"):
             cluster.double(1)
 

@@ -115,10 +115,6 @@ def echo(request: Any) -> Any:
     return request
 
 
-def add(left: int, right: int) -> int:
-    return left + right
-
-
 @task(try_timeout=0.1, retries=0)
 def hang(request: Any) -> None:
     time.sleep(600)

@@ -5,8 +5,8 @@ import inspect
 import pytest
 
 from balancer import AsyncClient, Cluster
-from balancer.errors import ClusterFailed, NoRoute, TooLarge, Unavailable
-from tests.embedded.jobs import add, echo
+from balancer.errors import NoRoute, TooLarge, Unavailable
+from tests.embedded.jobs import echo
 
 pytestmark = pytest.mark.system
 
@@ -23,13 +23,14 @@ def cluster():
 
 
 @pytest.mark.parametrize("name", ["call", "submit", "map", "stream"])
-def test_several_values_belong_in_a_list(cluster, name):
-    method = getattr(cluster, name)
-    for call in (method, method.echo):
-        with pytest.raises(TypeError, match="pass a list"):
-            call(1, 2)
+def test_arguments_by_name_belong_in_a_dict(cluster, name):
     with pytest.raises(TypeError, match=rf"{name}\.echo\(\) .* or a dict"):
-        method.echo(left=1, right=2)
+        getattr(cluster, name).echo(left=1, right=2)
+
+
+def test_map_takes_one_iterable(cluster):
+    with pytest.raises(TypeError, match="as from zip"):
+        cluster.map([1], [2])
 
 
 def test_the_only_task_needs_no_name_but_refuses_a_wrong_one(cluster):
@@ -67,8 +68,3 @@ def test_an_instance_is_refused_with_the_name_of_its_class():
 def test_several_handlers_belong_in_a_list():
     with pytest.raises(TypeError, match="handlers as one list"):
         Cluster(echo, Model)
-
-
-def test_a_handler_takes_several_values_as_one():
-    with pytest.raises(ClusterFailed, match="one list or dict"):
-        Cluster(add, workers=1)

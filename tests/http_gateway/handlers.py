@@ -31,6 +31,10 @@ class Api:
         """Return the <request>."""
         return request
 
+    @task
+    def repeat(self, text: str, times: int, gap: str = "") -> str:
+        return gap.join([text] * times)
+
     def type_of(self, request: bytes | None) -> str:
         return type(request).__name__
 

@@ -52,6 +52,8 @@ def test_commands_for_terminals(api: Gateway) -> None:
     place = lines.index(f"curl -d 'null' http://{api.host}/echo")
     assert lines[place + 1] == "    Return the <request>."
     assert f"""curl -d '["text"]' http://{api.host}/thumbnails""" in lines
+    place = lines.index(f"""curl -d '{{"text": "text", "times": 1}}' http://{api.host}/repeat""")
+    assert lines[place + 1] == "    Parameters, by name or in a list: text, times, gap (optional)."
     assert f"curl -d 'null' http://{api.host}/a%20%3Cb%3E%27/*" in lines
 
 

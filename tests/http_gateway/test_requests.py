@@ -134,6 +134,12 @@ def test_a_body_that_cannot_be_read(api: Gateway, body: bytes, why: str) -> None
     assert answer.json["may_have_run"] is False
 
 
+def test_a_missing_argument_is_named(api):
+    assert api.post("/repeat", {"text": "a", "times": 2}).json == "aa"
+    answer = api.post("/repeat", {"text": "a"})
+    assert (answer.status, "no argument for 'times'" in answer.json["error"]) == (400, True)
+
+
 def test_an_error_of_the_handler(api: Gateway) -> None:
     answer = api.post("/fail", "no such <size>")
     assert answer.status == 500

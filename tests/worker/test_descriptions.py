@@ -124,6 +124,13 @@ def test_typed_dicts_and_dataclasses_have_their_fields(module):
     assert answer == {"type": "object", "properties": size, "required": ["width"]}
 
 
+def test_a_pydantic_model_has_its_fields(module):
+    model = pytest.importorskip("pydantic").create_model("Label", name=str, rank=(int, 1))
+    module.typed.__annotations__["return"] = model
+    fields = {"properties": {"name": TEXT, "rank": INTEGER}, "required": ["name"]}
+    assert described("typed").answer == {"type": "object", **fields}
+
+
 def test_a_recursive_type_ends(module):
     schema = described("recursive").request
     for _ in range(3):

@@ -39,7 +39,8 @@ def test_a_task_is_the_function_itself() -> None:
         ({"once": True}, TypeError, "write retries=0"),
         ({"priority": 0}, TypeError, r"in each call, for example call.resize\(request, priority="),
         ({"workers": 2}, TypeError, r"in the \[\[pool\]\] table"),
-        ({"max_retries": 2}, TypeError, "no option 'max_retries', only try_timeout and retries"),
+        ({"max_retries": 2}, TypeError, "no option 'max_retries', only try_timeout, retries"),
+        ({"unpack": 1}, TypeError, "must be True or False"),
     ],
 )
 def test_an_option_that_cannot_be_kept_is_refused(

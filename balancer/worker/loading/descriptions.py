@@ -5,6 +5,7 @@ A worker does this, because only workers import user code.
 
 import inspect
 import json
+import math
 import sys
 import typing
 from collections import abc
@@ -15,7 +16,13 @@ from operator import attrgetter
 from types import MethodType, NoneType, SimpleNamespace, UnionType
 from typing import Any, get_args, get_origin
 
-from balancer.worker.loading.handler_import import attribute_of_class, routes_of, takes_batches
+from balancer.worker.loading.handler_import import (
+    attribute_of_class,
+    parameters_of,
+    routes_of,
+    takes_batches,
+)
+from balancer.worker.loading.parameters import KEEP_UNDEFINED_NAMES, Parameters
 from balancer.worker.loading.return_statements import yields
 
 Json = dict[str, Any]
@@ -25,8 +32,6 @@ BYTES_MAX = 200_000
 _JSON_TYPES = {str: "string", int: "integer", float: "number", bool: "boolean", NoneType: "null"}
 _DEPTH_MAX = 3
 """Of classes within classes. Deeper ones have no properties, which also ends a recursive type."""
-_KEEP_UNDEFINED_NAMES: Json = {"annotation_format": 3} if sys.version_info >= (3, 14) else {}
-"""annotationlib.Format.FORWARDREF. Since Python 3.14, ``signature`` evaluates annotations."""
 
 
 def describe_handler(spec: str) -> str:
@@ -76,21 +81,41 @@ def _unwrap(call: Any) -> Any:
 
 def _describe_call(call: Any) -> Json:
     function = _unwrap(call)
+    names = getattr(function, "__globals__", {})
     request = answer = None
     with suppress(ValueError):  # written in C
-        signature = inspect.signature(call, **_KEEP_UNDEFINED_NAMES)
-        names = getattr(function, "__globals__", {})
+        signature = inspect.signature(call, **KEEP_UNDEFINED_NAMES)
         for parameter in [*signature.parameters.values()][:1]:
             request = _resolve(parameter.annotation, names)
         answer = _resolve(signature.return_annotation, names)
     text = inspect.getdoc(function if isinstance(call, partial) else call) or ""
-    has_chunks = yields(call)
+    has_chunks, parameters = yields(call), parameters_of(call)
     return {
         "text": "" if text == type.__call__.__doc__ else text,
-        "request": _schema(request),
+        "request": _parameters_schema(parameters, names) if parameters else _schema(request),
         "answer": _array_of(get_args(answer)) if has_chunks else _schema(answer),
         "has_chunks": has_chunks,
     }
+
+
+def _parameters_schema(parameters: Parameters, names: Json) -> Json:
+    """Return the schema of a request that has the arguments of a function by their names."""
+    return {
+        "type": "object",
+        "description": f"Parameters, by name or in a list: {parameters}.",
+        "properties": {
+            name: _schema(_resolve(one.annotation, names)) | _default_schema(one.default)
+            for name, one in parameters.named.items()
+        },
+        "required": parameters.required,
+        "additionalProperties": parameters.takes_other_names,
+    }
+
+
+def _default_schema(value: Any) -> Json:
+    """Return a default as part of a schema. Texts are left out, because one may be a password."""
+    is_shown = type(value) in (int, bool) or (type(value) is float and math.isfinite(value))
+    return {"default": value} if is_shown else {}
 
 
 class _UndefinedMeta(type):
@@ -144,9 +169,15 @@ def _schema(hint: Any, depth: int = 0) -> Json:
         return {"type": "array"}
     if kind in (dict, abc.Mapping) and len(arguments) == 2:
         return {"type": "object", "additionalProperties": _schema(arguments[1], depth)}
-    if is_dataclass(kind) or issubclass(kind, abc.Mapping):
+    if is_dataclass(kind) or _is_model(kind) or issubclass(kind, abc.Mapping):
         return {"type": "object", **(_properties(kind, depth + 1) if depth < _DEPTH_MAX else {})}
     return {}
+
+
+def _is_model(kind: type) -> bool:
+    """Return True for a pydantic model that is sent as a map of its fields."""
+    has_fields = isinstance(getattr(kind, "model_fields", None), dict)
+    return has_fields and not getattr(kind, "__pydantic_root_model__", False)
 
 
 def _array_of(arguments: tuple[Any, ...], depth: int = 0) -> Json:
@@ -154,11 +185,14 @@ def _array_of(arguments: tuple[Any, ...], depth: int = 0) -> Json:
 
 
 def _properties(kind: Any, depth: int) -> Json:
-    """Return the fields of a dataclass or a TypedDict as parts of a schema."""
+    """Return the fields of a dataclass, a TypedDict or a pydantic model as parts of a schema."""
     hints = _type_hints(kind)
     if is_dataclass(kind):
         # Both are MISSING in a field without a default.
         is_required = {one.name: one.default is one.default_factory for one in fields(kind)}
+    elif _is_model(kind):
+        is_required = {name: one.is_required() for name, one in kind.model_fields.items()}
+        hints = {name: one.annotation for name, one in kind.model_fields.items()}
     elif hasattr(kind, "__required_keys__"):
         is_required = {name: name in kind.__required_keys__ for name in hints}
     else:

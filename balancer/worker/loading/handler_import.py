@@ -1,13 +1,18 @@
 """Import a handler by its name and check its signature, without calling it.
 
-A handler is a callable that takes one request, a class with such instances, a class with a method
-``batch`` that takes a list of requests, or a class with a method for each route.
+A handler is a callable that takes one request or its items, a class with such instances, a class
+with a method ``batch`` that takes a list of requests, or a class with a method for each route.
 """
 
 import importlib
 import sys
-from types import CodeType, FunctionType, ModuleType
-from typing import Any
+from types import CodeType, FunctionType, MethodType, ModuleType
+from typing import TYPE_CHECKING, Any
+
+from balancer.worker.task import limits_of, unpack_option_of
+
+if TYPE_CHECKING:
+    from balancer.worker.loading.parameters import Parameters
 
 is_importing = False
 """True while the module of a handler is imported. A script must not start clusters then."""
@@ -60,19 +65,55 @@ def takes_batches(target: Any) -> bool:
 def routes_of(target: type) -> list[str]:
     """Return the routes of a handler class: the names of the methods that serve them.
 
-    These are the public methods that take one request, if the class has neither ``__call__`` nor
-    ``batch``.
+    These are the public methods that take one request or are tasks, if the class has neither
+    ``__call__`` nor ``batch``. Methods with several parameters are helpers beside those with one,
+    and clients must not reach a helper. Without any of the others, they are the routes.
     """
     if takes_batches(target) or attribute_of_class(target, "__call__") is not None:
         return []
-    return [name for name, method in _public_methods(target).items() if _may_take(method, 2)]
+    methods = _public_methods(target)
+    routes = [name for name, one in methods.items() if _may_take(one, 2) or _is_task(one)]
+    return routes or [name for name, one in methods.items() if parameters_of(_bound(one))]
+
+
+def _is_task(method: FunctionType) -> bool:
+    """Return True if a method has ``@task`` and can be called with a request or its items."""
+    if limits_of(method) is None:
+        return False
+    return bool(method.__code__.co_flags & _CO_VARARGS or parameters_of(_bound(method)))
+
+
+def _bound(method: Any) -> MethodType:
+    """Return a function of a class with the signature that it has on an instance."""
+    return MethodType(method, object())
+
+
+def parameters_of(call: Any) -> "Parameters | None":
+    """Return the parameters that a request fills, or None if the function gets it whole."""
+    if is_plain(call):
+        return None
+    from balancer.worker.loading.parameters import unpacked_parameters  # It is slow to import.
+
+    return unpacked_parameters(call)
+
+
+def is_plain(call: Any) -> bool:
+    """Return True for a function or method whose only parameter is the whole request."""
+    function, arguments = (call.__func__, 2) if isinstance(call, MethodType) else (call, 1)
+    if not isinstance(function, FunctionType):
+        method = attribute_of_class(type(call), "__call__")
+        return isinstance(method, FunctionType) and is_plain(MethodType(method, call))
+    code = function.__code__
+    takes_one = _takes(code, arguments, may_yield=True) and not code.co_flags & _CO_VARARGS
+    return takes_one and not unpack_option_of(function)
 
 
 def _explain_missing_routes(target: type) -> None:
-    """Print a note for each public method that takes too many arguments to serve a route."""
+    """Print a note for each public method with several parameters that serves no route."""
+    routes = routes_of(target)
     for name, method in _public_methods(target).items():
-        if method.__code__.co_argcount > 2 and not _may_take(method, 2):
-            fix = "take several values as one list or dict, or begin its name with _"
+        if method.__code__.co_argcount > 2 and name not in routes:
+            fix = "write @task above it, or begin its name with _"
             print(f"{target.__name__}.{name} serves no route: {fix}", file=sys.stderr)
 
 
@@ -165,12 +206,15 @@ def _check_constructor(target: object) -> None:
 
 def _check_batch(target: Any, spec: str) -> None:
     owner = target if isinstance(target, type) else type(target)
+    if unpack_option_of(attribute_of_class(owner, "batch")):
+        raise UnknownHandler(f"{spec}.batch gets a list of whole requests: remove unpack=True")
     is_bound = isinstance(attribute_of_class(owner, "batch"), staticmethod | classmethod)
     _check_call(owner.batch, f"{spec}.batch", 1 if is_bound else 2, _REQUESTS)  # type: ignore[attr-defined]
 
 
 def _check_call(call: object, spec: str, arguments: int, what: str = "the request") -> None:
-    """Raise UnknownHandler if ``call`` does not accept this number of arguments.
+    """Raise UnknownHandler if ``call`` accepts neither this number of arguments nor the items of a
+    request.
 
     A method that is looked up in its class takes two: ``self`` and the request. ``what`` names the
     request in the error text.
@@ -199,10 +243,11 @@ def _check_call(call: object, spec: str, arguments: int, what: str = "the reques
     try:
         signature.bind(*[None] * arguments)
     except TypeError as error:
-        takes_more = len(signature.parameters) > arguments
-        fix = "; take several values as one list or dict" if takes_more else ""
+        fix = ""
         if arguments == 1 and "." in spec.partition(":")[2] and "self" in signature.parameters:
             fix = f"; name the class instead: {spec.rpartition('.')[0]}"
+        elif what != _REQUESTS and parameters_of(call if arguments == 1 else _bound(call)):
+            return
         raise UnknownHandler(f"{spec} must take one argument, {what}: {error}{fix}") from error
 
 
@@ -223,6 +268,6 @@ def _count_required(function: FunctionType) -> int:
 
 
 _CHOICES_MAX = 10
-_CO_ASYNC_GENERATOR = 0x200
-"""The flag inspect.CO_ASYNC_GENERATOR, without the slow import."""
+_CO_VARARGS, _CO_ASYNC_GENERATOR = 0x4, 0x200
+"""The flags of these names in ``inspect``, without the slow import."""
 _REQUESTS = "the list of requests"

@@ -1,0 +1,74 @@
+"""Tell a decorator that only passes its arguments on from one that may supply some.
+
+Both take ``*args``, and ``functools.wraps`` gives both the signature of the function inside. Only
+their source shows the difference.
+"""
+
+import ast
+import inspect
+from contextlib import suppress
+from functools import cache
+from types import CodeType, FunctionType
+from typing import Any
+
+_CACHED_FUNCTION = type(cache(len))
+_READING_METHODS = ("get", "items", "keys", "values", "copy")
+
+
+def passes_arguments_on(wrapper: Any, *, is_trusted: bool) -> bool:
+    """Return True if a decorator's wrapper calls the function inside with just the arguments that
+    it gets. If it ``is_trusted``, it only has to take any number of them."""
+    if isinstance(wrapper, _CACHED_FUNCTION):
+        return True
+    is_function = isinstance(wrapper, FunctionType)
+    function = wrapper if is_function else inspect.getattr_static(type(wrapper), "__call__", None)
+    if not isinstance(function, FunctionType):
+        return is_trusted
+    code = function.__code__
+    if not code.co_flags & inspect.CO_VARARGS:
+        return False
+    if is_trusted:
+        return True
+    callees = _names_of_wrapped(wrapper, function)
+    return _source_passes_on(code, callees, skipped=0 if is_function else 1)
+
+
+def _names_of_wrapped(wrapper: Any, function: FunctionType) -> list[str]:
+    """Return the expressions by which the wrapper's code can name the function inside."""
+    code = function.__code__
+    values = {
+        f"{own}.{name}": one for own in code.co_varnames[:1] for name, one in vars(wrapper).items()
+    }
+    for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
+        with suppress(ValueError):  # the variable has no value yet
+            values[name] = cell.cell_contents
+    return [name for name, one in values.items() if one is wrapper.__wrapped__]
+
+
+def _source_passes_on(code: CodeType, callees: list[str], skipped: int) -> bool:
+    """Read the wrapper's source. It keeps the first ``skipped`` parameters for itself."""
+    try:
+        source = inspect.getsource(code)
+        tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
+    except (OSError, SyntaxError):
+        return False
+    names, items, keywords = inspect.getargs(code)
+    own = [*names[skipped : code.co_argcount], f"*{items}", *([f"**{keywords}"] * bool(keywords))]
+    nodes = [*ast.walk(tree)]
+    calls = [
+        [*map(ast.unparse, [*node.args, *node.keywords])]
+        for node in nodes
+        if isinstance(node, ast.Call) and ast.unparse(node.func) in callees
+    ]
+    is_changed = any(_changes(node, (items, keywords)) for node in nodes)
+    return bool(calls) and all(call == own for call in calls) and not is_changed
+
+
+def _changes(node: ast.AST, names: tuple[str | None, ...]) -> bool:
+    """Return True if this part of the source may change one of these variables."""
+    match node:
+        case ast.Name(id=name, ctx=ast.Store()) | ast.Subscript(ast.Name(name), ctx=ast.Store()):
+            return name in names
+        case ast.Attribute(ast.Name(name), method):
+            return name in names and method not in _READING_METHODS
+    return False

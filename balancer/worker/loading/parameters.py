@@ -1,0 +1,144 @@
+"""Find the parameters of a handler, and take their arguments from a request.
+
+``inspect`` is slow to import, so a worker loads this module only if a function has more than the
+plain parameter for its request.
+"""
+
+import inspect
+import sys
+from functools import partial
+from inspect import Parameter, Signature
+from types import FunctionType, MethodType
+from typing import Any
+
+from balancer.errors.handler import BadRequest
+from balancer.text.printable_text import quoted
+from balancer.worker.loading.decorators import passes_arguments_on
+from balancer.worker.task import unpack_option_of
+
+KEEP_UNDEFINED_NAMES: dict[str, Any] = (
+    {"annotation_format": 3} if sys.version_info >= (3, 14) else {}
+)
+"""annotationlib.Format.FORWARDREF. Since Python 3.14, ``signature`` evaluates annotations."""
+_NAMES_OF_A_WHOLE_REQUEST = ("request", "payload")
+_LAYERS_MAX = 100
+"""The most wrappers that are followed around one function. An object may wrap itself."""
+
+
+class Parameters:
+    """The parameters of a function that gets the items of its request as arguments."""
+
+    def __init__(self, signature: Signature) -> None:
+        every = signature.parameters.values()
+        kinds = {one.kind for one in every}
+        self.takes_more_items = Parameter.VAR_POSITIONAL in kinds
+        self.takes_other_names = Parameter.VAR_KEYWORD in kinds
+        self.named = {
+            one.name: one for one in every if one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD)
+        }
+        self.required = [name for name, one in self.named.items() if one.default is one.empty]
+        self._positional_only = [one for one in every if one.kind is one.POSITIONAL_ONLY]
+        self._keyword_only = [one.name for one in every if one.kind is one.KEYWORD_ONLY]
+
+    def __str__(self) -> str:
+        names = (name if name in self.required else f"{name} (optional)" for name in self.named)
+        return ", ".join(names) or "none"
+
+    def arguments_from(self, request: Any) -> tuple[list[Any], dict[str, Any]]:
+        """Return the positional and the keyword arguments for a request. Raise BadRequest if they
+        do not fit. A value that is neither a map nor a list is the first argument."""
+        if type(request) is dict:
+            return self._by_name(request)
+        if request is None:
+            return self._by_position([])
+        return self._by_position(request if type(request) is list else [request])
+
+    def _by_name(self, request: dict[Any, Any]) -> tuple[list[Any], dict[str, Any]]:
+        for name in request:
+            if name not in self.named and not (self.takes_other_names and type(name) is str):
+                raise self._refusal(f"there is no parameter {quoted(name)}")
+        self._refuse_missing([name for name in self.required if name not in request])
+        keywords = dict(request)
+        return [keywords.pop(one.name, one.default) for one in self._positional_only], keywords
+
+    def _by_position(self, items: list[Any]) -> tuple[list[Any], dict[str, Any]]:
+        count = len(self.named) - len(self._keyword_only)
+        if self.takes_more_items:
+            count = max(count, len(items))
+        elif len(items) > len(self.named):
+            raise self._refusal(f"too many arguments ({len(items)})")
+        keywords = dict(zip(self._keyword_only, items[count:], strict=False))
+        positional = [name for name in self.named if name not in self._keyword_only]
+        given = {*positional[: len(items)], *keywords}
+        self._refuse_missing([name for name in self.required if name not in given])
+        return items[:count], keywords
+
+    def _refuse_missing(self, names: list[str]) -> None:
+        if names:
+            raise self._refusal(f"no argument for {', '.join(map(repr, names))}")
+
+    def _refusal(self, problem: str) -> BadRequest:
+        fix = "send them in a map by name, or in a list by position"
+        return BadRequest(f"{problem}; the parameters are: {self}; {fix}")
+
+
+def unpacked_parameters(call: Any) -> Parameters | None:
+    """Return the parameters that a request fills, or None if the function gets it whole."""
+    option = unpack_option_of(call)
+    signature = None if option is False else signature_of(call, trusts_decorators=bool(option))
+    if signature is None:
+        return None
+    is_unpacked = option or (signature.parameters and not _takes_one(signature))
+    return Parameters(signature) if is_unpacked else None
+
+
+def hint_about_unpacking(call: Any) -> str:
+    """For a function that gets its request whole, but may expect several arguments, return a text
+    that names the option. Return "" for any other."""
+    signature = signature_of(call, trusts_decorators=True)
+    names = [*Parameters(signature).named] if signature else []
+    if len(names) < 2 or names[0] in _NAMES_OF_A_WHOLE_REQUEST:
+        return ""
+    if unpack_option_of(call) is not None:
+        return ""
+    return (
+        f"gets the whole request as {names[0]!r}: write @task(unpack=True) to fill "
+        f"{', '.join(names)} from a map or a list, or unpack=False to keep it so"
+    )
+
+
+def signature_of(call: Any, *, trusts_decorators: bool = False) -> Signature | None:
+    """Return the signature that a caller must meet, or None if that is unknown.
+
+    A decorator may supply arguments. So the function inside counts only if the decorator is seen to
+    pass its own on unchanged, or with ``trusts_decorators``, if it takes any number.
+    """
+    try:
+        receiver = _receiver(call, trusts_decorators, _LAYERS_MAX)
+        return inspect.signature(receiver, follow_wrapped=False, **KEEP_UNDEFINED_NAMES)
+    except (ValueError, TypeError):  # written in C
+        return None
+
+
+def _receiver(call: Any, trusts_decorators: bool, layers: int) -> Any:
+    """Return the callable without the decorators that pass their arguments on."""
+    if not layers:
+        return call
+    inside = partial(_receiver, trusts_decorators=trusts_decorators, layers=layers - 1)
+    if isinstance(call, MethodType):
+        return MethodType(inside(call.__func__), call.__self__)
+    if type(call) is partial:
+        return partial(inside(call.func), *call.args, **call.keywords)
+    wrapped = getattr(call, "__dict__", {}).get("__wrapped__")
+    if wrapped is not None:
+        return inside(wrapped) if passes_arguments_on(call, is_trusted=trusts_decorators) else call
+    method = inspect.getattr_static(type(call), "__call__", None)
+    return inside(MethodType(method, call)) if isinstance(method, FunctionType) else call
+
+
+def _takes_one(signature: Signature) -> bool:
+    try:
+        signature.bind(None)
+    except TypeError:
+        return False
+    return True
