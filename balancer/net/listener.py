@@ -13,7 +13,7 @@ from balancer.net.log_throttle import LogThrottle
 
 ACCEPTED_PER_TURN = 16
 NO_DESCRIPTORS_PAUSE_S = 0.1
-_BACKLOG = 1024
+_BACKLOG = 4096
 _KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
 """With these settings the kernel detects a vanished host within half a minute (tcp(7)).
 TCP_USER_TIMEOUT is not set, because it would also disconnect a client that is slow to read its

@@ -1,39 +1,42 @@
 """Run a web server with limits for each connection.
 
 The limits keep clients that open many connections, send slowly or read slowly from blocking others.
-They use parts of uvicorn that are not public, so pyproject.toml bounds its version.
+uvicorn's ``ServerState`` and ``on_tick`` are not public, so pyproject.toml bounds its version.
 """
 
 import asyncio
 import contextlib
+import fcntl
+import heapq
 import socket
-from collections import deque
-from collections.abc import Iterator
-from functools import partial
+import sys
+import termios
+from collections.abc import Callable, Iterator
+from time import monotonic
 from typing import Any
 
-import httptools
 import uvicorn
 from starlette.types import ASGIApp
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 
+from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.web.access import Access
-from balancer.web.guards import HEAD_BYTES_MAX
-from balancer.web.tls_acceptor import TlsAcceptor
+from balancer.web.http_exchange import ResponseAborted as ResponseAborted
+from balancer.web.http_protocol import PROGRESS_BYTES, HttpProtocol
+from balancer.web.tls_acceptor import PAUSE_S, TlsAcceptor
 
+TICKS_PER_CHECK = 3
+"""The limits of all connections are checked this rarely. uvicorn ticks ten times a second."""
 IDLE_BEFORE_EVICTION_S = 0.5
-"""A connection that has waited for its request for less than this is not closed for a newer one."""
-SEND_BUFFER_BYTES = 256 * 1024
-
-
-class ResponseAborted(Exception):
-    """Raised by an application to end a response that has begun, so that the client sees it as
-    incomplete."""
+"""A connection that has waited for its client for less than this is not closed for a newer one."""
+ACCEPTED_PER_TURN = 64
+TLS_CONNECTIONS_MAX = 1000
+"""asyncio keeps a buffer of 256 KiB for each."""
+_RETRY = {"retry-after": "1"}
 
 
 class Server(uvicorn.Server):
-    """A uvicorn server for one ASGI application. It runs until its task is cancelled or the process
-    is killed."""
+    """A uvicorn server for one ASGI application. It runs until ``should_exit`` is set, its task is
+    cancelled or the process is killed."""
 
     def __init__(self, app: ASGIApp, protocol: "type[LimitedProtocol]", **options: Any) -> None:
         """Configure uvicorn with this protocol class. ``options`` are passed to
@@ -52,193 +55,190 @@ class Server(uvicorn.Server):
         )
         super().__init__(config)
         self._protocol = protocol
+        self._connections: set[Any] = self.server_state.connections
+        self._connecting: set[asyncio.Task[None]] = set()
+        # The other descriptors are for refusals, handshakes and connections to the cluster.
+        self._connections_max = min(protocol.connections_max, raise_descriptor_limit() // 3)
 
     async def serve_at(self, listener: socket.socket, access: Access) -> None:
         """Serve the clients of this socket, with TLS if there is a certificate."""
-        if access.certificate is None:
-            await self.serve([listener])
-            return
-        new_protocol = partial(self._protocol, self.config, self.server_state, {})
-        close_timeout_s = self._protocol.stalled_reader_timeout_s
-        acceptor = TlsAcceptor(access.certificate, new_protocol, access.log, close_timeout_s)
+        await self.on_tick(0)  # sets the Date header
         async with asyncio.TaskGroup() as group:
-            accepting = group.create_task(acceptor.run(listener))
+            self._accepting = group.create_task(self._accept(listener, access))
+            self._accepting.add_done_callback(lambda _: listener.close())
             await self.serve([])
-            accepting.cancel()
+
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        self._accepting.cancel()
+        await super().shutdown(sockets)
+
+    async def on_tick(self, counter: int) -> bool:
+        if counter % TICKS_PER_CHECK == 0:
+            now = monotonic()
+            for connection in list(self._connections):
+                connection.check_limits(now)
+            self._evict_excess()
+        return await super().on_tick(counter)
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
         """Install no signal handlers: the launcher decides when the process ends."""
         yield
 
+    async def _accept(self, listener: socket.socket, access: Access) -> None:
+        """Accept connections. While there is no room, they wait in the kernel's backlog."""
+        loop, warnings, tls = asyncio.get_running_loop(), access.log, None
+        if access.certificate is not None:
+            tls = TlsAcceptor(access.certificate, self._new_protocol, warnings)
+            self._connections_max = min(self._connections_max, TLS_CONNECTIONS_MAX)
+        listener.setblocking(False)
+        while True:
+            await self._wait_for_room()
+            try:
+                connection, (host, *_) = await loop.sock_accept(listener)
+            except OSError as error:
+                warnings.warn("cannot accept a client", str(error))
+                await asyncio.sleep(PAUSE_S)
+                continue
+            if tls is not None:
+                await tls.add(connection, host)
+            else:
+                self._connecting.add(task := loop.create_task(self._connect(connection)))
+                task.add_done_callback(self._connecting.discard)
 
-class LimitedProtocol(HttpToolsProtocol):
-    """One HTTP connection with a request timeout and a timeout for clients that stop reading.
+    async def _connect(self, connection: socket.socket) -> None:
+        await asyncio.get_running_loop().connect_accepted_socket(self._new_protocol, connection)
 
-    Above ``connections_max``, the connection that has waited longest for its request is closed.
-    Browsers send their request immediately, and a connection is never closed for a newer one while
-    its request is answered.
-    """
+    async def _wait_for_room(self) -> None:
+        """Allow a quarter more connections than the limit, so that they can get their 503."""
+        if len(self._connecting) >= ACCEPTED_PER_TURN:
+            await asyncio.wait(self._connecting)
+        while len(self._connections) + len(self._connecting) > self._connections_max * 1.25:
+            await asyncio.sleep(PAUSE_S)
+
+    def _new_protocol(self) -> "LimitedProtocol":
+        protocol = self._protocol(self.config, self.server_state)
+        protocol.on_connected = self._admit
+        return protocol
+
+    def _admit(self, protocol: "LimitedProtocol") -> None:
+        if not self._evict_excess():
+            protocol.refuse_request(self._full_text())
+
+    def _evict_excess(self) -> bool:
+        """Above the limit, close the connections that have waited longest for their clients.
+        Return False if too few have waited long enough."""
+        excess = len(self._connections) - self._connections_max
+        if excess <= 0:
+            return True
+        limit = monotonic() - IDLE_BEFORE_EVICTION_S
+        idle = [one for one in self._connections if one.is_idle_since(limit)]
+        for connection in heapq.nsmallest(excess, idle, key=lambda one: one.waiting_since):
+            connection.evict(self._full_text())
+        return len(idle) >= excess
+
+    def _full_text(self) -> str:
+        return f"{self._connections_max} connections are in use: try again later"
+
+
+class LimitedProtocol(HttpProtocol):
+    """One HTTP connection that ends if its client makes no progress. The server calls
+    ``check_limits`` periodically, so a request costs no timer."""
 
     connections_max = 200
     request_timeout_s = 5.0
-    """Limit for receiving a whole request, counted from the start of the connection. For later
-    requests on the same connection it counts from their first byte."""
-
+    """Limit for receiving the head of a request, and then each KiB of its body."""
     stalled_reader_timeout_s = 5.0
-    """A connection is closed if its client reads nothing for this long while data waits for it."""
+    """A connection is closed if its client reads less than a KiB in this time while data waits."""
+    closing_silence_s = 5.0
+    closing_timeout_s = 30.0
+    """A connection that is closing waits until its client is silent, but no longer than this."""
 
-    parser: "_Parser"
-    _request_timer: asyncio.TimerHandle | None = None
-    _stalled_timer: asyncio.TimerHandle | None = None
+    on_connected: "Callable[[LimitedProtocol], None] | None" = None
 
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+    _delivered_bytes = 0
+    _stalled_since: float | None = None
+
+    def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
-        self.parser = _Parser(self)
-        self._unanswered: deque[RequestResponseCycle] = deque()
-        """The requests whose heads have arrived. Only the first of them is being answered."""
-        self._head_bytes: int | None = 0
-        """How much of the next head has arrived; None while a body arrives."""
-        self._idle_since: float | None = self.loop.time()
-        self._socket: socket.socket = transport.get_extra_info("socket")
-        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
-        # uvicorn writes head and body separately, and asyncio sets this option only on Linux.
-        with contextlib.suppress(OSError):  # macOS refuses it after a reset
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if len(self.connections) > self.connections_max:
-            self._close_one_connection()
-        self._start_request_timer()
+        if self.on_connected is not None:
+            self.on_connected(self)
 
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._stop_timers()
-        self._end_requests()
-        super().connection_lost(exc)
+    def refuse_request(self, error: str) -> None:
+        """Answer the first request with a 503."""
+        self._app = self.refusal(503, error, _RETRY | {"connection": "close"})
 
-    # --- requests -------------------------------------------------------------------------------
+    def is_idle_since(self, time: float) -> bool:
+        """Return True if the server has only waited for the client since this time."""
+        return self.waiting_since <= time and self._is_clients_turn()
 
-    def data_received(self, data: bytes) -> None:
-        if self._head_bytes is not None:
-            self._head_bytes += len(data)
-        super().data_received(data)
-        if self._head_bytes is not None and self._head_bytes > HEAD_BYTES_MAX:
-            self.send_400_response("The request head is too long.")
-        if self._unanswered and not self._unanswered[0].more_body:
-            self._on_request_received()
-        else:
-            self._start_request_timer()
+    def evict(self, error: str) -> None:
+        """Close the connection for a newer one. Unless it was answered, it gets a 503."""
+        self._connections.discard(self)
+        if self._closing_since is None and (self._last is None or self._is_in_request()):
+            self._refuse(503, error, _RETRY)
+        self.loop.call_soon(self._drop)  # after the task that writes the refusal
 
-    def on_headers_complete(self) -> None:
-        if self.parser.has_offer():
+    def check_limits(self, now: float) -> None:
+        """End the connection if it is above one of its time limits."""
+        if self._unanswered:
+            self._unanswered[0].flush_head()
+        if self._is_half_closed:
+            self._end_if_reset()
+        if self._delivered_bytes != self._written_bytes and self._check_reader(now):
             return
-        super().on_headers_complete()
-        self.headers = []  # or the fields after a body in chunks would be added to its head
-        self._head_bytes = None
-        self._unanswered.append(self.cycle)
+        waited_s = now - self.waiting_since
+        if self._needs_reset:
+            self._drop()
+        elif self._closing_since is not None:
+            is_late = now - self._closing_since >= self.closing_timeout_s
+            if is_late or waited_s >= self.closing_silence_s:
+                self._close_transport()
+                self._drop()
+        elif not self._is_clients_turn():
+            self.waiting_since = now
+        elif self._is_in_request():
+            if waited_s >= self.request_timeout_s:
+                self._refuse(408, self._timeout_text())
+        elif waited_s >= (self._keep_alive_s if self._last else self.request_timeout_s):
+            self._close()
 
-    def on_message_complete(self) -> None:
-        if self.parser.has_offer():
-            return
-        super().on_message_complete()
-        self._head_bytes = 0
-
-    def send_400_response(self, msg: str) -> None:
-        """Answer invalid HTTP with 400, and end the open requests of the connection."""
-        is_response_begun = bool(self._unanswered) and self._unanswered[0].response_started
-        self._end_requests()
-        if is_response_begun:
-            self.transport.close()
-        else:
-            super().send_400_response(msg)
-
-    def on_response_complete(self) -> None:
-        self._unanswered.popleft()
+    def _is_clients_turn(self) -> bool:
+        if self._delivered_bytes != self._written_bytes:
+            return False
         if not self._unanswered:
-            self._idle_since = self.loop.time()
-        super().on_response_complete()
+            return True
+        first = self._unanswered[0]
+        is_held_up = self._is_paused or first.expects_continue or self._parser.is_done
+        return not first.is_received and not is_held_up
 
-    def _end_requests(self) -> None:
-        """Tell the application that the client no longer waits for its answers."""
-        for cycle in self._unanswered:
-            cycle.disconnected = True
-            cycle.message_event.set()
+    def _timeout_text(self) -> str:
+        limit = f"{self.request_timeout_s:g} s"
+        if self._parser.is_in_head:
+            return f"the request's head was not complete after {limit}: send it at once"
+        return f"less than 1 KiB of the body arrived in {limit}: send it without long pauses"
 
-    # --- timers and limits -----------------------------------------------------------------------
-
-    def pause_writing(self) -> None:
-        super().pause_writing()
-        self._stalled_timer = self.loop.call_later(self.stalled_reader_timeout_s, self._abort)
-
-    def resume_writing(self) -> None:
-        super().resume_writing()
-        if self._stalled_timer is not None:
-            self._stalled_timer.cancel()
-
-    def _start_request_timer(self) -> None:
-        """Start the timeout for receiving a request, unless it runs already. Partial data does not
-        restart it, so a client that sends one byte at a time gains no time."""
-        if self._request_timer is None and not self.transport.is_closing():
-            self._request_timer = self.loop.call_later(self.request_timeout_s, self._abort)
-
-    def _on_request_received(self) -> None:
-        if self._request_timer is not None:
-            self._request_timer.cancel()
-            self._request_timer = None
-        self._idle_since = None
-
-    def _close_one_connection(self) -> None:
-        now = self.loop.time()
-        idle: list[Any] = [one for one in self.connections if one._idle_since is not None]  # type: ignore[union-attr]
-        oldest = min(idle, key=lambda one: one._idle_since)
-        if now - oldest._idle_since >= IDLE_BEFORE_EVICTION_S:
-            self.connections.discard(oldest)
-            oldest._abort()
-        else:
-            self.refuse_connection()
-
-    def refuse_connection(self) -> None:
-        """End this new connection, because all others are in use."""
-        self.connections.discard(self)
-        self._abort()
-
-    def _abort(self) -> None:
-        if self.scheme == "https" and self.transport.is_closing():
-            # asyncio cannot abort a TLS transport that was closed twice.
-            with contextlib.suppress(OSError):
-                self._socket.shutdown(socket.SHUT_RDWR)
-        else:
-            self.transport.abort()
-
-    def _stop_timers(self) -> None:
-        for timer in (self._request_timer, self._stalled_timer):
-            if timer is not None:
-                timer.cancel()
+    def _check_reader(self, now: float) -> bool:
+        """Close the connection if its client has stopped reading. Return True if data waits."""
+        unsent_bytes = self._transport.get_write_buffer_size() + _unsent_bytes(self._socket)
+        delivered_bytes = self._written_bytes - unsent_bytes
+        if not unsent_bytes:
+            self._delivered_bytes, self._stalled_since = delivered_bytes, None
+            return False
+        self.waiting_since = now
+        if self._closing_since is not None:
+            self._closing_since = now
+        if self._stalled_since is None or delivered_bytes - self._delivered_bytes >= PROGRESS_BYTES:
+            self._delivered_bytes, self._stalled_since = delivered_bytes, now
+        elif now - self._stalled_since >= self.stalled_reader_timeout_s:
+            self._drop()
+        return True
 
 
-class _Parser(httptools.HttpRequestParser):
-    """An HTTP parser that ignores a client's offer to upgrade to another protocol, such as HTTP/2.
-
-    httptools ends a request with such an offer after its head. So a new parser reads the head again
-    without the offer, and then the body.
-    """
-
-    def __init__(self, protocol: LimitedProtocol) -> None:
-        super().__init__(protocol)
-        self.set_dangerous_leniencies(lenient_data_after_close=True)  # as uvicorn does
-        self._protocol = protocol
-
-    def has_offer(self) -> bool:
-        return self.should_upgrade() and self.get_method() != b"CONNECT"
-
-    def feed_data(self, data: Any) -> None:
-        parser, protocol = self, self._protocol
-        while True:
-            try:
-                return httptools.HttpRequestParser.feed_data(parser, data)
-            except httptools.HttpParserUpgrade as upgrade:
-                if not parser.has_offer():
-                    raise
-                version = parser.get_http_version().encode()
-                lines = [b"%b %b HTTP/%b" % (parser.get_method(), protocol.url, version)]
-                lines += [b"%b: %b" % one for one in protocol.headers if one[0] != b"upgrade"]
-                data = b"\r\n".join([*lines, b"", data[upgrade.args[0] :]])
-                parser = protocol.parser = _Parser(protocol)
+def _unsent_bytes(connection: socket.socket) -> int:
+    """Return what the kernel still has to deliver, or 0 if it does not tell. Linux does."""
+    try:
+        answer = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
+    except (OSError, ValueError):
+        return 0
+    return int.from_bytes(answer, sys.byteorder)

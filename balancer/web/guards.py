@@ -10,9 +10,8 @@ one. Therefore:
 - The response headers forbid other pages to read or to frame the response.
 """
 
-import asyncio
 from base64 import b64decode
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -21,13 +20,10 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from balancer.web.access import Access, Tokens, WarningLog
+from balancer.web.http_exchange import ResponseAborted
 
-SKIP_BODY_S = 1.0
 _CHALLENGE = {"www-authenticate": 'Basic realm="failover-cluster"'}
-
-
 METHODS = ("GET", "HEAD", "POST")
-HEAD_BYTES_MAX = 8 * 1024
 _ALLOWED_SITES = ("none", "same-origin")
 HEADERS = {
     "content-security-policy": "; ".join(
@@ -62,8 +58,8 @@ def refuse_in_plain_text(status: int, error: str, headers: Mapping[str, str] | N
 
 @dataclass(frozen=True)
 class Guard:
-    """ASGI middleware that refuses requests with a wrong host name, method or origin, or with
-    oversized headers. It adds security headers to every response."""
+    """ASGI middleware that refuses requests with a wrong host name, method or origin. It adds
+    security headers to every response."""
 
     app: ASGIApp
     hosts: frozenset[str] | None
@@ -74,39 +70,48 @@ class Guard:
         if scope["type"] != "http":
             return
 
-        async def send_with_headers(message: Message) -> None:
+        def send_with_headers(message: Message) -> Awaitable[None]:
             if message["type"] == "http.response.start":
                 own = [one for one in message["headers"] if one[0] not in _ENCODED_HEADERS]
                 message["headers"] = [*own, *_ENCODED_HEADERS.items()]
-            await send(message)
+            return send(message)
 
         refusal = self._refusal(scope)
         await (refusal or self.app)(scope, receive, send_with_headers)
 
     def _refusal(self, scope: Scope) -> ASGIApp | None:
-        headers = Headers(scope=scope)
-        if _head_bytes(scope) > HEAD_BYTES_MAX:
-            return self.refuse(431, "the request head exceeds 8 KiB", None)
-        host = headers.get("host", "").lower()
-        if self.hosts is not None and self.hosts.isdisjoint((host, host.rpartition(":")[0])):
-            known = ", ".join(sorted(self.hosts))
-            fix = "give the name of a proxy with --allowed-hosts"
-            return self.refuse(421, f"unknown host name: this server is {known}; {fix}", None)
+        host, origins, sites = "", [], []
+        for name, value in scope["headers"]:
+            if name == b"host":
+                host = host or value.decode("latin-1").lower()
+            elif name == b"origin":
+                origins.append(value.decode("latin-1"))
+            elif name == b"sec-fetch-site":
+                sites.append(value.decode("latin-1"))
+        if self.hosts is not None and (error := _host_error(host, self.hosts)):
+            return self.refuse(421, error, None)
         if scope["method"] not in METHODS:
             allowed = ", ".join(METHODS)
             return self.refuse(405, f"method not allowed: use {allowed}", {"allow": allowed})
-        if not _is_ours(headers, host):
+        if (origins or sites) and not _is_ours(host, origins, sites):
             return self.refuse(403, "requests from other web pages are not allowed", None)
         return None
 
 
-def _is_ours(headers: Headers, host: str) -> bool:
+def _host_error(host: str, hosts: frozenset[str]) -> str:
+    """Return why this host name is refused, or an empty text if it is known."""
+    if host in hosts or host.rpartition(":")[0] in hosts:
+        return ""
+    fix = "give the name of a proxy with --allowed-hosts"
+    return f"unknown host name: this server is {', '.join(sorted(hosts))}; {fix}"
+
+
+def _is_ours(host: str, origins: list[str], sites: list[str]) -> bool:
     """Return False if the headers show that a web page of another site sent the request.
 
     ``Sec-Fetch-Site: none`` means that the user typed the address or opened a bookmark. Programs
     other than browsers send neither header.
     """
-    origins, sites = headers.getlist("origin"), headers.getlist("sec-fetch-site")
     return all(_is_origin_of(host, origin, sites) for origin in origins) and all(
         site in _ALLOWED_SITES for site in sites
     )
@@ -133,14 +138,12 @@ def _is_origin_of(host: str, origin: str, sites: list[str]) -> bool:
     return is_proxy or origin.lower() in (f"http://{host}", f"https://{host}")
 
 
-def _head_bytes(scope: Scope) -> int:
-    """Return the approximate size of the request line and the headers.
-
-    The parser applies its own limit only to incomplete heads. A head that arrives in one chunk has
-    to be checked here.
-    """
-    head = sum(len(name) + len(value) + 4 for name, value in scope["headers"])
-    return head + len(scope["raw_path"]) + len(scope["query_string"])
+def _header(scope: Scope, name: bytes) -> str:
+    """Return the first header of this name, or an empty text."""
+    for found, value in scope["headers"]:
+        if found == name:
+            return str(value, "latin-1")
+    return ""
 
 
 def guarded(
@@ -151,18 +154,42 @@ def guarded(
 ) -> ASGIApp:
     """Wrap an ASGI application in the checks of host name, origin and access token. The URL paths
     in ``probes`` need no token."""
-    if access.tokens is None:
-        return Guard(app, access.hosts, refuse)
+    app = require_token(app, access, refuse, probes)
+    return Guard(app, access.hosts, refuse if access.tokens is None else _and_close(refuse))
 
+
+def require_known_host(
+    app: ASGIApp, hosts: frozenset[str] | None, refuse: Refuse = refuse_in_plain_text
+) -> ASGIApp:
+    """Wrap an ASGI application in the check of the host name alone. None accepts all names."""
+    if hosts is None:
+        return app
+
+    async def check_host(scope: Scope, receive: Receive, send: Send) -> None:
+        error = _host_error(_header(scope, b"host").lower(), hosts)
+        await (refuse(421, error, None) if error else app)(scope, receive, send)
+
+    return check_host
+
+
+def require_token(
+    app: ASGIApp,
+    access: Access,
+    refuse: Refuse = refuse_in_plain_text,
+    probes: Collection[str] = (),
+) -> ASGIApp:
+    """Wrap an ASGI application in the check of the access token alone, if the server has tokens.
+    The URL paths in ``probes`` need none."""
+    if access.tokens is None:
+        return app
+    return _TokenGuard(app, access.tokens, access.log, _and_close(refuse), probes)
+
+
+def _and_close(refuse: Refuse) -> Refuse:
     def refuse_and_close(status: int, error: str, headers: Mapping[str, str] | None) -> ASGIApp:
         return refuse(status, error, {**(headers or {}), "connection": "close"})
 
-    app = _TokenGuard(app, access.tokens, access.log, refuse_and_close, probes)
-    return Guard(app, access.hosts, refuse_and_close)
-
-
-class _TokenRemoved(Exception):
-    """Raised to end a streaming response whose token is no longer in the token file."""
+    return refuse_and_close
 
 
 @dataclass(frozen=True)
@@ -176,14 +203,11 @@ class _TokenGuard:
     probes: Collection[str]
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        headers = Headers(scope=scope)
-        token = _read_token(headers.get("authorization", ""))
+        token = _read_token(_header(scope, b"authorization"))
         if scope["path"] in self.probes:
             await self.app(scope, receive, _closing(send))
         elif cause := self.tokens.refusal(token):
             self.log.refused((scope["client"] or ["an unknown address"])[0], cause)
-            if "expect" not in headers:
-                await _skip_body(receive)
             await self.refuse(401, cause, _CHALLENGE)(scope, receive, send)
         elif scope["method"] == "GET":
             await self._serve_while_valid(token, scope, receive, send)
@@ -195,13 +219,10 @@ class _TokenGuard:
     ) -> None:
         async def send_if_valid(message: Message) -> None:
             if message.get("more_body") and self.tokens.refusal(token):
-                raise _TokenRemoved
+                raise ResponseAborted
             await send(message)
 
-        try:
-            await self.app(scope, receive, send_if_valid)
-        except* _TokenRemoved:
-            await send({"type": "http.response.body"})
+        await self.app(scope, receive, send_if_valid)
 
 
 def _read_token(authorization: str) -> bytes:
@@ -222,12 +243,3 @@ def _closing(send: Send) -> Send:
         await send(message)
 
     return send_and_close
-
-
-async def _skip_body(receive: Receive) -> None:
-    """Read and drop the request body. Otherwise a client that still sends would see a reset in
-    place of the response."""
-    with suppress(TimeoutError):
-        async with asyncio.timeout(SKIP_BODY_S):
-            while (await receive()).get("more_body"):
-                pass

@@ -1,6 +1,6 @@
-"""Accept TLS connections, with limits for the number and the duration of handshakes.
+"""Run the TLS handshakes of new connections, with limits for their number and duration.
 
-uvicorn sees a connection only after its handshake, so its limits do not cover these.
+The server sees a connection only after its handshake, so its limits do not cover these.
 """
 
 import asyncio
@@ -30,38 +30,29 @@ _NO_TLS_RESPONSE = (
 ).encode()
 _HANDSHAKE_RECORD = b"\x16"
 _READ_BYTES = 64 * 1024
+_CLOSE_TIMEOUT_S = 24 * 3600.0
+"""asyncio's limit would cut off the end of a slow download. The protocol has its own limits."""
 
 
 @dataclass
 class TlsAcceptor:
-    """Accepts connections, runs their TLS handshakes within limits, and passes each on to a new
-    HTTP protocol."""
+    """Runs TLS handshakes within limits, and passes each connection on to a new HTTP protocol."""
 
     certificate: Certificate
     new_protocol: Callable[[], asyncio.Protocol]
     warnings: WarningLog
-    close_timeout_s: float
-    """Time that a client gets to read the last data of a closed connection."""
 
     def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._handshakes = HandshakeLimit[asyncio.Task[None]](HANDSHAKES_MAX)
 
-    async def run(self, listener: socket.socket) -> None:
-        """Accept connections until the task is cancelled."""
-        listener.setblocking(False)
-        while True:
-            try:
-                connection, (host, *_) = await self._loop.sock_accept(listener)
-            except OSError as error:
-                self.warnings.warn("cannot accept a client", str(error))
-                await asyncio.sleep(PAUSE_S)
-                continue
-            while self._handshakes.is_full:
-                await self._make_room()
-            task = asyncio.create_task(self._connect(connection, host))
-            self._handshakes.add(task, host, self._loop.time())
-            task.add_done_callback(self._handshakes.remove)
+    async def add(self, connection: socket.socket, host: str) -> None:
+        """Start the handshake of a new connection, as soon as there is room for it."""
+        while self._handshakes.is_full:
+            await self._make_room()
+        task = asyncio.create_task(self._connect(connection, host))
+        self._handshakes.add(task, host, self._loop.time())
+        task.add_done_callback(self._handshakes.remove)
 
     async def _make_room(self) -> None:
         """End the oldest handshake of the host with the most, or wait if that one is young."""
@@ -108,7 +99,7 @@ class TlsAcceptor:
             self.new_protocol,
             connection,
             ssl=self.certificate.context,
-            ssl_shutdown_timeout=self.close_timeout_s,
+            ssl_shutdown_timeout=_CLOSE_TIMEOUT_S,
         )
 
     async def _refuse_plain_request(self, connection: socket.socket) -> None:

@@ -30,10 +30,10 @@ def is_closed(connection: socket.socket) -> bool:
         return True
 
 
-def test_a_head_that_never_ends_is_refused_after_8_kib(dashboard):
+def test_a_head_that_never_ends_is_refused_after_64_kib(dashboard):
     with dashboard.connect() as connection:
-        connection.sendall(f"GET / HTTP/1.1\r\nX: {'x' * 9_000}".encode())
-        assert status_line(connection)[9:12] == b"400"
+        connection.sendall(f"GET / HTTP/1.1\r\nX: {'x' * 66_000}".encode())
+        assert status_line(connection)[9:12] == b"431"
 
 
 SHORT_S = 0.2

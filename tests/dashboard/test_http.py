@@ -155,13 +155,13 @@ def test_no_host_at_all(dashboard: Dashboard) -> None:
         assert connection.recv(100).startswith(b"HTTP/1.1 421")
 
 
-@pytest.mark.parametrize(("size_bytes", "status"), [(8_000, 200), (8_200, 431)])
-def test_the_head_of_a_request_may_have_8_kib(
+@pytest.mark.parametrize(("size_bytes", "status"), [(65_000, 200), (66_000, 431)])
+def test_the_head_of_a_request_may_have_64_kib(
     dashboard: Dashboard, size_bytes: int, status: int
 ) -> None:
     """Wherever they are: in a header or in the path."""
     assert dashboard.get("/", x_padding="x" * size_bytes).status == status
-    assert dashboard.get(f"/?{'x' * size_bytes}").status == status
+    assert dashboard.get(f"/?{'x' * size_bytes}").status == {431: 414}.get(status, status)
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "POST"])

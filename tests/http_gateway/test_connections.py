@@ -71,18 +71,7 @@ def test_an_offer_of_http_2_is_ignored(api: Gateway) -> None:
 def test_a_later_head_has_a_limit_too(api: Gateway) -> None:
     with api.connect() as connection:
         for number in range(3):  # together above the limit
-            connection.sendall(request(api, "/whole", number, f"X: {'x' * 5000}"))
+            connection.sendall(request(api, "/whole", number, f"X: {'x' * 30_000}"))
             assert answer(connection) == (200, b"%d\n" % number)
-        connection.sendall(b"POST / HTTP/1.1\r\nX: " + b"x" * 9000)
-        assert answer(connection)[0] == 400
-
-
-def test_what_is_no_request_ends_the_response_before_it(api: Gateway, tmp_path: Path) -> None:
-    file = tmp_path / "file"
-    with api.connect() as connection:
-        connection.sendall(request(api, "/large", str(file), "Accept: application/x-ndjson"))
-        connection.recv(1)
-        connection.sendall(b"no request\r\n\r\n")
-        received = b"".join(iter(lambda: connection.recv(1 << 16), b""))
-    assert b"HTTP/1.1 400" not in received
-    wait_until(lambda: file.read_text().endswith("closed\n"), what="the end of the stream")
+        connection.sendall(b"POST / HTTP/1.1\r\nX: " + b"x" * 66_000)
+        assert answer(connection)[0] == 431

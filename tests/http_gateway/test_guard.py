@@ -8,6 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from balancer.process.descriptor_limit import raise_descriptor_limit
 from tests.http_gateway.running import API, Gateway, gateway
 from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.waiting import wait_until
@@ -15,7 +16,6 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.system
 
 MIB = 1024 * 1024
-CONNECTIONS_MAX = 500
 
 
 @pytest.fixture(scope="module")
@@ -133,14 +133,11 @@ def test_a_client_that_hangs_up_ends_its_request(api, tmp_path):
     assert api.post("/echo", 1).status == 200
 
 
-def test_more_connections_than_there_may_be(api, tmp_path):
-    """The one above the limit is told so. When the others hang up, none of them is left."""
-    with ExitStack() as connections:
-        for _ in range(CONNECTIONS_MAX):
-            connections.enter_context(api.connect()).sendall(held_request(api, tmp_path))
-        wait_until(lambda: api.totals()["open"] == CONNECTIONS_MAX, what="all are open")
-        answer = api.post("/echo", 1)
-        assert answer.status == 503
-        assert answer.json["error"] == "500 connections are in use: try again later"
-    wait_until(lambda: api.totals()["open"] == 0, what="all are withdrawn")
-    (tmp_path / "release").touch()
+def test_every_request_of_a_burst_gets_a_response(api):
+    """A busy client opens all its connections before it writes to any."""
+    count = min(3000, raise_descriptor_limit() // 4)
+    with ExitStack() as stack:
+        connections = [stack.enter_context(api.connect()) for _ in range(count)]
+        for connection in connections:
+            connection.sendall(head(api, "Content-Length: 1") + b"1")
+        assert {response(connection)[0] for connection in connections} <= {200, 503}

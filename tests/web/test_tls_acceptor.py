@@ -14,18 +14,20 @@ from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until_async
 async def silent_clients(hosts, log):
     """Yield a connection for each host. The acceptor takes them in this order."""
     with ExitStack() as stack:
-        waiting, clients = asyncio.Queue(), []
-        for host in hosts:
-            accepted, client = map(stack.enter_context, socket.socketpair())
-            client.setblocking(False)
-            clients.append(client)
-            waiting.put_nowait((accepted, (host, 1)))
-        asyncio.get_running_loop().sock_accept = lambda listener: waiting.get()
+        pairs = [tuple(map(stack.enter_context, socket.socketpair())) for _ in hosts]
+        for pair in pairs:
+            for end in pair:
+                end.setblocking(False)
         others = asyncio.all_tasks()
-        acceptor = TlsAcceptor(Mock(), asyncio.Protocol, log, NEVER_S)
-        running = asyncio.create_task(acceptor.run(Mock()))
+        acceptor = TlsAcceptor(Mock(), asyncio.Protocol, log)
+
+        async def add_all():
+            for (accepted, _), host in zip(pairs, hosts, strict=True):
+                await acceptor.add(accepted, host)
+
+        running = asyncio.create_task(add_all())
         try:
-            yield clients
+            yield [client for _, client in pairs]
         finally:
             tasks = {running, *asyncio.all_tasks()} - others
             for task in tasks:

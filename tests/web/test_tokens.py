@@ -1,5 +1,6 @@
 """Requests with the right token, a wrong one, an old one and none."""
 
+import http.client
 import json
 import os
 import shutil
@@ -9,7 +10,7 @@ from base64 import b64encode
 import pytest
 
 from tests.dashboard.running import Dashboard
-from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.web.conftest import TOKEN, write_files
 
 pytestmark = pytest.mark.system
@@ -53,8 +54,7 @@ def test_a_malformed_header_is_refused(cluster, header):
 
 def test_a_client_that_still_sends_its_body_sees_the_refusal(tmp_path):
     token_file = write_files(tmp_path)["token"]
-    constants = {"balancer.web.guards.SKIP_BODY_S": NEVER_S}
-    with Dashboard("nobody", constants=constants, token_file=token_file) as dashboard:
+    with Dashboard("nobody", token_file=token_file) as dashboard:
         assert dashboard.post("/", bytes(10_000_000)).status == 401
 
 
@@ -100,4 +100,5 @@ def test_the_events_of_the_page_end_with_their_token(cluster):
         response = connection.getresponse()
         assert response.status == 200
         (cluster.folder / "token").write_text(TOKEN)
-        wait_until(lambda: not response.read1())
+        with pytest.raises(http.client.IncompleteRead):
+            wait_until(lambda: not response.read1())

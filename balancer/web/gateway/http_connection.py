@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 
 from starlette.responses import Response
-from starlette.types import Receive, Scope, Send
 
 from balancer.web.connection_limits import LimitedProtocol
 from balancer.web.gateway.http_response import Refusal
@@ -21,20 +20,9 @@ class GatewayProtocol(LimitedProtocol):
     """An HTTP connection of the gateway. Its limits allow more clients, and large bodies on slow
     lines."""
 
-    connections_max = 500
+    connections_max = 4000
     request_timeout_s = 60.0
     stalled_reader_timeout_s = 60.0
 
-    def refuse_connection(self) -> None:
-        """Refuse the first request of this connection, so that its client learns why."""
-        if len(self.connections) > 2 * self.connections_max:
-            super().refuse_connection()
-            return
-        application = self.app
-
-        async def refuse_once(scope: Scope, receive: Receive, send: Send) -> None:
-            self.app = application
-            error = f"{self.connections_max} connections are in use: try again later"
-            await refuse(503, error, {"Retry-After": "1"})(scope, receive, send)
-
-        self.app = refuse_once
+    def refusal(self, status: int, error: str, headers: Mapping[str, str] | None) -> Response:
+        return refuse(status, error, headers)

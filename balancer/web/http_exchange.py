@@ -1,0 +1,243 @@
+"""One HTTP request and its response, as an ASGI application sees them."""
+
+import asyncio
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+from http import HTTPStatus
+from typing import Any, Protocol
+
+from starlette.responses import PlainTextResponse
+from starlette.types import ASGIApp, Message, Scope
+from uvicorn.server import ServerState
+
+PIECE_BYTES = 64 * 1024
+"""A body is read ahead, and written, in pieces of this size."""
+
+_PHRASES = {status.value: status.phrase.encode() for status in HTTPStatus}
+_STATUS_LINES = {n: b"HTTP/1.1 %d %b" % (n, _PHRASES.get(n, b"")) for n in range(100, 1000)}
+_WITHOUT_BODY = frozenset([*range(100, 200), 204, 304])
+_CONTROLS = bytes([*range(9), *range(10, 32), 127])
+_TOKEN = re.compile(rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
+_NOTED_HEADERS = frozenset([b"content-length", b"transfer-encoding", b"connection", b"date"])
+
+
+class ResponseAborted(Exception):
+    """Raised by an application to end a response that has begun, so that the client sees it as
+    incomplete. Nothing is logged."""
+
+
+class Connection(Protocol):
+    """What an exchange needs of its connection."""
+
+    loop: asyncio.AbstractEventLoop
+    state: ServerState
+    tasks: set[Any]
+    writable: asyncio.Event | None
+
+    def write(self, data: bytes) -> None: ...
+    def resume_reading(self) -> None: ...
+    def finish_response(self) -> None: ...
+    def abort_response(self) -> None: ...
+
+
+class Exchange:
+    """Runs the application for one request, gives it the body, and frames its response."""
+
+    task: "asyncio.Task[None] | None" = None
+    is_received = False
+    """The whole request has arrived."""
+    is_started = False
+    """The application has given the status."""
+    is_over = False
+    """The response is complete, or nothing more of it can be sent."""
+    is_chunked = False
+    ends_with_connection = False
+    """The response has no framing, so only a reset can mark it as incomplete."""
+    held_head = b""
+    """The head of the response, while it waits to be written together with the body."""
+    unread_bytes = 0
+
+    _has_given_end = False
+    _has_body = True
+    _missing_bytes: int | None = None
+    _changed: asyncio.Event | None = None
+
+    def __init__(
+        self,
+        connection: Connection,
+        app: ASGIApp,
+        scope: Scope,
+        keeps_alive: bool,
+        expects_continue: bool = False,
+    ) -> None:
+        self.scope = scope
+        self.keeps_alive = keeps_alive
+        self.expects_continue = expects_continue
+        self._connection = connection
+        self._app = app
+        self._unread: list[bytes] = []
+
+    async def run(self) -> None:
+        """Run the application. If it fails, answer 500 or leave the response incomplete."""
+        try:
+            await self._app(self.scope, self.receive, self.send)
+            if not self.is_over:
+                raise RuntimeError("the application returned before the end of its response")
+        except* ResponseAborted:
+            pass
+        except* Exception as errors:
+            error = errors.exceptions[0] if len(errors.exceptions) == 1 else errors
+            report = {"message": "the web application failed", "exception": error}
+            self._connection.loop.call_exception_handler(report)
+        finally:
+            if not self.is_over:
+                await self._fail()
+            self._connection.tasks.discard(self.task)
+
+    async def _fail(self) -> None:
+        self.keeps_alive = False
+        if self.is_started:
+            self._connection.abort_response()
+        else:
+            response = PlainTextResponse("Internal Server Error", 500)
+            await response(self.scope, self.receive, self.send)
+
+    def cancel(self) -> None:
+        """Stop the application, because its response can no longer be sent."""
+        if not self.is_over:
+            self.is_over = True
+            self._notify()
+            if self.task is not None:
+                self.task.cancel()
+                self.task.add_done_callback(self._connection.tasks.discard)
+
+    # --- the request ----------------------------------------------------------------------------
+
+    def add_body(self, data: bytes) -> None:
+        self.expects_continue = False
+        if not self.is_over:
+            self._unread.append(data)
+            self.unread_bytes += len(data)
+            self._notify()
+
+    def end_body(self) -> None:
+        self.is_received = True
+        self.expects_continue = False
+        self._notify()
+
+    async def receive(self) -> Message:
+        """Return the next part of the body. After the last one, wait until the exchange is over."""
+        if self.expects_continue and not self.is_started and not self.is_over:
+            self.expects_continue = False
+            self._connection.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        while not self.is_over:
+            if self._unread or (self.is_received and not self._has_given_end):
+                body = b"".join(self._unread)
+                self._unread.clear()
+                self.unread_bytes = 0
+                self._has_given_end = self.is_received
+                self._connection.resume_reading()
+                return {"type": "http.request", "body": body, "more_body": not self.is_received}
+            self._changed = self._changed or asyncio.Event()
+            await self._changed.wait()
+        return {"type": "http.disconnect"}
+
+    def _notify(self) -> None:
+        if self._changed is not None:
+            self._changed.set()
+            self._changed = None
+
+    # --- the response ---------------------------------------------------------------------------
+
+    async def send(self, message: Message) -> None:
+        """Write a part of the response. Wait while the client has too much unread."""
+        if self.is_over:
+            return
+        if message["type"] != ("http.response.body" if self.is_started else "http.response.start"):
+            raise RuntimeError(f"the ASGI message {message['type']} is out of order")
+        if not self.is_started:
+            self.held_head = self._head(message["status"], message.get("headers", ()))
+            self.is_started = True
+            if self._missing_bytes is None:  # the first chunk of a stream may take long
+                self.flush_head()
+            return
+        connection, body = self._connection, message.get("body", b"") if self._has_body else b""
+        has_more = message.get("more_body", False)
+        for start in range(0, len(body) or 1, PIECE_BYTES):
+            if connection.writable is not None:
+                await connection.writable.wait()
+            end = start + PIECE_BYTES
+            self._write_piece(body[start:end], is_last=not has_more and end >= len(body))
+        if not has_more and not self.is_over:
+            self.is_over = True
+            self._notify()
+            if self._has_body and self._missing_bytes:
+                self.keeps_alive = False
+            connection.finish_response()
+
+    def flush_head(self) -> None:
+        if self.held_head:
+            self._connection.write(self.held_head)
+            self.held_head = b""
+
+    def _write_piece(self, piece: bytes, is_last: bool) -> None:
+        if self._missing_bytes is not None:
+            piece = piece[: self._missing_bytes]  # the rest would be read as the next response
+            self._missing_bytes -= len(piece)
+        elif self.is_chunked:
+            piece = b"%x\r\n%b\r\n" % (len(piece), piece) if piece else b""
+            piece += b"0\r\n\r\n" if is_last else b""
+        self._connection.write(self.held_head + piece)
+        self.held_head = b""
+
+    def _head(self, status: int, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
+        """Return the head of the response, and choose the framing of its body."""
+        lines, length, has_date = [_STATUS_LINES[status]], None, False
+        for name, value in headers:
+            name = _header_name(name)
+            if name in _NOTED_HEADERS:
+                if name == b"content-length":
+                    length = int(value)
+                elif name == b"date":
+                    has_date = True
+                elif name == b"transfer-encoding":
+                    continue
+                elif b"close" in value.lower() or not self.keeps_alive:
+                    self.keeps_alive = False
+                    continue
+            lines.append(name + b": " + value)
+        if not has_date:
+            lines += map(b": ".join, self._connection.state.default_headers)
+        lines += self._choose_framing(status, length)
+        head = b"\r\n".join(lines)
+        if len(head) - len(head.translate(None, _CONTROLS)) != 2 * (len(lines) - 1):
+            raise ValueError("a header of the response has a control character")
+        return head + b"\r\n\r\n"
+
+    def _choose_framing(self, status: int, length: int | None) -> list[bytes]:
+        """Decide how the body and the connection end. Return the header lines that say so."""
+        if length is not None and length < 0:
+            raise ValueError("the Content-Length of the response is negative")
+        self._missing_bytes = length
+        self._has_body = status not in _WITHOUT_BODY and self.scope["method"] != "HEAD"
+        is_open_ended = self._has_body and length is None
+        self.is_chunked = is_open_ended and self.scope["http_version"] == "1.1"
+        self.ends_with_connection = is_open_ended and not self.is_chunked
+        if status < 200 or not (self.is_received or self._is_rest_small()):
+            self.keeps_alive = False
+        lines = [b"transfer-encoding: chunked"] if self.is_chunked else []
+        return lines if self.keeps_alive else [*lines, b"connection: close"]
+
+    def _is_rest_small(self) -> bool:
+        """Return True if the rest of the request will come, and is worth reading for the sake of
+        the connection."""
+        length = dict(self.scope["headers"]).get(b"content-length")
+        return length is not None and int(length) <= PIECE_BYTES and not self.expects_continue
+
+
+@lru_cache(maxsize=256)
+def _header_name(name: bytes) -> bytes:
+    if not _TOKEN.fullmatch(name):
+        raise ValueError(f"{name!r} is no valid name for a header")
+    return name.lower()

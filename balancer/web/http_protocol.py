@@ -1,0 +1,271 @@
+"""One HTTP/1 connection: answer its requests in order, and end it without losing a response."""
+
+import asyncio
+import socket
+import struct
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
+from time import monotonic
+from typing import Any, cast
+
+import uvicorn
+from starlette.types import ASGIApp, Scope
+from uvicorn.server import ServerState
+
+from balancer.web.guards import refuse_in_plain_text
+from balancer.web.http_exchange import PIECE_BYTES, Exchange
+from balancer.web.request_parser import BadRequest, RequestParser
+
+SEND_BUFFER_BYTES = 256 * 1024
+PROGRESS_BYTES = 1024
+"""Less than this does not count as progress, so that a byte now and then gains no time."""
+_RESPONSE_PREFIX = b"HTTP/1.1 "
+_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+
+
+class HttpProtocol(asyncio.Protocol):
+    """A protocol class for uvicorn. It has no timers: it notes the times that the limits need.
+
+    If the client hangs up, the task of its request is cancelled.
+    """
+
+    writable: asyncio.Event | None = None
+    """An event to wait for while the client has too much unread."""
+
+    _last: Exchange | None = None
+    """The latest request. It may still arrive although its response is complete."""
+    _closing_since: float | None = None
+    _needs_reset = False
+    """A response without framing is incomplete. A normal close would make it look complete."""
+    _is_paused = False
+    _is_half_closed = False
+    _written_bytes = 0
+    _written_ahead_bytes = 0
+    _body_bytes = 0
+
+    def __init__(self, config: uvicorn.Config, server_state: ServerState, *_: object) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.state = server_state
+        self.tasks: set[Any] = server_state.tasks
+        self._connections: set[Any] = server_state.connections
+        self._app = cast(ASGIApp, config.app)
+        self._keep_alive_s = config.timeout_keep_alive
+        self._unanswered: deque[Exchange] = deque()
+        """The requests whose heads have arrived. Only the first of them is being answered."""
+        self.waiting_since = monotonic()
+        """When the client last made progress with a request, or got its last response."""
+
+    def refusal(self, status: int, error: str, headers: Mapping[str, str] | None) -> ASGIApp:
+        """Return the response for an error of the connection."""
+        return refuse_in_plain_text(status, error, headers)
+
+    def connection_made(self, transport: Any) -> None:
+        self._transport: asyncio.Transport = transport
+        self._socket: socket.socket = transport.get_extra_info("socket")
+        self._is_tls = transport.get_extra_info("sslcontext") is not None
+        transport.set_write_buffer_limits(PIECE_BYTES)
+        with suppress(OSError):  # macOS refuses options after a reset
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._scope: Scope = {
+            "type": "http",
+            "asgi": {"version": "3.0", "spec_version": "2.3"},
+            "http_version": "1.1",
+            "scheme": "https" if self._is_tls else "http",
+            "server": _host_and_port(transport.get_extra_info("sockname")),
+            "client": _host_and_port(transport.get_extra_info("peername")),
+            "root_path": "",
+        }
+        self._parser = RequestParser(self._scope, self._on_request)
+        self._connections.add(self)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._connections.discard(self)
+        self._cancel_requests()
+        self.resume_writing()
+
+    # --- reading --------------------------------------------------------------------------------
+
+    def data_received(self, data: bytes) -> None:
+        parser = self._parser
+        if parser.is_done:
+            self.waiting_since = monotonic()
+            return
+        was_in_head = parser.is_in_head
+        try:
+            parser.feed(data)
+        except BadRequest as error:
+            self._refuse(error.status, str(error))
+            return
+        if parser.is_in_head and not was_in_head and self._last is not None:
+            self.waiting_since = monotonic()
+        if self._last is not None and not self._last.is_received:
+            self._note_body(self._last, len(data))
+        if len(self._unanswered) > 1:
+            self._pause_reading()
+
+    def _note_body(self, exchange: Exchange, size_bytes: int) -> None:
+        self._body_bytes += size_bytes
+        if self._body_bytes >= PROGRESS_BYTES:
+            self._body_bytes = 0
+            self.waiting_since = monotonic()
+        if exchange.unread_bytes > PIECE_BYTES:
+            self._pause_reading()
+
+    def _on_request(self, scope: Scope, keeps_alive: bool, expects_continue: bool) -> Exchange:
+        self.waiting_since = monotonic()
+        self._last = Exchange(self, self._app, scope, keeps_alive, expects_continue)
+        self._enqueue(self._last)
+        return self._last
+
+    def _pause_reading(self) -> None:
+        if not self._is_paused:
+            self._is_paused = True
+            self._transport.pause_reading()
+
+    def resume_reading(self) -> None:
+        if self._is_paused and len(self._unanswered) <= 1:
+            self._is_paused = False
+            self.waiting_since = monotonic()
+            self._transport.resume_reading()
+
+    def eof_received(self) -> bool:
+        """Keep the connection if the client may still wait for a response, as ``nc -N`` does.
+
+        Only a write shows whether it has closed one direction or both. So bytes that come next in
+        any case are written early. A client that has left answers them with a reset.
+        """
+        if self._is_tls or not self._unanswered:  # asyncio cannot keep half of a TLS connection
+            return False
+        if self._is_in_request() and not self._parser.is_done:
+            self._refuse(400, "the connection ended in the middle of the request")
+        self._is_half_closed = True
+        if self._unanswered:
+            first = self._unanswered[0]
+            if not first.is_started:
+                self.write(_RESPONSE_PREFIX)
+                self._written_ahead_bytes = len(_RESPONSE_PREFIX)
+            elif first.is_chunked:
+                self.write(b"0")  # the size of a chunk may have leading zeros
+            first.flush_head()
+            self._end_if_reset()
+        return bool(self._unanswered)
+
+    def _is_in_request(self) -> bool:
+        return self._parser.is_in_head or (self._last is not None and not self._last.is_received)
+
+    # --- responding -----------------------------------------------------------------------------
+
+    def _enqueue(self, exchange: Exchange) -> None:
+        self._unanswered.append(exchange)
+        if len(self._unanswered) == 1:
+            self._start(exchange)
+
+    def _start(self, exchange: Exchange) -> None:
+        exchange.task = self.loop.create_task(exchange.run())
+        self.tasks.add(exchange.task)
+
+    def _refuse(self, status: int, error: str, headers: Mapping[str, str] | None = None) -> None:
+        """Answer the request that is arriving with an error, after those before it. Then close."""
+        self._parser.is_done = True
+        scope: Scope = {**self._scope, "method": "GET", "headers": []}
+        if (last := self._last) is not None and not last.is_received:
+            if last.is_started:
+                self.abort_response()
+                return
+            scope = last.scope
+            self._unanswered.pop().cancel()
+        self._last = Exchange(self, self.refusal(status, error, headers), scope, keeps_alive=False)
+        self._enqueue(self._last)
+
+    def write(self, data: bytes) -> None:
+        if self._written_ahead_bytes:
+            data, self._written_ahead_bytes = data[self._written_ahead_bytes :], 0
+        if self._transport.is_closing():
+            self._cancel_requests()  # connection_lost comes later, and an application may not pause
+            self.writable = self.writable or asyncio.Event()
+        else:
+            self._written_bytes += len(data)
+            self._transport.write(data)
+
+    def pause_writing(self) -> None:
+        self.writable = asyncio.Event()
+
+    def resume_writing(self) -> None:
+        if self.writable is not None:
+            self.writable.set()
+            self.writable = None
+
+    def finish_response(self) -> None:
+        """Go on to the next request, or close."""
+        self.waiting_since = monotonic()
+        if not self._unanswered.popleft().keeps_alive:
+            self._close()
+        elif self._unanswered:
+            self._start(self._unanswered[0])
+        elif self._is_half_closed:
+            self._close()
+        self.resume_reading()
+
+    def abort_response(self) -> None:
+        """Send what was written, and end the connection so that the response is incomplete."""
+        if self._unanswered:
+            self._unanswered[0].flush_head()
+        self._close()
+
+    # --- closing --------------------------------------------------------------------------------
+
+    def shutdown(self) -> None:
+        """Close after the current response. uvicorn calls this when the server stops."""
+        if self._unanswered:
+            self._unanswered[0].keeps_alive = False
+        else:
+            self._close_transport()
+
+    def _close(self) -> None:
+        """Close once the client has stopped sending, and drop what it sends until then.
+
+        A socket that is closed with unread data resets its connection, and the client may then
+        lose the response (RFC 9112, 9.6).
+        """
+        is_silent = not self._is_in_request() and (self._parser.is_done or self._is_tls)
+        self._parser.is_done = True
+        self._closing_since = self.waiting_since = monotonic()
+        self._cancel_requests()
+        self.resume_reading()
+        if self._needs_reset:
+            return
+        if is_silent or self._is_half_closed:
+            self._close_transport()
+        elif not self._is_tls and not self._transport.is_closing():
+            with suppress(OSError):
+                self._transport.write_eof()
+
+    def _close_transport(self) -> None:
+        if not self._transport.is_closing():  # asyncio cannot abort TLS after a second close
+            self._transport.close()
+
+    def _end_if_reset(self) -> None:
+        with suppress(OSError):  # it is closed already
+            if self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                self._drop()
+
+    def _drop(self) -> None:
+        self._connections.discard(self)
+        self._cancel_requests()
+        if self._needs_reset:
+            with suppress(OSError):
+                self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+        self._transport.abort()
+
+    def _cancel_requests(self) -> None:
+        self._parser.is_done = True
+        while self._unanswered:
+            exchange = self._unanswered.pop()
+            self._needs_reset |= exchange.ends_with_connection
+            exchange.cancel()
+
+
+def _host_and_port(address: object) -> tuple[str, int] | None:
+    return (address[0], address[1]) if isinstance(address, tuple) else None

@@ -1,0 +1,107 @@
+"""A web server in a thread, with any ASGI application and a clock that only the test moves."""
+
+import asyncio
+import http.client
+import socket
+import ssl
+import threading
+from contextlib import ExitStack
+from unittest.mock import Mock
+
+from balancer.net.keys.certificate import Certificate
+from balancer.net.listener import listen_tcp
+from balancer.web import connection_limits, http_protocol, tls_acceptor
+from balancer.web.connection_limits import Server
+from balancer.web.gateway.http_connection import KEEP_ALIVE_S, GatewayProtocol
+from tests.support.waiting import NEVER_S, PATIENCE_S
+
+
+class Served(ExitStack):
+    """Serves ``self.app``. ``errors`` has what the event loop would have logged."""
+
+    def __init__(self, monkeypatch, files=None, protocol=GatewayProtocol):
+        super().__init__()
+        self.app, self.files, self.now, self.errors = None, files, 0.0, []
+        self._clients = []
+        for module in (connection_limits, http_protocol):
+            monkeypatch.setattr(module, "monotonic", lambda: self.now)
+        monkeypatch.setattr(tls_acceptor, "HANDSHAKE_TIMEOUT_S", NEVER_S)
+        self._server = Server(self._call_app, protocol, timeout_keep_alive=KEEP_ALIVE_S)
+        self.connections = self._server.server_state.connections
+        self._listener = self.enter_context(listen_tcp("127.0.0.1", 0))
+        runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        self._loop = runner.get_loop()
+        self._loop.set_exception_handler(lambda loop, error: self.errors.append(error))
+        self._thread = threading.Thread(target=self._run, args=(runner,))
+        self._thread.start()
+        self.callback(self._stop)
+
+    async def _call_app(self, scope, receive, send):
+        await self.app(scope, receive, send)
+
+    def _run(self, runner):
+        certificate = self.files and Certificate(self.files["tls_cert"], self.files["tls_key"])
+        with runner:
+            runner.run(self._server.serve_at(self._listener, Mock(certificate=certificate)))
+
+    def _stop(self):
+        self._server.should_exit = True
+        self._thread.join(PATIENCE_S)
+        assert not self._thread.is_alive()
+
+    def pass_time(self, seconds):
+        """Move the clock, with a check of the limits before and after."""
+
+        async def move():
+            await self._server.on_tick(0)
+            self.now += seconds
+            await self._server.on_tick(0)
+
+        for client in self._clients:
+            if client.fileno() >= 0:  # a delayed acknowledgement would take all of this time
+                client.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        asyncio.run_coroutine_threadsafe(move(), self._loop).result(PATIENCE_S)
+
+    def connect(self, data=b""):
+        client = socket.create_connection(self._listener.getsockname(), PATIENCE_S)
+        if self.files:
+            context = ssl.create_default_context(cafile=self.files["tls_cert"])
+            client = context.wrap_socket(
+                client, server_hostname="127.0.0.1", suppress_ragged_eofs=False
+            )
+        self._clients.append(client)
+        self.enter_context(client).sendall(data)
+        return client
+
+
+def head(*lines, first="POST / HTTP/1.1"):
+    return "\r\n".join([first, "Host: here", *lines, "", ""]).encode()
+
+
+def begin(client):
+    response = http.client.HTTPResponse(client)
+    response.begin()
+    return response
+
+
+def answer(client):
+    with begin(client) as response:
+        return response.status, response.read()
+
+
+def read_all(client):
+    return b"".join(iter(lambda: client.recv(1 << 16), b""))
+
+
+def responding(*parts, status=200, headers=(), then=None):
+    """Return an application that does not read the body. It awaits ``then()`` before its end."""
+
+    async def app(scope, receive, send):
+        await send({"type": "http.response.start", "status": status, "headers": headers})
+        for part in parts:
+            await send({"type": "http.response.body", "body": part, "more_body": True})
+        if then:
+            await then()
+        await send({"type": "http.response.body"})
+
+    return app

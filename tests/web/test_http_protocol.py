@@ -1,0 +1,411 @@
+"""What real clients send, with and without TLS, to any application."""
+
+import asyncio
+import http.client
+import socket
+import ssl
+import threading
+from unittest.mock import Mock
+
+import pytest
+from starlette.responses import Response
+
+from balancer.web.connection_limits import ResponseAborted
+from balancer.web.gateway.http_connection import KEEP_ALIVE_S, GatewayProtocol
+from balancer.web.guards import require_known_host, require_token
+from balancer.web.request_parser import HEAD_BYTES_MAX
+from tests.support.waiting import PATIENCE_S, wait_until, wait_until_async
+from tests.web.conftest import write_files
+from tests.web.served import Served, answer, begin, head, read_all, responding
+
+pytestmark = pytest.mark.system
+
+LIMIT_S = 60
+LARGE = bytes(8_000_000)
+CLOSE = "Connection: close"
+OLD = head(first="GET / HTTP/1.0")
+without_tls = pytest.mark.parametrize("server", ["plain"], indirect=True)
+
+
+class FewConnections(GatewayProtocol):
+    connections_max = 8
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    return write_files(tmp_path_factory.mktemp("tls"))
+
+
+@pytest.fixture(params=["plain", "tls"])
+def server(request, monkeypatch, files):
+    with Served(monkeypatch, files if request.param == "tls" else None, FewConnections) as served:
+        served.app = served.counter = Counter()
+        yield served
+    assert served.errors == []
+
+
+class Counter:
+    """An application that answers with the size of the body, once it is open."""
+
+    def __init__(self):
+        self.size_bytes, self.scopes, self.is_open, self.cancelled = 0, [], True, 0
+
+    async def __call__(self, scope, receive, send):
+        self.scopes.append(scope)
+        size_bytes, message = 0, {"more_body": True}
+        while message["more_body"]:
+            message = await receive()
+            self.size_bytes = size_bytes = size_bytes + len(message["body"])
+        await self.wait()
+        await Response(str(size_bytes))(scope, receive, send)
+
+    async def wait(self):
+        try:
+            await wait_until_async(lambda: self.is_open)
+        except asyncio.CancelledError:
+            self.cancelled += 1
+            raise
+
+
+# --- slow clients -------------------------------------------------------------------------------
+
+
+def test_a_steady_upload_completes(server):
+    client = server.connect(head("Content-Length: 10000"))
+    for sent in range(2000, 10_001, 2000):
+        server.pass_time(0.9 * LIMIT_S)
+        client.sendall(bytes(2000))
+        wait_until(lambda sent=sent: server.counter.size_bytes == sent)
+    assert answer(client) == (200, b"10000")
+
+
+def test_a_byte_now_and_then_gets_a_408(server):
+    client = server.connect(head("Content-Length: 10000"))
+    for sent in (1, 2):
+        client.sendall(b"x")
+        wait_until(lambda sent=sent: server.counter.size_bytes == sent)
+        server.pass_time(0.6 * LIMIT_S)
+    status, text = answer(client)
+    assert status == 408
+    assert b"less than 1 KiB of the body arrived in 60 s" in text
+
+
+def test_a_stalled_head_gets_a_408(server):
+    client = server.connect(head() + b"GET / HT")
+    assert answer(client)[0] == 200
+    server.pass_time(LIMIT_S)
+    status, text = answer(client)
+    assert status == 408
+    assert b"not complete after 60 s" in text
+
+
+@pytest.mark.parametrize("expect", [(), ("Expect: 100-continue",)])
+def test_the_time_that_the_application_takes_does_not_count(server, expect):
+    async def late(*arguments):
+        waiting.set()
+        await server.counter.wait()
+        await server.counter(*arguments)
+
+    server.app, server.counter.is_open, waiting = late, False, threading.Event()
+    body = bytes(100_000)
+    client = server.connect(head("Content-Length: 200000", *expect) + (b"" if expect else body))
+    assert waiting.wait(PATIENCE_S)
+    wait_until(lambda: expect or all(one._is_paused for one in server.connections))
+    server.pass_time(10 * LIMIT_S)
+    server.counter.is_open = True
+    if expect:
+        assert client.recv(100) == b"HTTP/1.1 100 Continue\r\n\r\n"
+    client.sendall(body * 2 if expect else body)
+    assert answer(client) == (200, b"200000")
+
+
+@pytest.mark.parametrize("lines", [(), (CLOSE,)])
+def test_a_steady_download_completes(server, lines):
+    server.app, size_bytes = Response(LARGE), 0
+    with begin(server.connect(head(*lines))) as response:
+        while piece := response.read(50_000):
+            size_bytes += len(piece)
+            server.pass_time(LIMIT_S / 20)
+    assert size_bytes == len(LARGE)
+
+
+def test_a_client_that_stops_reading_is_cut_off(server):
+    server.app = Response(LARGE)
+    with begin(server.connect(head())) as response:
+        wait_until(lambda: server.pass_time(LIMIT_S) or not server.connections)
+        with pytest.raises((http.client.IncompleteRead, OSError)):
+            response.read()
+
+
+def test_an_idle_connection_is_kept_and_then_closed(server):
+    client = server.connect()
+    for _ in range(3):
+        client.sendall(head())
+        assert answer(client) == (200, b"0")
+        server.pass_time(KEEP_ALIVE_S - 1)
+    wait_until(lambda: server.pass_time(1) or not server.connections)
+
+
+# --- early refusals -----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("lines", [(), (CLOSE,), ("Expect: 100-continue",)])
+@pytest.mark.parametrize(
+    ("framing", "start", "status"),
+    [
+        (f"Content-Length: {len(LARGE)}", b"", 413),
+        ("Transfer-Encoding: chunked", b"%x\r\n" % len(LARGE), 413),
+        ("Content-Length: many", b"", 400),
+        (f"Cookie: {'x' * HEAD_BYTES_MAX}", b"", 431),
+    ],
+    ids=["length", "chunks", "invalid", "head"],
+)
+def test_a_client_that_still_sends_can_read_its_refusal(server, framing, start, status, lines):
+    server.app = Response("no", 413)
+    assert answer(server.connect(head(framing, *lines) + start + LARGE))[0] == status
+
+
+def test_a_refused_client_cannot_send_for_ever(server):
+    def is_cut_off():
+        client.sendall(b"x")
+        server.pass_time(1)
+
+    server.app = Response("no", 413)
+    client = server.connect(head(f"Content-Length: {10**12}"))
+    assert answer(client)[0] == 413
+    with pytest.raises((ConnectionError, ssl.SSLError)):
+        wait_until(is_cut_off)
+
+
+def test_the_connection_outlasts_the_refusal_of_a_small_body(server):
+    server.app = Response("no", 404)
+    client = server.connect(head("Content-Length: 2"))
+    assert answer(client)[0] == 404
+    client.sendall(b"{}" + head())
+    assert answer(client)[0] == 404
+
+
+def test_what_is_no_request_is_refused_after_the_responses_before_it(server):
+    client, received = server.connect(head() + b"no request\r\n\r\n"), b""
+    while b"not valid HTTP" not in received:
+        received += (piece := client.recv(1000))
+        assert piece
+    assert [part[:3] for part in received.split(b"HTTP/1.1 ")] == [b"", b"200", b"400"]
+
+
+# --- heads --------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("piece_bytes", [1000, 1_000_000])
+@pytest.mark.parametrize(
+    ("target", "cookie", "status"),
+    [(0, 65_000, 200), (65_000, 0, 200), (0, 66_000, 431), (66_000, 0, 414), (500_000, 0, 414)],
+)
+def test_a_head_may_have_64_kib(server, target, cookie, status, piece_bytes):
+    sent = head(f"Cookie: {'x' * cookie}", first=f"GET /{'x' * target} HTTP/1.1")
+    client = server.connect()
+    for start in range(0, len(sent), piece_bytes):
+        client.sendall(sent[start : start + piece_bytes])
+        server.pass_time(0)
+    found, text = answer(client)
+    assert (found, b"64 KiB" in text) == (status, status != 200)
+
+
+def test_the_fields_after_a_body_have_the_same_limit(server):
+    client = server.connect(head("Transfer-Encoding: chunked") + b"0\r\nX: " + b"x" * 1_000_000)
+    assert answer(client)[0] == 431
+
+
+@without_tls
+@pytest.mark.parametrize(
+    ("start", "path", "query", "host"),
+    [
+        ("GET http://there:1/a%20b?c=d", "/a b", b"c=d", b"there:1"),
+        ("GET http://there", "/", b"", b"there"),
+        ("OPTIONS *", "*", b"", b"here"),
+        ("GET //a?b?c#d", "//a", b"b?c", b"here"),
+        ("GET /%C3%A9%FF", "/é\ufffd", b"", b"here"),
+    ],
+)
+def test_targets(server, start, path, query, host):
+    assert answer(server.connect(head(first=f"{start} HTTP/1.1")))[0] == 200
+    [scope] = server.counter.scopes
+    assert (scope["path"], scope["query_string"]) == (path, query)
+    assert scope["headers"] == [(b"host", host)]
+
+
+@without_tls
+@pytest.mark.parametrize(
+    "start", ["GET *", "GET a", "GET ftp://a/", "GET http://[/", "GET /é", "GET /?é"]
+)
+def test_invalid_targets(server, start):
+    status, text = answer(server.connect(head(first=f"{start} HTTP/1.1")))
+    assert status == 400
+    assert b"percent-encoded" in text
+
+
+@without_tls
+def test_the_application_sees_an_offer_to_upgrade(server):
+    offer = head("Connection: upgrade", "Upgrade: websocket", "Content-Length: 1")
+    assert answer(server.connect(offer + b"x")) == (200, b"1")
+    assert (b"upgrade", b"websocket") in server.counter.scopes[0]["headers"]
+
+
+# --- responses ----------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("headers", [[], [(b"Transfer-Encoding", b"chunked")]])
+def test_http_1_0_gets_no_chunks(server, headers):
+    server.app = responding(b"a", b"b", headers=headers)
+    received = read_all(server.connect(OLD))
+    assert received.endswith(b"connection: close\r\n\r\nab")
+    assert b"chunked" not in received
+
+
+@without_tls
+@pytest.mark.parametrize(("method", "status"), [("HEAD", 200), ("GET", 204), ("GET", 304)])
+def test_responses_without_a_body(server, method, status):
+    server.app = responding(b"body", status=status)
+    received = read_all(server.connect(head(first=f"{method} / HTTP/1.1") + OLD))
+    assert received.split(b"\r\n\r\n")[1].startswith(b"HTTP/1.1 %d" % status)
+
+
+@without_tls
+@pytest.mark.parametrize("headers", [[], [(b"Date", b"then")]])
+def test_any_status_and_one_date(server, headers):
+    server.app = responding(status=999, headers=headers)
+    with begin(server.connect(head())) as response:
+        [date] = response.headers.get_all("date")
+        assert (response.status, date == "then") == (999, bool(headers))
+
+
+@without_tls
+@pytest.mark.parametrize("header", [(b"a", b"b\r\nc: d"), (b"a: b", b"c")])
+def test_an_invalid_header_gives_a_500(server, header):
+    server.app = responding(headers=[header])
+    assert answer(server.connect(head()))[0] == 500
+    assert isinstance(server.errors.pop()["exception"], ValueError)
+
+
+@without_tls
+@pytest.mark.parametrize(("length", "count"), [(b"2", 2), (b"3", 1)])
+def test_a_wrong_length_does_not_garble_the_next_response(server, length, count):
+    server.app = responding(b"abc"[: 1 + count], headers=[(b"content-length", length)])
+    responses = read_all(server.connect(head() + head(CLOSE))).split(b"HTTP/1.1 ")[1:]
+    assert [one.partition(b"\r\n\r\n")[2] for one in responses] == [b"ab"] * count
+
+
+@pytest.mark.parametrize("headers", [[], [(b"content-length", b"9000000")]])
+@pytest.mark.parametrize("sent", [head(), OLD], ids=["1.1", "1.0"])
+def test_an_aborted_response_is_flushed_and_incomplete(server, sent, headers):
+    async def abort():
+        raise ResponseAborted
+
+    server.app = responding(LARGE, headers=headers, then=abort)
+    with begin(server.connect(sent)) as response:
+        assert response.read(len(LARGE)) == LARGE
+        with pytest.raises((http.client.IncompleteRead, ConnectionError, ssl.SSLEOFError)):
+            response.read()
+
+
+@without_tls
+def test_a_small_response_takes_one_write_and_no_timer(server, monkeypatch):
+    server.app = Response("small")
+    client = server.connect(head())
+    answer(client)
+    [connection] = server.connections
+    monkeypatch.setattr(connection, "write", Mock(wraps=connection.write))
+    monkeypatch.setattr(connection, "loop", Mock(wraps=connection.loop))
+    client.sendall(head())
+    answer(client)
+    assert connection.write.call_count == 1
+    assert [name for name, *_ in connection.loop.method_calls] == ["create_task"]
+
+
+# --- clients that close -------------------------------------------------------------------------
+
+
+def waiting_client(server, is_streaming):
+    server.counter.is_open = False
+    if is_streaming:
+        server.app = responding(b"0", then=server.counter.wait)
+    client = server.connect(head())
+    response = begin(client) if is_streaming else None
+    wait_until(lambda: response.read(1) if response else server.counter.scopes)
+    return client, response
+
+
+@pytest.mark.parametrize("is_streaming", [False, True])
+def test_a_hang_up_cancels_the_application(server, is_streaming):
+    client, response = waiting_client(server, is_streaming)
+    if response:
+        response.close()
+    client.close()
+    wait_until(lambda: server.counter.cancelled)
+
+
+@without_tls
+@pytest.mark.parametrize("is_streaming", [False, True])
+def test_a_client_that_closes_its_half_gets_the_response(server, is_streaming):
+    client, response = waiting_client(server, is_streaming)
+    client.shutdown(socket.SHUT_WR)
+    wait_until(lambda: all(one._is_half_closed for one in list(server.connections)))
+    server.counter.is_open = True
+    assert response.read() == b"" if response else answer(client) == (200, b"0")
+    assert client.recv(1) == b""
+
+
+@without_tls
+def test_half_of_a_request_gets_a_400(server):
+    client = server.connect(head("Content-Length: 2") + b"x")
+    client.shutdown(socket.SHUT_WR)
+    assert answer(client)[0] == 400
+
+
+# --- many connections ---------------------------------------------------------------------------
+
+
+def test_a_connection_above_the_limit_gets_a_503(server):
+    server.counter.is_open = False
+    busy = [server.connect(head()) for _ in range(8)]
+    wait_until(lambda: len(server.counter.scopes) == 8)
+    server.pass_time(1)
+    status, text = answer(server.connect(head(f"Content-Length: {len(LARGE)}") + LARGE))
+    assert status == 503
+    assert b"8 connections are in use" in text
+    server.counter.is_open = True
+    assert {answer(client)[0] for client in busy} == {200}
+
+
+def test_the_longest_idle_connection_makes_room_and_gets_a_503(server):
+    idle = []
+    for count in range(1, 9):
+        idle.append(server.connect())
+        wait_until(lambda count=count: len(server.connections) == count)
+        server.pass_time(1)
+    assert answer(server.connect(head()))[0] == 200
+    assert answer(idle[0])[0] == 503
+    idle[1].sendall(head())
+    assert answer(idle[1])[0] == 200
+
+
+@without_tls
+def test_a_burst_far_above_the_limit_waits_in_the_backlog(server):
+    clients = [server.connect(head()) for _ in range(100)]
+    for client in clients:
+        assert len(server.connections) <= 11
+        assert answer(client)[0] in (200, 503)
+        client.close()
+
+
+# --- single checks ------------------------------------------------------------------------------
+
+
+@without_tls
+def test_the_checks_of_host_and_token_work_alone(server):
+    access = Mock(tokens=Mock(refusal=lambda token: "" if token == b"right" else "wrong"))
+    foreign = head("Origin: http://other", "Authorization: Bearer right", first="PUT / HTTP/1.1")
+    server.app = require_known_host(require_token(server.counter, access), frozenset(["here"]))
+    assert answer(server.connect(foreign))[0] == 200
+    assert answer(server.connect(foreign.replace(b"right", b"other")))[0] == 401
+    assert answer(server.connect(foreign.replace(b"here", b"there")))[0] == 421
