@@ -29,8 +29,6 @@ TICKS_PER_CHECK = 3
 IDLE_BEFORE_EVICTION_S = 0.5
 """A connection that has waited for its client for less than this is not closed for a newer one."""
 ACCEPTED_PER_TURN = 64
-TLS_CONNECTIONS_MAX = 1000
-"""asyncio keeps a buffer of 256 KiB for each."""
 _RETRY = {"retry-after": "1"}
 
 
@@ -89,8 +87,9 @@ class Server(uvicorn.Server):
         """Accept connections. While there is no room, they wait in the kernel's backlog."""
         loop, warnings, tls = asyncio.get_running_loop(), access.log, None
         if access.certificate is not None:
-            tls = TlsAcceptor(access.certificate, self._new_protocol, warnings)
-            self._connections_max = min(self._connections_max, TLS_CONNECTIONS_MAX)
+            tls = TlsAcceptor(
+                access.certificate, self._new_protocol, warnings, self._connections_max
+            )
         listener.setblocking(False)
         while True:
             await self._wait_for_room()

@@ -6,6 +6,7 @@ The server sees a connection only after its handshake, so its limits do not cove
 import asyncio
 import socket
 import ssl
+from asyncio import sslproto
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,9 +15,8 @@ from balancer.net.handshake_limit import HandshakeLimit
 from balancer.net.keys.certificate import Certificate
 from balancer.web.access import WarningLog
 
-HANDSHAKES_MAX = 256
-HANDSHAKE_TIMEOUT_S = 5.0
-AGE_BEFORE_EVICTION_S = 1.0
+HANDSHAKE_TIMEOUT_S = 30.0
+AGE_BEFORE_EVICTION_S = 5.0
 """A younger handshake is not ended for a new one, so that a burst of clients only has to wait."""
 PAUSE_S = 0.02
 
@@ -30,6 +30,7 @@ _NO_TLS_RESPONSE = (
 ).encode()
 _HANDSHAKE_RECORD = b"\x16"
 _READ_BYTES = 64 * 1024
+_TLS_BUFFER_BYTES = 32 * 1024
 _CLOSE_TIMEOUT_S = 24 * 3600.0
 """asyncio's limit would cut off the end of a slow download. The protocol has its own limits."""
 
@@ -41,10 +42,13 @@ class TlsAcceptor:
     certificate: Certificate
     new_protocol: Callable[[], asyncio.Protocol]
     warnings: WarningLog
+    handshakes_max: int
 
     def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._handshakes = HandshakeLimit[asyncio.Task[None]](HANDSHAKES_MAX)
+        self._handshakes = HandshakeLimit[asyncio.Task[None]](self.handshakes_max)
+        # asyncio would fill a buffer of 256 KiB for each connection, a GiB for a large burst.
+        sslproto.SSLProtocol.max_size = _TLS_BUFFER_BYTES
 
     async def add(self, connection: socket.socket, host: str) -> None:
         """Start the handshake of a new connection, as soon as there is room for it."""

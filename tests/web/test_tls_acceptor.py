@@ -19,7 +19,7 @@ async def silent_clients(hosts, log):
             for end in pair:
                 end.setblocking(False)
         others = asyncio.all_tasks()
-        acceptor = TlsAcceptor(Mock(), asyncio.Protocol, log)
+        acceptor = TlsAcceptor(Mock(), asyncio.Protocol, log, handshakes_max=3)
 
         async def add_all():
             for (accepted, _), host in zip(pairs, hosts, strict=True):
@@ -61,7 +61,6 @@ def test_the_oldest_handshake_of_the_busiest_host_makes_room_once_it_is_old_enou
             clients[3].send(b"GET")
             await wait_until_async(lambda: call.refused("new", NO_TLS) in log.mock_calls)
 
-    monkeypatch.setattr(tls_acceptor, "HANDSHAKES_MAX", 3)
     monkeypatch.setattr(tls_acceptor, "HANDSHAKE_TIMEOUT_S", NEVER_S)
     monkeypatch.setattr(tls_acceptor, "AGE_BEFORE_EVICTION_S", NEVER_S)
     monkeypatch.setattr(asyncio, "wait", wait := Mock(wraps=asyncio.wait))
