@@ -55,8 +55,9 @@ class Server(uvicorn.Server):
         self._protocol = protocol
         self._connections: set[Any] = self.server_state.connections
         self._connecting: set[asyncio.Task[None]] = set()
-        # The other descriptors are for refusals, handshakes and connections to the cluster.
-        self._connections_max = min(protocol.connections_max, raise_descriptor_limit() // 3)
+        # A third is for connections, one for handshakes, and one for refusals and the cluster.
+        self._fd_share = raise_descriptor_limit() // 3
+        self._connections_max = min(protocol.connections_max, self._fd_share)
 
     async def serve_at(self, listener: socket.socket, access: Access) -> None:
         """Serve the clients of this socket, with TLS if there is a certificate."""
@@ -87,9 +88,7 @@ class Server(uvicorn.Server):
         """Accept connections. While there is no room, they wait in the kernel's backlog."""
         loop, warnings, tls = asyncio.get_running_loop(), access.log, None
         if access.certificate is not None:
-            tls = TlsAcceptor(
-                access.certificate, self._new_protocol, warnings, self._connections_max
-            )
+            tls = TlsAcceptor(access.certificate, self._new_protocol, warnings, self._fd_share)
         listener.setblocking(False)
         while True:
             await self._wait_for_room()
@@ -137,7 +136,9 @@ class Server(uvicorn.Server):
         return len(idle) >= excess
 
     def _full_text(self) -> str:
-        return f"{self._connections_max} connections are in use: try again later"
+        text = f"{self._connections_max} connections are in use: try again later"
+        is_short = self._connections_max < self._protocol.connections_max
+        return f"{text}, or raise the server's limit of open files" if is_short else text
 
 
 class LimitedProtocol(HttpProtocol):

@@ -232,8 +232,8 @@ class Exchange:
     def _is_rest_small(self) -> bool:
         """Return True if the rest of the request will come, and is worth reading for the sake of
         the connection."""
-        length = dict(self.scope["headers"]).get(b"content-length")
-        return length is not None and int(length) <= PIECE_BYTES and not self.expects_continue
+        length = dict(self.scope["headers"]).get(b"content-length", b"inf")
+        return float(length) <= PIECE_BYTES and not self.expects_continue
 
 
 @lru_cache(maxsize=256)

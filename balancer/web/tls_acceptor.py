@@ -15,6 +15,7 @@ from balancer.net.handshake_limit import HandshakeLimit
 from balancer.net.keys.certificate import Certificate
 from balancer.web.access import WarningLog
 
+HANDSHAKES_MAX = 4000
 HANDSHAKE_TIMEOUT_S = 30.0
 AGE_BEFORE_EVICTION_S = 5.0
 """A younger handshake is not ended for a new one, so that a burst of clients only has to wait."""
@@ -42,11 +43,13 @@ class TlsAcceptor:
     certificate: Certificate
     new_protocol: Callable[[], asyncio.Protocol]
     warnings: WarningLog
-    handshakes_max: int
+    descriptors_max: int
 
     def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._handshakes = HandshakeLimit[asyncio.Task[None]](self.handshakes_max)
+        self._handshakes = HandshakeLimit[asyncio.Task[None]](
+            min(HANDSHAKES_MAX, self.descriptors_max)
+        )
         # asyncio would fill a buffer of 256 KiB for each connection, a GiB for a large burst.
         sslproto.SSLProtocol.max_size = _TLS_BUFFER_BYTES
 

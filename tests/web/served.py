@@ -26,7 +26,9 @@ class Served(ExitStack):
         for module in (connection_limits, http_protocol):
             monkeypatch.setattr(module, "monotonic", lambda: self.now)
         monkeypatch.setattr(tls_acceptor, "HANDSHAKE_TIMEOUT_S", NEVER_S)
-        self._server = Server(self._call_app, protocol, timeout_keep_alive=KEEP_ALIVE_S)
+        self._server = Server(
+            self._call_app, protocol, timeout_keep_alive=KEEP_ALIVE_S, timeout_graceful_shutdown=1
+        )
         self.connections = self._server.server_state.connections
         self._listener = self.enter_context(listen_tcp("127.0.0.1", 0))
         runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
@@ -64,6 +66,7 @@ class Served(ExitStack):
 
     def connect(self, data=b""):
         client = socket.create_connection(self._listener.getsockname(), PATIENCE_S)
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if self.files:
             context = ssl.create_default_context(cafile=self.files["tls_cert"])
             client = context.wrap_socket(

@@ -165,11 +165,12 @@ def test_a_client_that_still_sends_can_read_its_refusal(server, framing, start, 
     assert answer(server.connect(head(framing, *lines) + start + LARGE))[0] == status
 
 
-def test_a_refused_client_cannot_send_for_ever(server):
+def test_a_refused_client_cannot_send_for_ever(server, monkeypatch):
     def is_cut_off():
         client.sendall(b"x")
         server.pass_time(1)
 
+    monkeypatch.setattr(GatewayProtocol, "closing_silence_s", float("inf"))
     server.app = Response("no", 413)
     client = server.connect(head(f"Content-Length: {10**12}"))
     assert answer(client)[0] == 413

@@ -54,9 +54,9 @@ def test_a_slow_handshake_is_ended(tmp_path):
 
 
 def test_many_slow_handshakes_keep_no_client_out(tmp_path):
-    limits = {"HANDSHAKE_TIMEOUT_S": NEVER_S, "AGE_BEFORE_EVICTION_S": 0.2}
+    limits = {"HANDSHAKE_TIMEOUT_S": NEVER_S, "AGE_BEFORE_EVICTION_S": 0.2, "HANDSHAKES_MAX": 50}
     with server_with(tmp_path, **limits) as server, ExitStack() as stack:
-        count = LimitedProtocol.connections_max + 20
+        count = limits["HANDSHAKES_MAX"] + 20
         slow = [stack.enter_context(server.connect()) for _ in range(count)]
         for connection in slow[::2]:
             with suppress(ConnectionError):

@@ -19,7 +19,7 @@ async def silent_clients(hosts, log):
             for end in pair:
                 end.setblocking(False)
         others = asyncio.all_tasks()
-        acceptor = TlsAcceptor(Mock(), asyncio.Protocol, log, handshakes_max=3)
+        acceptor = TlsAcceptor(Mock(), asyncio.Protocol, log, descriptors_max=3)
 
         async def add_all():
             for (accepted, _), host in zip(pairs, hosts, strict=True):
