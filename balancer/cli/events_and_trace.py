@@ -52,7 +52,8 @@ def show_traces(name: str, words: Mapping[str, Any], as_json: bool) -> int:
 def format_trace(trace: Mapping[str, Any]) -> Iterator[str]:
     """Yield the lines that show one request's history: its result, then each attempt's times."""
     arrived_at, request = time_of_day(trace["arrived_at"]), printable_line(trace["request"])
-    yield f"{arrived_at} request {request}  {_end(trace)}"
+    http = f" ({printable_line(trace['http'])})" if trace.get("http") else ""
+    yield f"{arrived_at} request {request}  {_end(trace)}{http}"
     if trace["queued_ms"] is not None:
         yield f"    {0:8.1f} ms  queued for {trace['queued_ms']:g} ms"
     pools = [_describe(pool) for pool in trace.get("pools", ())]

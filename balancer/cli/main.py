@@ -110,7 +110,7 @@ def _refuse_impossible_web_servers(config: Config) -> None:
         metrics = {"prometheus-client": "prometheus_client"}
         _refuse_without({**web, **metrics}, "the dashboard", "--dashboard")
     if config.http:
-        _refuse_without(web, "HTTP", "--http")
+        _refuse_without(web, "HTTP", "--app" if config.app else "--http")
 
 
 def _refuse_without(packages: dict[str, str], subject: str, flag: str) -> None:

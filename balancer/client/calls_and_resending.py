@@ -38,6 +38,9 @@ DRAINING = b"draining"
 REFUSAL_BYTES = 1024
 """The reason of a refusal is within the first bytes of a reply; only these are searched."""
 
+BEGIN_STREAM = {"hello": True, "stream": True}
+"""Header fields that begin a stream whose id is that of the call. Older clusters refuse them."""
+
 HELLO_ID = bytes(8)
 """The id of a hello; no call has it."""
 
@@ -86,8 +89,10 @@ class Request:
     """The id by which the balancer recognizes a repeated request. A request with ``once`` but
     without an id ends when its connection is lost."""
     extra: Mapping[str, Any] | None = None
-    """Header fields that only the messages of a stream have."""
+    """Further header fields, such as those of a stream."""
     wants_types: ClassVar[bool] = True
+    cancel_field: ClassVar[str] = "cancel"
+    """The header field of the message that ends the request early."""
 
     @classmethod
     def pack(
@@ -152,13 +157,6 @@ class Request:
         return LARGE_LOSSES_MAX if len(self.payload) > LARGE_BYTES else LOSSES_MAX
 
 
-class PlainRequest(Request):
-    """A request whose result is decoded to plain msgpack values, without dates or other types."""
-
-    __slots__ = ()
-    wants_types = False
-
-
 @dataclass(slots=True, eq=False)
 class Call(Generic[Owner]):
     """One request that a client has to get answered: its deadline, its socket and its reply."""
@@ -204,7 +202,7 @@ class Call(Generic[Owner]):
     def frames(self, now: float) -> list[bytes]:
         """Return the ZeroMQ frames of the request, with the timeout that is left at ``now``."""
         request, try_timeout_s = self.request, self.request.try_timeout_s
-        is_unique = request.request_id is not None or request.extra is not None
+        is_unique = request.request_id is not None or request.extra not in (None, BEGIN_STREAM)
         header = (client_request.encode_header if is_unique else _repeated_header)(
             timeout_ms=round((self.deadline - now) * 1000) or 1,
             try_timeout_ms=try_timeout_s and max(1, int(try_timeout_s * 1000)),
@@ -234,8 +232,8 @@ class Call(Generic[Owner]):
     def cancel_frames(self) -> list[bytes]:
         """Return the message that asks the balancer to cancel the call. A balancer too old for that
         takes it as a query for its limits, and the client ignores that answer."""
-        id = self.request.request_id
-        return [self.id, b"", *client_request.encode_request(None, hello=True, cancel=True, id=id)]
+        fields = {self.request.cancel_field: True, "id": self.request.request_id}
+        return [self.id, b"", *client_request.encode_request(None, hello=True, **fields)]
 
     def reply(self) -> Reply:
         """Decode the answer of an ended call. The calling thread does this, so that the thread

@@ -50,18 +50,18 @@ class StreamSteps:
         if reply.status == ONE and not reply.worker:
             raise error_for(replace(reply, status=501, error=_TOO_OLD))
         if reply.status not in (ONE, CHUNK):
-            raise error_for(self._explained(reply))
+            raise error_for(explained(reply, self._chunks))
         self._chunks += 1
         return True
 
-    def _explained(self, reply: Reply) -> Reply:
-        """Add the number of received chunks to an error's text, unless the handler raised it."""
-        if not self._chunks or reply.reason == "handler_error":
-            return reply
-        count = plural(self._chunks, "chunk")
-        tried = "".join(f" {one.worker}: {one.why}." for one in reply.tried)
-        text = f"The stream ended after {count}. {reply.error}{tried}"
-        return replace(reply, error=text, may_have_run=True)
+
+def explained(reply: Reply, chunks: int) -> Reply:
+    """Add the number of received chunks to an error's text, unless the handler raised it."""
+    if not chunks or reply.reason == "handler_error":
+        return reply
+    tried = "".join(f" {one.worker}: {one.why}." for one in reply.tried)
+    text = f"The stream ended after {plural(chunks, 'chunk')}. {reply.error}{tried}"
+    return replace(reply, error=text, may_have_run=True)
 
 
 _TOO_OLD = "Error 501: Not Implemented. This cluster is too old for streams: update it."

@@ -9,9 +9,10 @@ from typing import Any
 from balancer.config.addresses import check_is_local, is_loopback
 from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
-from balancer.config.options import FILE_KINDS, OPTIONS, Settings
+from balancer.config.options import APP_ADDRESS, FILE_KINDS, OPTIONS, Settings
 from balancer.config.pools import POOL_KEYS, Pool, Variables, build_pools, check_weights, read_pool
 from balancer.config.value_types_and_ranges import DURATION_MIN_S, HANDLER, WORKERS_MAX
+from balancer.control.runtime_directory import path_of
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy
 from balancer.net.keys.key_file import read_secrets
@@ -38,6 +39,15 @@ class Config(Settings):
         """How long the cluster may take to stop: ``drain_timeout``, and any ``stop_grace`` above
         the default. Callers add a margin."""
         return self.drain_timeout_s + max(0.0, self.stop_grace_s - Config().stop_grace_s)
+
+    def missing_protection(self, flag: str) -> list[str]:
+        """Return the flags that the web server of ``flag`` lacks to listen beyond loopback."""
+        files = {"--tls-cert": self.tls_cert, "--tls-key": self.tls_key, "--token": self.token}
+        if flag == "--http" and self.allow_plain_http:
+            return []
+        if flag == "--http" and self.app is not None:
+            del files["--token"]  # the application authenticates its users
+        return [name for name, path in files.items() if path is None]
 
     def preloads(self, pool: Pool) -> bool:
         """Return True if the workers of this pool are to be forked from a template process."""
@@ -139,6 +149,8 @@ def from_options(pools: Sequence[Mapping[str, Any]], options: Mapping[str, Any])
 def _build(
     drafts: Sequence[Mapping[str, Any]], settings: Mapping[str, Any], workers: int | None = None
 ) -> Config:
+    if settings.get("app") is not None:
+        drafts, settings = drafts or [{"handler": settings["app"]}], _with_app_defaults(settings)
     config = Config(
         pools=build_pools(drafts, workers, settings),
         limits=_limits(settings),
@@ -146,6 +158,7 @@ def _build(
     )
     _check_times(config.limits)
     check_workers(config)
+    _check_app(config)
     _check_web_access(config)
     if config.http is not None and config.http == config.dashboard:
         raise ConfigError(f"http and dashboard cannot share {config.http}: give two ports")
@@ -159,6 +172,12 @@ def _chosen(settings: Mapping[str, Any], owner: type[Config] | type[Limits]) -> 
     """Return the given options that belong to ``Config`` or to ``Limits``, by field name."""
     known = {field.name for field in fields(owner)}
     return {o.field: settings[o.name] for o in OPTIONS if o.name in settings and o.field in known}
+
+
+def _with_app_defaults(settings: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Add the addresses of an application. Its clients use HTTP, so ZeroMQ needs no port."""
+    sockets = path_of(settings.get("name", Config().name), settings.get("runtime_dir"))
+    return {"http": APP_ADDRESS, "bind": f"ipc://{sockets}/clients", **settings}
 
 
 def _limits(settings: Mapping[str, Any]) -> Limits:
@@ -235,17 +254,37 @@ def _check_key(config: Config) -> None:
         raise ConfigError(str(error)) from None
 
 
+def _check_app(config: Config) -> None:
+    """Raise ConfigError if the other options do not fit the presence or absence of ``app``."""
+    if config.app is None:
+        for name in ("retry_post", "trusted_proxies"):
+            if getattr(config, name):
+                raise ConfigError(f"{name} is for a web application: add --app, or remove it")
+        return
+    if config.http is None:
+        raise ConfigError(f"app needs an address: write --http {APP_ADDRESS}")
+    for pool in config.pools:
+        if pool.handler not in (None, config.app):
+            raise ConfigError(
+                f"a cluster with app serves nothing else: remove {pool.handler}, or write "
+                f"{config.app} in its place"
+            )
+        if pool.routes:
+            raise ConfigError(f"{pool.name}: the application has its own paths; remove routes")
+
+
 def _check_web_access(config: Config) -> None:
     """Raise ConfigError if a web server beyond loopback lacks usable TLS files or a token."""
     tls_cert, tls_key, token = config.tls_cert, config.tls_key, config.token
-    files = {"--tls-cert": tls_cert, "--tls-key": tls_key, "--token": token}
-    missing = " ".join(f"{flag} FILE" for flag, path in files.items() if path is None)
-    for address in filter(None, (config.http, config.dashboard)):
-        host, _, port = address.rpartition(":")
-        if missing and not is_loopback(host):
+    for flag, address in (("--http", config.http), ("--dashboard", config.dashboard)):
+        host, _, port = (address or "").rpartition(":")
+        missing = " ".join(f"{name} FILE" for name in config.missing_protection(flag))
+        if address and missing and not is_loopback(host):
+            needs = "TLS" if flag == "--http" and config.app else "TLS and a token"
+            plain = "; in a container, add --allow-plain-http" if flag == "--http" else ""
             raise ConfigError(
-                f"refused: other machines could reach {address}, which needs TLS and a token; "
-                f"add {missing}, or write 127.0.0.1:{port}"
+                f"refused: other machines could reach {address}, which needs {needs}; "
+                f"add {missing}, or write 127.0.0.1:{port}{plain}"
             )
     if (tls_cert is None) != (tls_key is None):
         raise ConfigError("TLS needs two files: give both --tls-cert and --tls-key")

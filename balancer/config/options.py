@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 from balancer.config.value_types_and_ranges import (
     ADDRESS,
+    APP,
     BATCH,
     COUNT,
     DIRECTORY,
@@ -15,6 +16,7 @@ from balancer.config.value_types_and_ranges import (
     HOSTS,
     KEY_FILE,
     NAME,
+    NETWORKS,
     SHARE,
     SIZE,
     SWITCH,
@@ -29,6 +31,7 @@ from balancer.config.value_types_and_ranges import (
 from balancer.core.limits import HEDGE_P95, Limits
 
 VARIABLE_PREFIX = "CLUSTER_"
+APP_ADDRESS = "127.0.0.1:8000"
 ON_EMPTY = choice({word: word for word in ("next_worker", "next_pool", "answer")})
 
 
@@ -60,6 +63,11 @@ class Settings:
     dashboard_admin: bool = False
     http: str | None = None
     """HOST:PORT of the HTTP gateway; None without one."""
+    app: str | None = None
+    """``module:attribute`` of the web application that the workers serve; None for functions."""
+    retry_post: bool = False
+    trusted_proxies: str | None = None
+    allow_plain_http: bool = False
     tls_cert: str | None = None
     tls_key: str | None = None
     token: str | None = None
@@ -187,7 +195,29 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             "allow drain, ready, restart and kill from the dashboard; "
             "the log names the file with the token",
         ),
-        Option("http", or_off(WEB_ADDRESS), "answer HTTP requests with JSON on this address"),
+        Option(
+            "http",
+            or_off(WEB_ADDRESS),
+            "answer HTTP requests on this address",
+            f"off; with app {APP_ADDRESS}",
+        ),
+        Option("app", or_off(APP), "serve this ASGI or WSGI application on http, like main:app"),
+        Option(
+            "retry_post",
+            SWITCH,
+            "let POST and PATCH requests for app run again after a worker's death or timeout",
+        ),
+        Option(
+            "trusted_proxies",
+            or_off(NETWORKS),
+            "believe X-Forwarded-For and X-Forwarded-Proto from these addresses or networks, "
+            "separated by commas; * for all",
+        ),
+        Option(
+            "allow_plain_http",
+            SWITCH,
+            "let http listen beyond loopback without TLS and a token, as in a container",
+        ),
         Option(
             "tls_cert",
             or_off(KEY_FILE),

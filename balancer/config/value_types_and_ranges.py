@@ -97,19 +97,37 @@ def _read_name(text: str) -> str:
     return text
 
 
-def _read_handler(text: str) -> str:
+def _read_handler(text: str, what: str = "a handler", example: str = "workers.demo:server1") -> str:
     module, colon, attribute = text.partition(":")
     parts = [*module.split("."), *attribute.split(".")]
     if colon and all(part.isidentifier() for part in parts):
         return text
     if "," in text:
         fix = "give each as an argument or list item of its own, without commas"
-        raise ValueError(f"{text!r} is not a handler; {fix}")
-    example = "workers.demo:server1"
+        raise ValueError(f"{text!r} is not {what}; {fix}")
     if colon and ("/" in module or module.endswith(".py")):
         dotted = module.removesuffix(".py").removeprefix("./").strip("/").replace("/", ".")
         example = f"{dotted}:{attribute}"
-    raise ValueError(f"{text!r} is not a handler; write module:attribute, for example {example!r}")
+    raise ValueError(f"{text!r} is not {what}; write module:attribute, for example {example!r}")
+
+
+def _read_app(text: str) -> str:
+    """Read an application's name, also in gunicorn's forms ``module`` and ``module:make()``."""
+    if "(" in text.removesuffix("()"):
+        raise ValueError(f"{text!r} has arguments; name a function that needs none")
+    if ":" not in text and not text.endswith(".py"):
+        text += ":application"
+    return _read_handler(text.removesuffix("()"), "an application", "main:app")
+
+
+def _read_networks(text: str) -> str:
+    import ipaddress  # Most clusters need no such module.
+
+    words = [word.strip() for word in text.split(",")]
+    try:
+        return "*" if "*" in words else ",".join(str(ipaddress.ip_network(one)) for one in words)
+    except ValueError as error:
+        raise ValueError(f"{error}; write it like 127.0.0.1,10.0.0.0/8") from None
 
 
 def _read_route(text: str) -> str:
@@ -167,6 +185,8 @@ HOSTS = ValueType("HOST,...", read_hosts, str)
 DURATION = duration()
 DURATION_OR_ZERO = duration(minimum_s=0)
 HANDLER = ValueType("HANDLER", _read_handler, str)
+APP = ValueType("MODULE:APP", _read_app, str)
+NETWORKS = ValueType("IP,...", _read_networks, str)
 ROUTE = ValueType("ROUTE", _read_route, str)
 SHARE = ValueType("SHARE", _read_share, _write_share)
 SIZE = ValueType("SIZE", _read_size, format_size_bytes)

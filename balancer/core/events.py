@@ -190,9 +190,11 @@ class OnceIdsRestored:
 
 @record
 class RequestCancelled:
-    """A client has cancelled its request, and asks to stop the work on it."""
+    """A client has cancelled its request."""
 
     request: RequestId
+    stops_work: bool = True
+    """False if a worker that has begun may finish, as after a client's disconnect."""
 
 
 @record

@@ -61,7 +61,7 @@ class Cluster(Client):
 
     def __init__(
         self,
-        handlers: Handler | Sequence[Handler],
+        handlers: Handler | Sequence[Handler] = (),
         *surplus: Never,
         timeout: float = DEFAULT_TIMEOUT_S,
         **options: Any,
@@ -73,6 +73,7 @@ class Cluster(Client):
         - ``timeout``: seconds for each call that sets no timeout of its own.
         - ``options``: those of the configuration, by their names there: ``workers=4``,
           ``try_timeout="2s"``. With ``workers=0`` the handlers run in this process, for debuggers.
+          With ``app="main:app"`` the cluster serves a web application and needs no handler.
 
         Raises ValueError if an option or a handler's name is invalid, and ClusterFailed if the
         cluster cannot start.
@@ -86,8 +87,10 @@ class Cluster(Client):
         if isinstance(handlers, str | Mapping) or not isinstance(handlers, Sequence):
             handlers = [handlers]
         pools = [_pool(handler) for handler in handlers]
-        if not pools:
+        if not pools and "app" not in options:
             raise ValueError("a cluster needs at least one handler")
+        if not isinstance(options.get("app", ""), str):
+            raise TypeError("workers import the application by its name: write app='main:app'")
         self.name = str(options.setdefault("name", f"py-{getpid()}-{next(_numbers)}"))
         """The name by which the commands find the cluster: ``status --name NAME``."""
         runtime_dir = options["runtime_dir"] = str(options.get("runtime_dir") or "auto")
@@ -96,6 +99,8 @@ class Cluster(Client):
         """Where other clients connect."""
         self._local: LocalHandlers | None = None
         is_local = options.get("workers") == 0
+        if is_local and "app" in options:
+            raise ValueError("app needs worker processes: write workers=1 or more")
         if is_local:
             del options["workers"]
         for name in options.keys() & _FILE_OPTIONS:

@@ -60,7 +60,9 @@ class Announcements:
         if not self._missing and not self.is_ready and not self._has_failed:
             self.is_ready = True
             self._context.console.release()
-            text = f"ready on {self._context.config.bind}"
+            config = self._context.config
+            address = f"{config.web_scheme}://{config.http}" if config.app else config.bind
+            text = f"ready on {address}"
             self._context.console.write("cluster", text, event="cluster", is_ready=True)
             _notify_ready(self.notify_address)
 

@@ -31,7 +31,10 @@ _NumberedLine = tuple[int, str]
 
 EVENTS_MAX = 1000
 """Number of events that are kept about requests, and again about everything else."""
-_OF_REQUESTS = {"try_failed", "failed_over", "refused", "handler_error", "malformed", "left_out"}
+_OF_REQUESTS = {
+    *("try_failed", "failed_over", "refused", "left_out"),
+    *("handler_error", "app_error", "malformed"),
+}
 Record = dict[str, Any]
 _COLOURS = {"warning": "33", "error": "31"}
 """Yellow and red as SGR codes (ECMA-48). Other levels keep the terminal's own colour."""

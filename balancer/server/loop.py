@@ -89,6 +89,7 @@ class Server:
         self._monitoring = Monitoring(
             self._transport.request_name,
             has_access_log=config.access_log,
+            method_and_path=self._transport.frontend.recent.method_and_path if config.app else None,
             find_worker=self._dispatcher.pools.find,
         )
         self._launcher = Channel(

@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from itertools import count
+from operator import attrgetter
 from typing import Any
 
 import zmq
@@ -39,6 +40,7 @@ from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request
 from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
 
+_CALLER_ID = attrgetter("caller_id")
 STALL_S = 0.02
 """If a timer fires later than this, the balancer itself was paused. Input that arrived meanwhile is
 handled before the timer."""
@@ -247,7 +249,7 @@ class Transport:
     def request_name(self, request: int) -> str:
         """Return the request's id in logs and for workers. It is unique across balancer
         processes."""
-        return f"{self._boot}-{request}"
+        return f"{self._boot}-{request}{self.frontend.recent.name_suffix(request)}"
 
     def _forward(self, action: Forward) -> None:
         """Send a request to its worker immediately. The worker is idle until the request arrives,
@@ -255,6 +257,8 @@ class Transport:
         _, _, header, payload = self.frontend.open_requests[action.request]
         if not header.once or self._may_run_once(action, header, len(payload)):
             name = f"{self._boot}-{action.request}"  # an inlined ``request_name``
+            if header.caller_id:
+                name = self.request_name(action.request)
             route = header.route
             if route is not None and len(route) > ROUTE_CHARACTERS_MAX:
                 route = None
@@ -266,6 +270,8 @@ class Transport:
         names = [f"{boot}-{one.request}" for one in action.tries]  # as in ``_forward``
         kept = [open_requests[one.request] for one in action.tries]
         _, _, headers, payloads = zip(*kept, strict=True)
+        if any(map(_CALLER_ID, headers)):
+            names = [self.request_name(one.request) for one in action.tries]
         routes = [header.route for header in headers]
         if any(routes):
             routes = [one if one and len(one) <= ROUTE_CHARACTERS_MAX else None for one in routes]

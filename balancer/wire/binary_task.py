@@ -14,8 +14,9 @@ from balancer.wire.encoding import Blob, WireError
 
 FIXED = b"\xc1"
 """First byte of a fixed header. No msgpack value begins with it."""
-WANTS_TIME, KEEPS_EMPTY = 1, 2
-"""The flags of a fixed header."""
+WANTS_TIME, KEEPS_EMPTY, BEGINS_STREAM, HAS_ROUTE = 1, 2, 4, 8
+"""The flags of a fixed header. A route follows the id, after a NUL."""
+BEGIN = "begin"
 _HEAD, _ENTRY, _LONE = Struct("<cB"), Struct("<Idd"), Struct("<cBIdd")
 _HEAD_BYTES, _ENTRY_BYTES, FIXED_BYTES = _HEAD.size, _ENTRY.size, _LONE.size
 _pack_entry, _pack_lone, _unpack_lone = _ENTRY.pack, _LONE.pack, _LONE.unpack_from
@@ -61,8 +62,7 @@ def unpack_task(frames: Sequence[Blob]) -> Task | None:
     if len(header) < FIXED_BYTES:
         raise WireError(f"a fixed header of {len(header)} bytes")
     _, flags, attempt, remaining_s, expires_at = _unpack_lone(header)
-    # latin-1 maps every byte to a character, so this cannot fail.
-    id = str(header[FIXED_BYTES:], "latin-1")
+    id, _, route = str(header[FIXED_BYTES:], errors="replace").partition(_ID_SEPARATOR)
     fields = (
         frames[1],
         id,
@@ -71,8 +71,8 @@ def unpack_task(frames: Sequence[Blob]) -> Task | None:
         expires_at,
         False,
         flags & WANTS_TIME != 0,
-        None,
-        None,
+        route if flags & HAS_ROUTE else None,
+        BEGIN if flags & BEGINS_STREAM else None,
         0,
         flags & KEEPS_EMPTY != 0,
     )
@@ -87,10 +87,23 @@ def task_of(message: bytes) -> Task:
     return task
 
 
+def route_in(message: bytes, payload_at: int) -> str:
+    """Return the route in a complete message that has the flag HAS_ROUTE."""
+    return str(message[SHORTEST_BYTES:payload_at].partition(b"\0")[2], errors="replace")
+
+
 def pack_message(
-    id: str, attempt: int, remaining_s: float, expires_at: float, flags: int, payload: bytes
+    id: str,
+    attempt: int,
+    remaining_s: float,
+    expires_at: float,
+    flags: int,
+    payload: bytes,
+    route: str | None = None,
 ) -> bytes:
     """Encode one request as a complete message for a local worker's Unix socket."""
+    if route is not None:
+        id, flags = id + _ID_SEPARATOR + route, flags | HAS_ROUTE
     name = id.encode()
     return b"".join(
         (

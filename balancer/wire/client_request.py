@@ -35,6 +35,10 @@ class Header:
     id: ClientRequestId = None
     hello: bool = False
     """The client asks the balancer to identify itself. The payload is ignored."""
+    caller_id: str | None = None
+    """An id for logs and traces, such as the X-Request-Id of an HTTP request."""
+    begins_stream: bool = False
+    """The request begins a stream whose id is the first frame of its message."""
 
 
 @record
@@ -147,16 +151,9 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
         priority=priority,
         id=_id(fields),
         hello=read_field(fields, "hello", bool, False),
+        caller_id=read_field(fields, "caller_id", str, None),
+        begins_stream=fields.get("stream") is True,
     )
-
-
-def is_cancellation(frames: Sequence[Any]) -> bool:
-    """Return True if a client's control message (``hello``) cancels one of its requests.
-
-    Only hellos are asked this, because each further field of a header costs time in every request.
-    Balancers that do not know the field answer the hello.
-    """
-    return decode_map(frames[-2]).get("cancel") is True
 
 
 def _id(fields: Mapping[str, Any]) -> ClientRequestId:

@@ -11,6 +11,7 @@ from typing import Any
 import msgpack
 
 from balancer.wire.binary_task import (
+    BEGIN,
     FIXED,
     KEEPS_EMPTY,
     Task,
@@ -46,8 +47,8 @@ DONE_REPLY = [msgpack.packb({"status": 204}), b"\xc0"]
 RETURNED_NONE_REPLY = [msgpack.packb({"status": 404}), b"\xc0"]
 """The handler ran and returned None, although it returns a value for other requests."""
 
-BEGIN, NEXT, CLOSE = "begin", "next", "close"
-"""What a worker is to do with a stream: take the first chunk or the next one, or end it."""
+NEXT, CLOSE = "next", "close"
+"""What a worker is to do with a stream after BEGIN: take the next chunk, or end it."""
 CHUNK_HEADER = msgpack.packb({"stream": "piece"})
 END_REPLY = [msgpack.packb({"stream": "end"}), b"\xc0"]
 """The stream has ended, because the handler yields no more or because the client needs no more."""

@@ -101,9 +101,9 @@ def main() -> int:
             _check(options, launcher)
             return 0
         began_at = time.monotonic()
-        built = built or build(options.handler)
+        built = built or _build(options)
         options.load_ms = f"{(time.monotonic() - began_at) * 1000:.0f}"
-        handler = load(options.handler, built)
+        handler = _load(options, built)
     except (UnknownHandler, HiddenModule, UnguardedScript) as error:
         launcher.report("unknown_handler", f"error: {error}", error=str(error))
         return EXIT_UNKNOWN_HANDLER
@@ -114,6 +114,23 @@ def main() -> int:
         current_request.set_task_timer = partial(set_alarm, delay_s=ALARM_DELAY_S)
     _freeze_what_is_loaded()
     return _run(handler, options, launcher)
+
+
+def _build(options: argparse.Namespace) -> tuple[Any, Any]:
+    """Run the user's code that preloaded workers share: import the handler or the application."""
+    if not options.app:
+        return build(options.handler)
+    from balancer.worker.app.loading import import_app  # most workers need none of this
+
+    return import_app(options.handler), None
+
+
+def _load(options: argparse.Namespace, built: tuple[Any, Any]) -> Handler:
+    if not options.app:
+        return load(options.handler, built)
+    from balancer.worker.app.loading import load_app
+
+    return load_app(built[0], options.max_body)
 
 
 def _handle_signals(options: argparse.Namespace) -> None:
@@ -136,7 +153,7 @@ def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace
     from balancer.worker.template_process import serve_as_template
 
     parent_death.die_with_parent(options.launcher_pid)
-    built, arguments, fd = serve_as_template(partial(build, options.handler), options.launcher_fd)
+    built, arguments, fd = serve_as_template(partial(_build, options), options.launcher_fd)
     own = _parse_arguments([*arguments, f"--launcher-fd={fd}"])
     own.launcher_pid, own.template = options.launcher_pid, True
     _handle_signals(own)  # a fork resets them
@@ -163,10 +180,10 @@ def _check(options: argparse.Namespace, launcher: Launcher) -> None:
     if options.template:
         from balancer.worker.template_process import Template
 
-        template = Template(partial(build, spec))
+        template = Template(partial(_build, options))
         took_s, fields = template.load_s, {"hazard": template.hazard, "left_out": template.left_out}
     else:
-        import_handler(spec)
+        _build(options) if options.app else import_handler(spec)
         took_s = time.monotonic() - began_at
     took_ms = f"{took_s * 1000:.0f}"
     text = f"{spec} is usable: imported in {took_ms} ms"
@@ -296,6 +313,8 @@ def _parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
         "for a cluster that has its address among the endpoints of a pool.",
     )
     parser.add_argument("handler", metavar="module:attribute", help="for example jobs:resize")
+    help = "the handler is an ASGI or WSGI application, for a cluster that has --app"
+    parser.add_argument("--app", action="store_true", help=help)
     task = parser.add_mutually_exclusive_group(required=True)
     help = "where the cluster connects: tcp://HOST:PORT or ipc://PATH; beyond loopback with --key"
     task.add_argument("--bind", metavar="ADDR", help=help)

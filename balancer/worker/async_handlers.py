@@ -85,8 +85,14 @@ class EventLoop:
             )
         return _in_thread(lambda: self._run(coroutine))
 
+    def start(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Make a task of the coroutine, for the current request. It runs whenever the loop does."""
+        self.request_task = task = self._loop.create_task(coroutine)
+        return task
+
     def run_until_readable(self, descriptors: Iterable[int], timeout_s: float) -> None:
-        """Run background tasks until a descriptor is readable or the time is up."""
+        """Run background tasks until a descriptor is readable, the time is up, or a task stops the
+        loop."""
         timer = self._loop.call_later(timeout_s, self._stop)
         for descriptor in descriptors:
             self._loop.add_reader(descriptor, self._stop)

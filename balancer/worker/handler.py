@@ -22,6 +22,7 @@ from balancer.errors.handler import BadRequest as BadRequest
 from balancer.errors.handler import Decline as Decline
 from balancer.errors.handler import Retry as Retry
 from balancer.text.printable_text import printable_line
+from balancer.wire.request_names import caller_id_in
 from balancer.worker.exception_text import ERROR_CHARS_MAX, describe
 from balancer.worker.loading.handler_import import (
     import_handler,
@@ -54,6 +55,11 @@ class Current(NamedTuple):
     limit. In ``batch()``: the earliest deadline."""
     earlier_runs: int = 0
     """How many earlier attempts may have done work. In ``batch()``: the highest number."""
+
+    @property
+    def caller_id(self) -> str | None:
+        """The ``X-Request-Id`` of an HTTP request, or None."""
+        return caller_id_in(self.id)
 
     def remaining_s(self) -> float:
         """Return the seconds that the handler has left for this attempt, at least 0."""

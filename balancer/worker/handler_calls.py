@@ -11,7 +11,7 @@ from balancer.values.payloads import unpack_value
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import Blob
-from balancer.worker import fork_guard
+from balancer.worker import fork_guard, streams
 from balancer.worker.exception_text import (
     format_traceback,
 )
@@ -61,8 +61,6 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
         handler.end_stream()  # its balancer is gone, and this is the next one
         return pong(handler)
     if task.stream is not None:
-        from balancer.worker import streams  # Most workers never need it.
-
         streamed = streams.answer(task, handler, max_body_bytes)
         if streamed is not None:
             return streamed

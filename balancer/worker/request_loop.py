@@ -13,11 +13,14 @@ from typing import TYPE_CHECKING, cast
 
 from balancer.values.registry import NOT_PLAIN, new_packer
 from balancer.wire.binary_task import (
+    BEGINS_STREAM,
     FIXED,
     FIXED_BYTES,
+    HAS_ROUTE,
     HEADER_AT,
-    KEEPS_EMPTY,
     SHORTEST_BYTES,
+    WANTS_TIME,
+    route_in,
     task_of,
     unpack_head,
 )
@@ -36,6 +39,7 @@ from balancer.worker.replies import (
     reply_to_unpackable,
 )
 from balancer.worker.sockets.inbox import Inbox
+from balancer.worker.streams import GENERATORS, first_reply
 
 if TYPE_CHECKING:  # most workers have no key
     from balancer.worker.sockets.keyed_inbox import KeyedInbox
@@ -84,7 +88,7 @@ def answer_single(
     count, header_bytes, payload_bytes, kind, flags, _, _, expires_at = unpack_head(message)
     payload_at = HEADER_AT + header_bytes
     is_one = count == 2 and payload_at + payload_bytes == len(message)
-    if not is_one or kind != FIXED or flags & ~KEEPS_EMPTY or header_bytes < FIXED_BYTES:
+    if not is_one or kind != FIXED or flags & WANTS_TIME or header_bytes < FIXED_BYTES:
         return None
     try:
         request = unpack(message[payload_at:], strict_map_key=False)
@@ -93,15 +97,23 @@ def answer_single(
     now = time.monotonic()
     if now >= expires_at:
         return None
+    chosen = handler.for_route(route_in(message, payload_at)) if flags & HAS_ROUTE else handler
+    call = chosen.call
+    if flags & BEGINS_STREAM:
+        if chosen.begin_stream is None or handler.stream is not None:
+            return None
+        call = chosen.begin_stream
     current_request.make_current = partial(_current_for_message, message, now)
     try:
-        result = handler.call(request)
+        result = call(request)
     except BaseException as error:
         current_request.make_current = None
         return reply_to_error(task_of(message), error)
     current_request.make_current = None
+    if flags & BEGINS_STREAM and isinstance(result, GENERATORS):
+        return first_reply(result, task_of(message), handler, max_body_bytes)
     if result is None or (isinstance(result, TEXTS) and not 0 < len(result) < LARGE_BYTES):
-        return encode_reply(task_of(message), result, handler, max_body_bytes)
+        return encode_reply(task_of(message), result, chosen, max_body_bytes)
     try:
         packed = new_packer[0]().pack(result)
     except NOT_PLAIN:
@@ -109,7 +121,7 @@ def answer_single(
     except BaseException as error:
         return reply_to_unpackable(task_of(message), result, error)
     if packed is None:
-        return encode_reply(task_of(message), result, handler, max_body_bytes)
+        return encode_reply(task_of(message), result, chosen, max_body_bytes)
     size_bytes = len(packed)
     if size_bytes > max_body_bytes:
         return reply_to_too_large(task_of(message), size_bytes, max_body_bytes)

@@ -27,6 +27,8 @@ from balancer.worker.replies import (
     reply_to_unpackable,
 )
 
+GENERATORS = (GeneratorType, AsyncGeneratorType)
+
 
 class OpenStream:
     """A handler's running generator, whose values go to a client one chunk at a time."""
@@ -109,9 +111,15 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
         return reply_to_error(task, error)
     finally:
         current_request.make_current = None
-    if not isinstance(result, GeneratorType | AsyncGeneratorType):
-        return encode_reply(task, result, chosen, max_body_bytes)  # a decorator has collected it
-    stream = OpenStream(task, iterator_of(result), chosen.take_chunk)
+    if not isinstance(result, GENERATORS):  # a whole response, or a decorator has collected it
+        return encode_reply(task, result, chosen, max_body_bytes)
+    return first_reply(result, task, handler, max_body_bytes)
+
+
+def first_reply(generator: Any, task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
+    """Open a stream of what the generator yields, and return the reply with its first chunk."""
+    chosen = handler if task.route is None else handler.for_route(task.route)
+    stream = OpenStream(task, iterator_of(generator), chosen.take_chunk)
     return _next_reply(stream, task, handler, max_body_bytes)
 
 

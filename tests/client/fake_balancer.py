@@ -16,6 +16,7 @@ import zmq
 
 from balancer.core.events import FailedTry, Outcome, Reason, Refuse, RequestId, WorkerReply
 from balancer.wire import client_request, encoding, reply_encoding, worker_messages
+from balancer.wire.encoding import decode_map
 from tests.support.ports import free_port
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
@@ -163,7 +164,7 @@ class FakeBalancer:
         found = client_request.decode_request(frames[1:])
         assert not isinstance(found, client_request.Unreadable), found
         header, payload = found
-        if header.hello and client_request.is_cancellation(frames):
+        if header.hello and decode_map(frames[-2]).get("cancel"):
             self.cancelled.append(self._payloads[*envelope])
         if header.hello:
             self.hellos += 1

@@ -119,9 +119,9 @@ def test_what_msgpack_cannot_carry_is_refused_and_not_sent(payload: Any) -> None
 
 
 class Array:
-    """As those of NumPy."""
+    """As the sparse ones of SciPy."""
 
-    def tolist(self) -> list[int]:
+    def toarray(self) -> list[int]:
         return [1]
 
     def __repr__(self) -> str:
@@ -135,7 +135,7 @@ CYCLE.append(CYCLE)
 @pytest.mark.parametrize(
     ("payload", "kind", "text"),
     [
-        ({"rows": [1, Array()]}, TypeError, r"at rows\[1\]: .* Array; send tolist\(\)"),
+        ({"rows": [1, Array()]}, TypeError, r"at rows\[1\]: .* Array; send toarray\(\)"),
         ([{"a b": range(2)}], TypeError, r"at \[0\]\['a b'\]: .* range; send list\(\)"),
         ({"a": (0, 2**64)}, OverflowError, r"at a\[1\]: an int of more than 64 bits; send str"),
         ({"a": "\ud800"}, ValueError, "at a: a str with a surrogate.*; send bytes"),

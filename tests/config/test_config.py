@@ -92,6 +92,11 @@ def test_every_limit_that_a_person_may_set_has_an_option() -> None:
 
 # --- sources -----------------------------------------------------------------------------------
 
+APP_EXAMPLES = {
+    "app": ("shop.wsgi", "shop.wsgi:application"),
+    "retry_post": ("true", True),
+    "trusted_proxies": ("10.0.0.0/8, ::1", "10.0.0.0/8,::1/128"),
+}
 EXAMPLES: dict[str, tuple[str, object]] = {
     "ejection": ("3s", 3.0),
     "name": ("blue", "blue"),
@@ -108,6 +113,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "dashboard": ("127.0.0.1:8080", "127.0.0.1:8080"),
     "dashboard_admin": ("true", True),
     "http": ("127.0.0.1:8000", "127.0.0.1:8000"),
+    "allow_plain_http": ("true", True),
     "reload": ("true", True),
     "req_rep_only": ("true", True),
     "preload": ("true", True),
@@ -150,10 +156,11 @@ def value_of(config: Config, option: Option) -> object:
 )
 def test_an_option_has_one_name_in_every_source(option: Option, tmp_path: Path) -> None:
     key = write_keys(tmp_path / "cluster.key", new_secret())
-    text, value = {**EXAMPLES, "key": (key, key)}[option.name]
-    assert value_of(configure(**{option.name: text}), option) == value
-    assert value_of(load({}, (), {option.variable: text}), option) == value
-    assert value_of(from_file(tmp_path, f'{option.name} = "{text}"'), option) == value
+    text, value = {**EXAMPLES, **APP_EXAMPLES, "key": (key, key)}[option.name]
+    app = {"app": "main:app"} if option.name in APP_EXAMPLES.keys() - {"app"} else {}
+    assert value_of(configure(**{option.name: text}, **app), option) == value
+    assert value_of(load(app, (), {option.variable: text}), option) == value
+    assert value_of(from_file(tmp_path, f'{option.name} = "{text}"', **app), option) == value
 
 
 def test_the_command_line_wins_over_the_environment_and_that_over_the_file(tmp_path: Path) -> None:
@@ -291,6 +298,7 @@ def test_json_brings_back_the_same_configuration(tmp_path: Path) -> None:
 def test_the_written_file_brings_back_the_same_configuration(tmp_path: Path, deadline: str) -> None:
     for config in (
         every_setting(tmp_path),
+        configure(**{name: text for name, (text, _) in APP_EXAMPLES.items()}),
         configure(JOB, deadline=deadline, deadline_max="168h"),
         configure(name="007", bind='ipc:///tmp/"ü😀"\\', retry_budget="110.7%"),
     ):

@@ -112,3 +112,10 @@ def test_a_cancelled_request_marked_once_may_be_sent_again_only_if_it_had_not_be
     ]
     assert story.at(1002.0, request(4, once=True, id="waiting")) == []
     assert story.core.open_requests == 1
+
+
+def test_a_withdrawn_request_leaves_its_worker_alive() -> None:
+    story = Story("a")
+    story.at(1000.0, request(1), request(2))
+    assert story.at(1001.0, RequestCancelled(RequestId(1), stops_work=False)) == ["1 forgotten"]
+    assert "2 -> a (attempt 1)" in story.at(1002.0, answer("a"))

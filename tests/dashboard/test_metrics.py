@@ -23,6 +23,7 @@ from balancer.web.dashboard.metrics import (
     REASONS,
     STATES,
     StatusCollector,
+    requests,
 )
 from balancer.web.dashboard.public_fields import public_status
 from tests.control.fake_cluster import pool, status, worker
@@ -300,3 +301,15 @@ def documentation_table() -> str:
         labels = ", ".join(f"`{label}`" for label in row.labels)
         lines.append(f"| `{row.name}` | {row.type} | {labels} | {row.help} |")
     return "\n".join(lines) + "\n"
+
+
+def test_the_statuses_of_a_web_application_are_counted():
+    totals = {"by_status": {"302": 1, "404": 3, "500": 5, "502": 2}}
+    totals["by_reason"] = {"app_error": 3, "poisoned": 4}
+    assert {labels: count for labels, count in requests({"totals": totals}) if count} == {
+        ("302", "none"): 1,
+        ("404", "none"): 3,
+        ("500", "poisoned"): 4,
+        ("500", "app_error"): 1,
+        ("502", "app_error"): 2,
+    }

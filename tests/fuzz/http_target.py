@@ -2,7 +2,7 @@
 
 from starlette.requests import Request
 
-from balancer.web.gateway.application import _pack
+from balancer.web.gateway.function_requests import _pack
 from balancer.web.gateway.http_request import read_headers, read_options, read_payload
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
@@ -59,7 +59,7 @@ async def _read_request(scope, receive, send):
     try:
         options = read_options(headers, default_timeout_s=30.0, max_s=300.0)
         with memory.share(body_max=8000, total_max=8000) as share:
-            packed = _pack(await read_payload(request, headers, share), **options)
+            packed = _pack(await read_payload(receive, headers, share), None, options)
         assert 0 < packed.timeout_s <= 300, options
     except Refusal as refusal:
         await refusal.response()(scope, receive, send)

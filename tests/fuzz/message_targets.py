@@ -1,15 +1,17 @@
 """Targets for the decoders of whole messages."""
 
 import math
+import re
 
 from balancer.core.events import Outcome, WorkerId, WorkerReply
 from balancer.errors import error_for
 from balancer.values.payloads import unpack_typed, unpack_value
 from balancer.wire import typed_payload, worker_messages, worker_reply
-from balancer.wire.client_request import Unreadable, decode_request, is_cancellation
+from balancer.wire.client_request import Unreadable, decode_request
 from balancer.wire.encoding import WireError
 from balancer.wire.reply import decode_reply, read_welcome
 from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
+from balancer.wire.request_names import suffix_for
 from balancer.wire.worker_messages import continues_stream, time_limit_s
 from tests.fuzz import samples
 from tests.fuzz.damage import damage_frame, damage_message
@@ -28,8 +30,8 @@ def requests(dice):
     for duration_s in (header.timeout_s, header.try_timeout_s):
         assert duration_s is None or 0 <= duration_s < math.inf, header
     assert decode_reply(encode_welcome("run", header.id)).id == header.id
-    if header.hello:
-        is_cancellation(frames)
+    if header.caller_id:
+        assert re.fullmatch(r"@[\w.~%=+:-]{1,128}", suffix_for(header.caller_id), re.ASCII)
     task = worker_messages.decode_task(worker_messages.encode_task("id", 1, 1.0, None, payload))
     assert task.payload == frames[-1]
     return True

@@ -38,6 +38,9 @@ class Api:
     def type_of(self, request: bytes | None) -> str:
         return type(request).__name__
 
+    def caller(self, request: None) -> list[str | None]:
+        return [current().id, current().caller_id]
+
     def picture(self, request: str) -> bytes:
         return request.encode()
 

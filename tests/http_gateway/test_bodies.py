@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
@@ -45,9 +44,7 @@ async def payloads_of(reads: Sequence[bytes]) -> list[Any]:
     async def application(scope: Scope, receive: Receive, send: Send) -> None:
         try:
             with memory.share(body_max=BODY_MAX, total_max=BODY_MAX) as share:
-                found.append(
-                    await read_payload(Request(scope, receive), read_headers(scope), share)
-                )
+                found.append(await read_payload(receive, read_headers(scope), share))
         except Refusal as refusal:
             found.append(refusal)
         await Response()(scope, receive, send)

@@ -7,8 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from balancer.client.calls_and_resending import Request
-from balancer.web.gateway.connection_pool import ConnectionPool
+from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from tests.client.fake_balancer import balancing
 from tests.support.cluster import Cluster
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until_async
@@ -17,7 +16,7 @@ pytestmark = pytest.mark.system
 
 
 async def ask(pool, value, once=False):
-    return (await pool.send(Request.pack(value, timeout_s=PATIENCE_S, once=once))).body
+    return (await pool.send(GatewayRequest.pack(value, timeout_s=PATIENCE_S, once=once))).body
 
 
 @pytest.mark.parametrize("kind", ["path", "abstract"])
@@ -26,7 +25,7 @@ def test_requests_on_an_ipc_address(kind, tmp_path):
     large = bytes(4_000_000)
 
     async def ask_all():
-        with closing(ConnectionPool(address)) as pool:
+        with closing(ConnectionPool(address, lambda: 64)) as pool:
             at_once = await asyncio.gather(*(ask(pool, number) for number in range(100)))
             return [*at_once, *[await ask(pool, value) for value in (100, large, 101)]]
 
@@ -39,7 +38,7 @@ def test_the_balancer_may_die_at_any_step_of_connecting(iterations):
     async def exchange():
         with socket.create_server(("127.0.0.1", 0)) as listener:
             port = listener.getsockname()[1]
-            pool = ConnectionPool(f"tcp://127.0.0.1:{port}")
+            pool = ConnectionPool(f"tcp://127.0.0.1:{port}", lambda: 64)
             request = asyncio.create_task(ask(pool, "asked"))
             for _ in range(iterations):
                 await asyncio.sleep(0)
@@ -54,7 +53,7 @@ def test_each_of_many_requests_with_once_is_withdrawn_alone():
         async def wait_for_queued(count):
             await wait_until_async(lambda: cluster.look()["queue"]["length"] == count)
 
-        with closing(ConnectionPool(cluster.address)) as pool:
+        with closing(ConnectionPool(cluster.address, lambda: 64)) as pool:
             busy = asyncio.create_task(ask(pool, NEVER_S))
             await wait_until_async(lambda: cluster.look()["workers"][0]["state"] == "busy")
             tasks = [asyncio.create_task(ask(pool, 0, once=True)) for _ in range(80)]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.http_gateway.running import API, Gateway, gateway
-from tests.support.cluster import LONG_TIMEOUTS
+from tests.support.cluster import LONG_TIMEOUTS, command_here
 
 
 @pytest.fixture(scope="module")
@@ -213,3 +213,18 @@ def test_once_is_not_tried_again(api: Gateway) -> None:
     assert (answer.status, answer.json["reason"]) == (503, "exhausted")
     assert answer.json["may_have_run"] is True
     api.cluster.wait_for_workers(2)
+
+
+@pytest.mark.parametrize("accept", ["*/*", "application/x-ndjson"])
+def test_the_handler_and_trace_know_the_callers_id(api, accept):
+    name, caller_id = api.post("/caller", None, X_Request_Id="../a b", Accept=accept).json
+    assert (name.partition("@")[2], caller_id) == ("..%2Fa%20b", "../a b")
+    for known_as in (name, name.partition("@")[0], caller_id):
+        assert name in command_here("trace", known_as, "--name", api.cluster.name).stdout
+    assert api.post("/caller", None).json[1] is None
+
+
+def test_probes_are_answered_under_any_host_name(api):
+    for path in ("/healthz", "/readyz"):
+        assert api.get(path, Host="10.0.0.1").text == "ok\n"
+        assert api.post(path, None, Host="10.0.0.1").status == 421

@@ -3,7 +3,6 @@
 import asyncio
 
 import pytest
-from starlette.requests import Request
 
 from balancer.web.gateway.http_request import read_headers, read_payload
 from balancer.web.gateway.http_response import Refusal
@@ -21,7 +20,7 @@ def payload_of(body, content_type):
 
     scope = {"type": "http", "headers": [(b"content-type", content_type.encode())]}
     with BodyMemory().share(body_max=1 << 20, total_max=1 << 20) as share:
-        return asyncio.run(read_payload(Request(scope, receive), read_headers(scope), share))
+        return asyncio.run(read_payload(receive, read_headers(scope), share))
 
 
 def form(*parts):

@@ -1,6 +1,6 @@
-"""Measure the gateway and gunicorn in turns with wrk, then kill workers of each under load.
+"""Measure HTTP with wrk in turns with gunicorn and uvicorn, then kill workers of each under load.
 
-Both run the same function in the same number of processes. ``apt-get install wrk`` and the extra
+Both sides run the same code in the same number of processes. ``apt-get install wrk`` and the extra
 ``bench`` install the programs.
 """
 
@@ -11,123 +11,96 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from collections import Counter
+from contextlib import contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
+from typing import NamedTuple
 
-from tests.benchmarks.processes import cpu_s_of
 from tests.http_gateway.running import API, gateway
-from tests.support.http import HttpClient
-from tests.support.ports import free_port
-from tests.support.processes import PROJECT, process_tree
-from tests.support.waiting import wait_until
+from tests.support.processes import process_tree
+from tests.web_apps.servers import cluster, other_server
 
 SCRIPT = Path(__file__).with_suffix(".lua")
-KILL_EVERY_S = 0.5
-KILL_ROUND_S = 5
-SHORT, LONGER = "0", "0.004"
-"""Seconds that the function sleeps. In the longer time, a kill often hits a request."""
+KILL_EVERY_S = 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class Server:
-    """A server that answers ``/sleep``."""
-
-    port: int
-    root: int
-    """The process that has started all others."""
-    busy_workers: Callable[[], list[int]]
-
-    def cpu_s(self) -> float:
-        return sum(cpu_s_of(process_tree(self.root)).values())
+class Row(NamedTuple):
+    peer: str
+    app: str
+    request: tuple[str, ...]
+    """The path, the method and the body."""
 
 
-@dataclass(slots=True)
-class Figures:
-    """The sum of several loads."""
-
-    answers: int = 0
-    seconds: float = 0.0
-    not_200: int = 0
-    unanswered: int = 0
-
-    @property
-    def rate(self) -> float:
-        return self.answers / self.seconds
-
-    def add(self, server: Server, body: str, seconds: int, connections: int) -> None:
-        """Send this body for so many seconds."""
-        url = f"http://127.0.0.1:{server.port}/sleep"
-        options = [f"-c{connections}", "-t1", f"-d{seconds}", "--timeout", "30s", "-s", str(SCRIPT)]
-        command = ["wrk", *options, url, "--", body]
-        printed = subprocess.run(command, check=True, capture_output=True, text=True)
-        found = json.loads(printed.stdout.splitlines()[-1])
-        self.answers += found["answers"]
-        self.seconds += found["seconds"]
-        self.not_200 += found["not_200"]
-        self.unanswered += found["unanswered"]
+ROWS = {
+    "function": Row(
+        "gunicorn", "tests.http_gateway.wsgi:application", ("/echo", "POST", "[640, 480]")
+    ),
+    "flask": Row("gunicorn", "tests.web_apps.measured:wsgi", ("/items/1", "GET")),
+    "fastapi": Row("uvicorn", "tests.web_apps.measured:asgi", ("/items/1", "GET")),
+}
 
 
-# --- servers ------------------------------------------------------------------------------------
+def load(server, request, seconds, connections):
+    """Run wrk, and return its figures."""
+    url = f"http://127.0.0.1:{server.port}{request[0]}"
+    options = [f"-c{connections}", "-t1", f"-d{seconds}", "--timeout", "30s", "-s", str(SCRIPT)]
+    command = ["wrk", *options, url, "--", *request[1:]]
+    printed = subprocess.run(command, check=True, capture_output=True, text=True)
+    return json.loads(printed.stdout.splitlines()[-1])
 
 
-@contextmanager
-def our_gateway(workers: int) -> Iterator[Server]:
-    with gateway(API, "-w", str(workers), workers=workers) as running:
-
-        def busy() -> list[int]:
-            found = running.cluster.look()["workers"]
-            return [worker["pid"] for worker in found if worker["state"] == "busy"]
-
-        yield Server(running.port, running.cluster.launcher.pid, busy)
-
-
-@contextmanager
-def gunicorn(workers: int) -> Iterator[Server]:
-    port = free_port()
-    options = ["--workers", str(workers), "--bind", f"127.0.0.1:{port}", "--log-level", "critical"]
-    command = [sys.executable, "-m", "gunicorn", *options, "tests.http_gateway.wsgi:application"]
-    with subprocess.Popen(command, cwd=PROJECT) as process:
-        children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
-
-        def workers_now() -> list[int]:
-            return [int(pid) for pid in children.read_text().split()]
-
-        def answers() -> bool:
-            with suppress(OSError):
-                return HttpClient(port).post("/sleep", 0).status == 200
-            return False
-
-        try:
-            wait_until(answers, what="an answer of gunicorn")
-            yield Server(port, process.pid, workers_now)
-        finally:
-            process.terminate()
+def compare_rates(name, arguments):
+    """Load both servers in turns. Print their medians, and the ratios of the rounds."""
+    row, workers = ROWS[name], arguments.workers
+    if name == "function":
+        ours = gateway(API, "-w", str(workers), workers=workers)
+    else:
+        ours = cluster(row.app, workers=workers)
+    with ours as first, other_server(row.peer, row.app, workers) as second:
+        rounds = [
+            [load(one, row.request, arguments.seconds, arguments.connections) for one in pair]
+            for pair in [(first, second)] * (1 + arguments.rounds)
+        ][1:]  # the first round warms up
+    if any(one["errors"] or one["unanswered"] for pair in rounds for one in pair):
+        sys.exit(f"{name}: requests have failed: {rounds}")
+    rates = [[one["answers"] / one["seconds"] for one in pair] for pair in rounds]
+    for place, server in enumerate(("cluster", row.peer)):
+        rate = median(pair[place] for pair in rates)
+        p99_ms = median(pair[place]["p99_ms"] for pair in rounds)
+        print(f"{name}, {server}: {rate:,.0f} answers a second, p99 {p99_ms:.1f} ms")
+    ratios = [ours / theirs for ours, theirs in rates]
+    print(
+        f"{name}: ratio {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", flush=True
+    )
 
 
-Start = Callable[[int], AbstractContextManager[Server]]
-SERVERS: dict[str, Start] = {"gateway": our_gateway, "gunicorn": gunicorn}
+# --- killing ------------------------------------------------------------------------------------
 
 
-# --- measuring ----------------------------------------------------------------------------------
+def workers_of(root, runs):
+    """Return the processes that have imported the application, which keeps ``runs`` open."""
+
+    def has_it_open(pid):
+        with suppress(OSError):
+            return runs in map(os.readlink, Path(f"/proc/{pid}/fd").iterdir())
+
+    return [pid for pid in sorted(process_tree(root)) if pid != root and has_it_open(pid)]
 
 
 @contextmanager
-def killing(server: Server) -> Iterator[list[int]]:
-    """Kill a worker again and again until the end of the block. Yield the growing list of them."""
-    killed: list[int] = []
-    has_ended = threading.Event()
+def killing(root, runs):
+    """Kill the oldest worker every second until the end of the block. Yield the list of them."""
+    killed, has_ended = [], threading.Event()
 
-    def kill() -> None:
+    def kill():
         while not has_ended.wait(KILL_EVERY_S):
-            if busy := server.busy_workers():
-                killed.append(busy[len(killed) % len(busy)])
-                with suppress(ProcessLookupError):
-                    os.kill(killed[-1], signal.SIGKILL)
+            with suppress(IndexError, ProcessLookupError):
+                os.kill(pid := workers_of(root, runs)[0], signal.SIGKILL)
+                killed.append(pid)
 
     thread = threading.Thread(target=kill)
     thread.start()
@@ -138,60 +111,47 @@ def killing(server: Server) -> Iterator[list[int]]:
         thread.join()
 
 
-def compare_rates(arguments: argparse.Namespace) -> None:
-    """Load both servers in turns. Print what each answered in a second, and at which cost."""
-    rates: dict[str, list[float]] = {name: [] for name in SERVERS}
-    costs_ms: dict[str, list[float]] = {name: [] for name in SERVERS}
-    with ExitStack() as stack:
-        servers = {
-            name: stack.enter_context(start(arguments.workers)) for name, start in SERVERS.items()
-        }
-        for _ in range(arguments.rounds):
-            for name, server in servers.items():
-                figures, before_s = Figures(), server.cpu_s()
-                figures.add(server, SHORT, arguments.seconds, arguments.connections)
-                rates[name].append(figures.rate)
-                costs_ms[name].append(1000 * (server.cpu_s() - before_s) / figures.answers)
-    for name in SERVERS:
-        print(
-            f"{name}: {median(rates[name]):,.0f} answers a second, each with "
-            f"{median(costs_ms[name]):.2f} ms of processor time (medians)"
-        )
-    ratios = [ours / theirs for ours, theirs in zip(*rates.values(), strict=True)]
-    print(f"ratio: {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", flush=True)
-
-
-def count_losses(name: str, start: Start, arguments: argparse.Namespace) -> None:
-    """Kill workers until the server has given enough answers, or no more of them, and print what
-    was lost."""
-    figures = Figures()
-    with start(arguments.workers) as server, killing(server) as killed:
-        before = -1
-        while before < figures.answers < arguments.requests:
-            before = figures.answers
-            figures.add(server, LONGER, KILL_ROUND_S, arguments.connections)
+def count_losses(name, server_name, method, arguments):
+    """Kill workers under load. Print what was lost, and what ran twice."""
+    row, workers = ROWS[name], arguments.workers
+    with tempfile.NamedTemporaryFile() as runs:
+        env = os.environ | {"RUNS_FILE": runs.name}
+        is_ours = server_name == "cluster"
+        start = cluster(row.app, workers=workers, env=env)
+        with start if is_ours else other_server(row.peer, row.app, workers, env=env) as server:
+            server.get("/items/1")
+            root = server.cluster.launcher.pid if is_ours else server.pid
+            request = "/work", method, "numbered"
+            with killing(root, runs.name) as killed:
+                figures = load(server, request, arguments.kill_seconds, arguments.connections)
+        repeated = sum(count > 1 for count in Counter(runs.read().split()).values())
     print(
-        f"{name}: {len(killed)} workers killed, {figures.answers:,} answers, "
-        f"{figures.not_200} of them not 200, {figures.unanswered} requests without an answer",
+        f"{name}, {server_name}, {method}: {len(killed)} workers killed, {figures['answers']:,} "
+        f"answers, {figures['errors']} of them errors, {figures['unanswered']} requests without an "
+        f"answer, {repeated} run twice",
         flush=True,
     )
-    if not killed or not figures.answers:
+    if not killed or not figures["answers"]:
         sys.exit(f"{name}: nothing was measured")
 
 
-def main() -> None:
+def main():
     parser = argparse.ArgumentParser(prog="python -m tests.http_gateway.wrk", description=__doc__)
-    parser.add_argument("--requests", type=int, default=20_000, help="answers while workers die")
-    parser.add_argument("--rounds", type=int, default=5, help="turns of each server")
-    parser.add_argument("--seconds", type=int, default=5, help="length of a turn")
+    parser.add_argument("--rows", nargs="+", choices=ROWS, default=[*ROWS])
+    parser.add_argument("--rounds", type=int, default=10, help="turns of each server; may be 0")
+    parser.add_argument("--seconds", type=int, default=3, help="length of a turn")
+    parser.add_argument("--kill-seconds", type=int, default=30, help="for each load; may be 0")
     parser.add_argument("--connections", type=int, default=32)
     parser.add_argument("--workers", type=int, default=4, help="processes of each server")
     arguments = parser.parse_args()
-    if shutil.which("wrk") is None or find_spec("gunicorn") is None:
+    if shutil.which("wrk") is None or not all(map(find_spec, ("gunicorn", "flask", "fastapi"))):
         sys.exit(__doc__)
-    compare_rates(arguments)
-    for name, start in SERVERS.items():
-        count_losses(name, start, arguments)
+    for name in arguments.rows if arguments.rounds else ():
+        compare_rates(name, arguments)
+    for name in [*filter("function".__ne__, arguments.rows)] if arguments.kill_seconds else ():
+        for server_name in ("cluster", ROWS[name].peer):
+            for method in ("GET", "POST"):
+                count_losses(name, server_name, method, arguments)
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ handler = Api()
 
 def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
     request = json.loads(environ["wsgi.input"].read(int(environ["CONTENT_LENGTH"])))
-    body = json.dumps(handler.sleep(request)).encode() + b"\n"
+    body = json.dumps(handler.echo(request)).encode() + b"\n"
     headers = [("Content-Type", "application/json"), ("Content-Length", str(len(body)))]
     start_response("200 OK", headers)
     return [body]

@@ -3,6 +3,7 @@
 import array
 from datetime import date
 
+import pydantic
 import pytest
 
 from balancer.values.payloads import pack_value, plain_form, unpack_value
@@ -36,7 +37,6 @@ def test_models_and_tensors_may_be_nested():
 
 
 def test_pydantic_converts_the_fields_that_only_it_knows():
-    pydantic = pytest.importorskip("pydantic")
     link = pydantic.create_model("Link", day=date, url=pydantic.AnyUrl)(day=DAY, url="x://y/z")
     picture = pydantic.create_model("Picture", data=bytes)(data=b"\xff")
     plain = {"day": "2024-05-17", "url": "x://y/z"}

@@ -470,8 +470,8 @@ FIXED_HEADER = worker_messages.encode_task("", 2, 1.5, 1001.25, PAYLOAD)[0]
 
 
 def test_a_fixed_header_needs_no_id_and_takes_any() -> None:
-    for id in ("", "r-7", "\xff\0 "):
-        header = FIXED_HEADER + id.encode("latin-1")
+    for id in ("", "r-7", "\ufffd "):
+        header = FIXED_HEADER + id.encode().replace("\ufffd".encode(), b"\xff")
         assert worker_messages.decode_task([header, PAYLOAD]) == Task(PAYLOAD, id, 2, 1.5, 1001.25)
 
 

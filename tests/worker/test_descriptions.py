@@ -4,6 +4,7 @@ import json
 import sys
 from types import ModuleType
 
+import pydantic
 import pytest
 
 from balancer.web.gateway.openapi import Description
@@ -125,7 +126,7 @@ def test_typed_dicts_and_dataclasses_have_their_fields(module):
 
 
 def test_a_pydantic_model_has_its_fields(module):
-    model = pytest.importorskip("pydantic").create_model("Label", name=str, rank=(int, 1))
+    model = pydantic.create_model("Label", name=str, rank=(int, 1))
     module.typed.__annotations__["return"] = model
     fields = {"properties": {"name": TEXT, "rank": INTEGER}, "required": ["name"]}
     assert described("typed").answer == {"type": "object", **fields}

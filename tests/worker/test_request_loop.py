@@ -8,8 +8,9 @@ import pytest
 
 import workers
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import pack_message, task_of
+from balancer.wire.binary_task import BEGINS_STREAM, pack_message, task_of
 from balancer.wire.encoding import LARGE_BYTES
+from balancer.wire.streamed_payload import StreamedPayload
 from balancer.wire.unix_stream_frames import Assembler, encode
 from balancer.worker.handler import Handler, load
 from balancer.worker.handler_calls import answer
@@ -61,6 +62,21 @@ def test_both_ways_come_to_the_same(
     reply = frames_of(answer_single(encode(frames), loaded, MAX_BODY_BYTES))
     assert reply == expected
     assert capsys.readouterr().err.replace("request_loop.py", "") == log
+
+
+@pytest.mark.parametrize("is_streamed", [False, True])
+@pytest.mark.parametrize("route", ["echo", "ü/chunks", "fail", "none", ""])
+def test_routes_and_streams_come_to_the_same(route, is_streamed):
+    payload, expires_at = msgpack.packb(2), time.monotonic() + HOUR_S
+    long_way = StreamedPayload(payload) if is_streamed else payload
+    frames = worker_messages.encode_task("r-1", 2, 5.0, expires_at, long_way, route=route)
+    message = pack_message("r-1", 2, 5.0, expires_at, BEGINS_STREAM * is_streamed, payload, route)
+    assert task_of(message) == worker_messages.decode_task(frames)
+    first, second = (load("tests.http_gateway.handlers:Api") for _ in range(2))
+    reply = frames_of(answer_single(message, first, MAX_BODY_BYTES))
+    is_left = is_streamed and route != "ü/chunks"
+    assert reply == (None if is_left else answer(frames, second, MAX_BODY_BYTES))
+    assert (first.stream is None) == (second.stream is None)
 
 
 def test_a_usual_reply_is_whole() -> None:

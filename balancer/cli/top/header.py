@@ -95,7 +95,7 @@ def _answers(by_status: Mapping[str, int]) -> Text:
     line = Text("answers", QUIET)
     for code, number in sorted(by_status.items()):
         line.append(f"  {escaped(code)} ", QUIET)
-        line.append(count(number), "green" if code.startswith("2") else WARNING)
+        line.append(count(number), "green" if code < "400" else WARNING)
     return line if by_status else line.append(" none yet")
 
 

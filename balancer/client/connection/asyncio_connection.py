@@ -124,6 +124,11 @@ class LoopConnection:
         """Drop a call. Its answer, if one arrives, is ignored."""
         self._connection.forget(call)
 
+    def cancel(self, call: AsyncCall) -> None:
+        """End a call, and tell the balancer."""
+        self._connection.cancel(call)
+        self._advance()
+
     # --- submitted calls ------------------------------------------------------------------------
 
     def start(self, work: Coroutine[Any, Any, Any]) -> CallTask:
@@ -144,8 +149,7 @@ class LoopConnection:
             try:
                 await call.owner
             except asyncio.CancelledError:
-                self._connection.cancel(call)
-                self._advance()
+                self.cancel(call)
                 raise
             return call.reply()
         finally:

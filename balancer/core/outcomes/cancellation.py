@@ -27,8 +27,8 @@ class Cancellation:
         request = self._requests.find(event.request)
         if request is None:
             return
-        holders = self._holders(request) if request.attempts else []
-        self._requests.drop(request, is_cancelled=True)
+        holders = self._holders(request) if request.attempts and event.stops_work else []
+        self._requests.drop(request, is_cancelled=event.stops_work)
         for member in holders:
             self._workers.kill(member, Why.DIED, now, is_unneeded=True)
         if holders:

@@ -71,6 +71,7 @@ class HandlersCheck:
         self._not_preloaded: dict[str, str] = {}
         directory, executable = release or (None, None)
         options = ["--check", *(f"--import-path={folder}" for folder in import_path)]
+        options += ["--app"] if config.app else []
 
         def spawn(handler: str) -> Process:
             pool = next(pool for pool in config.pools if pool.handler == handler)

@@ -48,8 +48,7 @@ class WebProcess(SupervisedProcess):
     def start(self) -> None:
         """Bind the address at the first start, and start the process."""
         if self.is_wanted and self._listener is None:
-            config = self._context.config
-            is_protected = bool(config.tls_cert and config.token)
+            is_protected = not self._context.config.missing_protection(self.flag)
             try:
                 address = parse_address(self._address, is_protected=is_protected)
                 self._listener = listen(address, self.flag)
@@ -107,9 +106,15 @@ class HttpProcess(WebProcess):
         """The latest description of the cluster that was sent."""
 
     def configuration(self) -> Message:
-        self._told = self._cluster()
+        self._told, config = self._cluster(), self._context.config
+        # An application checks host names itself, and a container is reached under any name.
+        checks_host = bool(config.allowed_hosts or not (config.app or config.allow_plain_http))
         return {
-            "name": self._context.config.name,
+            "name": config.name,
+            "serves_app": config.app is not None,
+            "retry_post": config.retry_post,
+            "trusted_proxies": config.trusted_proxies,
+            "checks_host": checks_host,
             "bind": self._context.balancer_address,
             "cluster": self._told,
             "is_draining": self._is_draining,
@@ -145,6 +150,7 @@ class HttpProcess(WebProcess):
             "pools": pools,
             "deadline_s": config.limits.deadline_s,
             "deadline_max_s": config.limits.deadline_max_s,
+            "client_limit": config.limits.client_limit,
             "max_body_bytes": config.limits.max_body_bytes,
             "queue_limit_bytes": config.limits.queue_limit_bytes,
         }

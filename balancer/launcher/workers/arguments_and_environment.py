@@ -35,7 +35,9 @@ def worker_arguments(
 def common_arguments(config: Config) -> list[str]:
     """Return the command line arguments that local workers and workers on Dask have in common."""
     arguments = ["--max-body", str(config.limits.max_body_bytes)]
-    if config.http is not None:
+    if config.app is not None:
+        arguments.append("--app")
+    elif config.http is not None:
         arguments.append("--describe")
     if config.max_requests is not None:
         arguments += ["--max-requests", str(config.max_requests)]

@@ -175,7 +175,7 @@ class WorkerSupervisor:
         # Only workers need the variables, which may be large or secret.
         bare = [replace(pool, env=(), worker=()) for pool in config.pools]
         pools = with_any_route(with_reported_routes(bare, self._routes), self.loading_pools)
-        if config.http is not None:
+        if config.http is not None and config.app is None:
             pools = with_names_as_routes(pools)
         pools = tuple(map(self._context.endpoints.apply, pools))
         return replace(config, pools=pools, key=self._context.worker_key)

@@ -23,7 +23,7 @@ from balancer.core.events import (
 from balancer.core.limits import Limits
 from balancer.server.clients.open_requests import ClientRequest, once_id_digest
 from balancer.wire import reply_encoding
-from balancer.wire.client_request import ID_LENGTH_MAX, is_cancellation
+from balancer.wire.client_request import ID_LENGTH_MAX
 from balancer.wire.encoding import Blob, WireError, decode_map
 from balancer.wire.streamed_payload import StreamedPayload
 
@@ -54,25 +54,35 @@ class ControlMessages:
     def _handle(
         self, request: RequestId, hello: ClientRequest, frames: Sequence[Blob], limits: Limits
     ) -> tuple[Event | None, bytes | None]:
+        if hello.header.begins_stream:
+            return self._begin_stream(request, hello, frames[0], frames[0]), None
         fields = decode_map(frames[-2])
         begun, continued = _stream_id(fields, "stream"), _stream_id(fields, "next")
         if begun is not None:
-            payload = hello.payload
-            data = payload if isinstance(payload, bytes) else payload.buffer
-            self._open_requests[request] = hello._replace(payload=StreamedPayload(data))
-            return StreamArrived(_to_arrival(request, hello, frames[0]), begun), None
+            return self._begin_stream(request, hello, frames[0], begun), None
         if continued is not None:
             self._open_requests[request] = hello
             return ChunkAsked(_to_arrival(request, hello, frames[0]), continued), None
         closed = _stream_id(fields, "close")
         if closed is not None:
             self.cancelled.append(StreamClosed(hello.connection.id, closed))
-        elif is_cancellation(frames):
-            self.cancelled += _find_cancelled(self._open_requests, hello)
+        elif (stops_work := fields.get("cancel") is True) or fields.get("withdraw") is True:
+            found = _find_named(self._open_requests, hello)
+            self.cancelled += [RequestCancelled(one, stops_work) for one in found]
         welcome = reply_encoding.encode_welcome(
             self._cluster_run_id, hello.header.id, limits.max_body_bytes, limits.deadline_s
         )
         return None, welcome
+
+    def _begin_stream(
+        self, request: RequestId, hello: ClientRequest, sender: Any, stream: Any
+    ) -> StreamArrived:
+        if not stream:
+            raise WireError("stream may be true only after a frame with the id")
+        connection, envelope, header, payload = hello
+        data = StreamedPayload(payload if isinstance(payload, bytes) else payload.buffer)
+        self._open_requests[request] = ClientRequest(connection, envelope, header, data)
+        return StreamArrived(_to_arrival(request, hello, sender), stream)
 
 
 def _stream_id(fields: Mapping[str, Any], name: str) -> StreamId | None:
@@ -101,14 +111,14 @@ def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any) -> Request
     )
 
 
-def _find_cancelled(
+def _find_named(
     requests: Mapping[RequestId, ClientRequest], hello: ClientRequest
-) -> list[Event]:
-    """Return a RequestCancelled event for each unanswered request that a client's cancel message
-    names: those with the same connection, routing frames and id."""
+) -> list[RequestId]:
+    """Return the unanswered requests that a client's cancel message names: those with the same
+    connection, routing frames and id."""
     key = hello.connection, hello.envelope, hello.header.id
     return [
-        RequestCancelled(request)
+        request
         for request, (connection, envelope, header, _) in requests.items()
         if (connection, envelope, header.id) == key
     ]

@@ -40,6 +40,7 @@ from balancer.server.clients.limits_and_disconnects import (
     drain_connections,
 )
 from balancer.server.clients.open_requests import ClientRequest, once_id_digest
+from balancer.server.clients.recent_requests import RecentRequests
 from balancer.server.clients.returning_clients import ReturningClients, kept_until
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request, reply_encoding, size_limits
@@ -93,6 +94,7 @@ class Frontend:
         self._request_ids = cast("Iterator[RequestId]", count(1))
         self.open_requests: dict[RequestId, ClientRequest] = {}
         """Requests that are not answered yet. Only this class changes it."""
+        self.recent = RecentRequests(self.open_requests)
         self._control = ControlMessages(cluster_run_id, self.open_requests)
         self._to_flush: dict[ClientConnection, None] = {}
         """Connections with queued replies for ``flush`` to send. Used as an ordered set."""
@@ -232,6 +234,8 @@ class Frontend:
         request = next(self._request_ids)
         connection.is_known_to_core = True
         header, payload = found
+        if header.caller_id or header.begins_stream:
+            self.recent.keep(request, header.caller_id, payload)
         if header.hello:
             kept = ClientRequest(connection, envelope, header, payload)
             event, welcome = self._control.handle(request, kept, frames, self.limits)

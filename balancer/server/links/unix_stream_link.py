@@ -14,7 +14,7 @@ from balancer.net.unix_stream import Stream, connect
 from balancer.net.zmq_socket import has_message
 from balancer.server.links.link import Link
 from balancer.server.links.worker_socket import Target
-from balancer.wire.binary_task import KEEPS_EMPTY, pack_message
+from balancer.wire.binary_task import BEGINS_STREAM, KEEPS_EMPTY, pack_message
 from balancer.wire.encoding import LARGE_BYTES, Blob
 from balancer.wire.unix_stream_frames import frame_of
 
@@ -58,22 +58,19 @@ class StreamLink(Link):
         stream = self._stream
         if (
             stream is None
-            or route is not None
             or attempt.declined
-            or type(payload) is not bytes
+            or not isinstance(payload, bytes)
             or len(payload) >= STREAMED_BYTES_MAX
             or self._expected_replies
             or self.loss_cause is not None
         ):
             return super().send_request(name, attempt, payload, route)
         self._is_streaming = True
+        flags = int(attempt.wants_time) if type(payload) is bytes else BEGINS_STREAM
+        if self.keeps_empty:
+            flags |= KEEPS_EMPTY
         message = pack_message(
-            name,
-            attempt.attempt,
-            attempt.remaining_s,
-            attempt.expires_at,
-            int(attempt.wants_time) | KEEPS_EMPTY if self.keeps_empty else attempt.wants_time,
-            payload,
+            name, attempt.attempt, attempt.remaining_s, attempt.expires_at, flags, payload, route
         )
         is_sent = stream.offer_message(message)
         # An inlined ``_on_sent``: this runs for every request.

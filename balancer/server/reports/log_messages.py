@@ -18,12 +18,14 @@ from balancer.core.events import (
     Spoilt,
     TryFailed,
     Why,
+    WorkerReply,
 )
+from balancer.server.reports.app_statuses import AppReply, shown_status
 from balancer.text.number_format import log_duration
 from balancer.text.printable_text import printable_line
 
 ERROR_CHARACTERS_MAX = 500
-HANDLER_ERROR = "handler_error"
+HANDLER_ERROR, APP_ERROR = "handler_error", "app_error"
 _FAILURE_TEXT = {
     Why.DIED: "lost {}, which died after",
     Why.TIMEOUT: "got no reply from {} within",
@@ -117,10 +119,11 @@ def failed_try(
 def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> LogMessage:
     """Return the log message for a worker's reply. Event subscribers get it, too, if the reply is
     an error or if earlier attempts failed."""
-    slot, reply, reason = action.worker.slot, action.reply, reason_of(action.reply.status)
-    status = f"{reply.status} {reason}".rstrip()
-    text = f"request {name} answered {status} by {slot} in {log_duration(took_s)}"
-    fields: dict[str, Any] = {"request": name, "worker": slot, "status": reply.status}
+    slot, reply, reason = action.worker.slot, action.reply, reason_of(action.reply)
+    status = shown_status(reply)
+    result = f"{status} {reason}".rstrip()
+    text = f"request {name} answered {result} by {slot} in {log_duration(took_s)}"
+    fields: dict[str, Any] = {"request": name, "worker": slot, "status": status}
     fields |= {"reason": reason, "attempts": action.attempts, "ms": ms(took_s)}
     fields["tried"] = _tried(action.tried)
     if action.tried:
@@ -131,11 +134,16 @@ def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> Lo
         return LogMessage("info", text, fields, is_logged)
     error = shortened(reply.error)
     fields = {**fields, "event": reason, "error": error}
-    return LogMessage("warning", f"{text}: {printable_line(error)}", fields, is_logged)
+    text += "" if reason == APP_ERROR else f": {printable_line(error)}"
+    return LogMessage("warning", text, fields, is_logged)
 
 
-def reason_of(status: int) -> str:
-    """Return the short name of the error for a reply's status code; empty for a success."""
+def reason_of(reply: WorkerReply) -> str:
+    """Return the short name of a reply's error; empty for a success. Of the responses of a web
+    application, only those with a status from 500 are errors."""
+    if isinstance(reply, AppReply):
+        return APP_ERROR if reply.http_status >= 500 else ""
+    status = reply.status
     return "" if status < 300 else {500: HANDLER_ERROR}.get(status, Reason.MALFORMED.value)
 
 

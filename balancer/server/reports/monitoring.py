@@ -41,6 +41,7 @@ from balancer.core.events import (
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.error_texts import OVERLOADED
 from balancer.server.reports import log_messages
+from balancer.server.reports.app_statuses import AppReply, shown_status, with_app_status
 from balancer.server.reports.log_messages import (
     UNLOGGED_REFUSALS,
     LogMessage,
@@ -50,10 +51,13 @@ from balancer.server.reports.log_messages import (
 from balancer.server.reports.statistics import Answered, Counters
 from balancer.server.reports.stream_requests import StreamRequests
 from balancer.server.reports.traces import AttemptTrace, RequestTrace, TraceHistory, continued
+from balancer.wire.request_names import is_called
 
 UNCOUNTED_MAX = 256
 NAMES_MAX = 3
 """At most this many of a worker's requests are listed by id."""
+SAME_ID_MAX = 100
+"""At most this many traces are returned for one id, which callers may repeat."""
 _OF_WHOLE_BATCH = {Why.DIED, Why.TIMEOUT, Why.UNDELIVERED}
 """Failures that hit all requests of a worker at once."""
 OVERLOAD_LOG_INTERVAL_S = 60.0
@@ -65,14 +69,17 @@ class Monitoring:
         request_name: Callable[[int], str],
         *,
         has_access_log: bool = False,
+        method_and_path: Callable[[int], str] | None = None,
         find_worker: Callable[[WorkerId], object] = lambda worker: worker,
     ) -> None:
         """Observe requests. With ``has_access_log``, every completed request is logged.
-        ``find_worker`` returns None for a worker that the core has lost."""
+        ``method_and_path`` is given for a web application, whose answers then count by their HTTP
+        status. ``find_worker`` returns None for a worker that the core has lost."""
         self.is_watched = False
         """Events have subscribers, which also get messages that are not logged."""
         self.has_access_log = has_access_log
         self._request_name = request_name
+        self._method_and_path = method_and_path
         self._failed: dict[RequestId, tuple[AttemptTrace, ...]] = {}
         """The failed attempts of open requests."""
         self._last_failure: tuple[WorkerId, Why, float] | None = None
@@ -82,7 +89,7 @@ class Monitoring:
         self._open_streams = self._streams.by_worker
         self._uncounted: list[Answered] = []
         self._counters = Counters()
-        self._traces = TraceHistory(request_name)
+        self._traces = TraceHistory(request_name, method_and_path)
         self._throttle, self._watched_throttle = Throttle(), Throttle()
         self._log_overload_at = 0.0
 
@@ -91,10 +98,12 @@ class Monitoring:
     ) -> list[LogMessage]:
         """Update counters and traces with an event and the balancer's reactions to it, and return
         the log messages. ``event`` is None if a timer caused the reactions."""
-        if type(event) is RequestArrived:  # quicker than a pattern
+        if type(event) is RequestArrived or type(event) is StreamArrived:  # quicker than a pattern
             self._counters.requests += 1
         elif type(event) is not ReplyArrived:
             self._count_event(event)
+        if self._method_and_path is not None:
+            actions = [with_app_status(one) if type(one) is Answer else one for one in actions]
         if self._open_streams or type(event) is ChunkArrived or type(event) is ChunkAsked:
             actions = self._streams.join(now, event, actions)
         messages: list[LogMessage] = []
@@ -104,6 +113,7 @@ class Monitoring:
             if (
                 type(action) is Answer
                 and action.reply.status == 200
+                and type(action.reply) is not AppReply
                 and not action.tried
                 and action.sticky is None
             ):
@@ -124,7 +134,7 @@ class Monitoring:
         match event:
             case RequestsArrived(arrivals):
                 self._counters.requests += len(arrivals)
-            case RequestUnreadable() | StreamArrived():
+            case RequestUnreadable():
                 self._counters.requests += 1
             case SlotAdded(slot, pool):
                 self._counters.add(slot, pool)
@@ -178,6 +188,7 @@ class Monitoring:
                 if is_logged or self.is_watched:
                     name = self._request_name(action.request)
                     message = log_messages.failed_try(name, action, following, is_logged=is_logged)
+                    message = self._with_path(message, action.request)
                     yield _as_repeat(message) if is_follower else message
             case Answer():
                 is_follower = action.request in self._followers and action.reply.status == 200
@@ -192,7 +203,8 @@ class Monitoring:
                 if is_logged or self.is_watched:
                     name = self._request_name(action.request)
                     took_s = now - action.arrived_at
-                    yield log_messages.refused(name, action, took_s, is_logged=is_logged)
+                    message = log_messages.refused(name, action, took_s, is_logged=is_logged)
+                    yield self._with_path(message, action.request)
                 if action.detail == OVERLOADED and now >= self._log_overload_at:
                     self._log_overload_at = now + OVERLOAD_LOG_INTERVAL_S
                     yield log_messages.overloaded()
@@ -216,22 +228,32 @@ class Monitoring:
                 self._traces.keep(RequestTrace(request, state, action.arrived_at, now, tries))
                 if self.has_access_log:
                     name, took_s = self._request_name(request), now - action.arrived_at
-                    yield log_messages.dropped(name, took_s, is_cancelled=is_cancelled)
+                    message = log_messages.dropped(name, took_s, is_cancelled=is_cancelled)
+                    yield self._with_path(message, request)
 
     def _reply_message(self, now: float, action: Answer, *, is_logged: bool) -> LogMessage:
         name, took_s = self._request_name(action.request), now - action.arrived_at
-        return log_messages.answered(name, action, took_s, is_logged=is_logged)
+        message = log_messages.answered(name, action, took_s, is_logged=is_logged)
+        return self._with_path(message, action.request)
+
+    def _with_path(self, message: LogMessage, request: RequestId) -> LogMessage:
+        """Add the method and the path to a message about a request for a web application."""
+        http = self._method_and_path(request) if self._method_and_path is not None else ""
+        if not http:
+            return message
+        fields = {**message.fields, "http": http}
+        return replace(message, text=f"{message.text} ({http})", fields=fields)
 
     def _record_reply(self, now: float, action: Answer) -> None:
         """Count and trace a reply that is an error, follows failures, or has a routing key."""
         self._count()
         self._counters.count_answer(action, now)
-        request, slot, status = action.request, action.worker.slot, action.reply.status
-        reason, error = log_messages.reason_of(status), log_messages.shortened(action.reply.error)
-        ended = "error" if reason else "answer"
+        request, slot, reply = action.request, action.worker.slot, action.reply
+        reason, error = log_messages.reason_of(reply), log_messages.shortened(reply.error)
+        ended = "error" if reply.status >= 300 else "answer"
         last = AttemptTrace(slot, action.attempts, action.started_at, now, ended)
         tries = continued(self._take_failed(request), last)
-        end = status, reason, error, action.sticky, action.route
+        end = shown_status(reply), reason, error, action.sticky, action.route
         trace = RequestTrace(request, "answered", action.arrived_at, now, tries, *end)
         self._traces.keep(trace, is_troubled=bool(reason) or has_trouble(action))
 
@@ -330,7 +352,7 @@ class Monitoring:
         self._count()
         name = question.get("request")
         if name is not None:
-            found = [*self._traces.named(name), *self._open_trace(dispatcher, name)]
+            found = [*self._traces.named(name), *self._open_trace(dispatcher, name)][-SAME_ID_MAX:]
         else:
             found = self._traces.latest(question["last"], is_troubled=question["troubled"])
         pools_for, to_json = dispatcher.pools_for, self._traces.to_json
@@ -339,14 +361,14 @@ class Monitoring:
     def _open_trace(self, dispatcher: Dispatcher, name: str) -> Iterator[RequestTrace]:
         for stream in self._open_streams.values():
             first = stream.first
-            if self._request_name(first.request) == name:
+            if is_called(self._request_name(first.request), name):
                 chunk = AttemptTrace(
                     first.worker.slot, first.attempts, first.started_at, None, "running"
                 )
                 attempts = (*self._failed.get(first.request, ()), chunk)
                 yield RequestTrace(first.request, "open", first.arrived_at, None, attempts)
         for request in dispatcher.requests():
-            if self._request_name(request.id) == name:
+            if is_called(self._request_name(request.id), name):
                 tries = [*self._failed.get(request.id, ())]
                 running = (
                     AttemptTrace(

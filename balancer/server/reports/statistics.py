@@ -7,6 +7,7 @@ from typing import Any
 
 from balancer.control.histogram import Histogram, quantile_s
 from balancer.core.events import Answer, Hedge, RequestId, TryFailed, Why, WorkerId
+from balancer.server.reports.app_statuses import AppReply, shown_status
 from balancer.server.reports.log_messages import reason_of
 
 UNSETTLED_MAX = 256
@@ -128,14 +129,14 @@ class Counters:
 
     def count_answer(self, answer: Answer, ended_at: float) -> None:
         """Count a reply that followed failed attempts, is an error, or has a routing key."""
-        worker, status = self.worker(answer.worker.slot), answer.reply.status
+        worker, reply = self.worker(answer.worker.slot), answer.reply
         worker.took.record(ended_at - answer.started_at)
         worker.pool.latency.record(ended_at - answer.arrived_at)
         if not answer.tried:
             worker.pool.queue_time.record(answer.started_at - answer.arrived_at)
         worker.record_busy(answer.started_at, ended_at)
-        reason = reason_of(status)
-        self.by_status[status if reason else 200] += 1
+        reason = reason_of(reply)
+        self.by_status[shown_status(reply) if reason or isinstance(reply, AppReply) else 200] += 1
         if reason:
             self.by_reason[reason] += 1
             worker.pool.errors += 1

@@ -121,7 +121,8 @@ class StreamRequests:
         if stream is None:
             if status != CHUNK_STATUS:
                 return answer if reply is answer.reply else replace(answer, reply=reply)
-            stream = OpenStream(replace(answer, reply=_COMPLETE))  # the chunk may be large
+            whole = replace(answer.reply, status=200, value=b"")  # the chunk may be large
+            stream = OpenStream(replace(answer, reply=whole))
             self.by_worker[answer.worker] = self._by_latest[answer.request] = stream
             return None
         stream.tried += answer.tried
@@ -129,6 +130,7 @@ class StreamRequests:
             stream.awaits_client = True
             return None
         self._remove(stream)
+        reply = stream.first.reply if status == END_STATUS else reply
         return replace(stream.first, reply=reply, tried=stream.tried)
 
     def _on_asked(self, worker: WorkerId, request: RequestId) -> None:

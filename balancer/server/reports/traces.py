@@ -15,6 +15,7 @@ from balancer.core.events import RequestId, Sticky
 from balancer.core.pools.pool import Pool
 from balancer.server.reports.log_messages import ms
 from balancer.server.reports.statistics import Answered
+from balancer.wire.request_names import is_called
 
 TRACES_MAX = 1000
 """Length of each of the two lists."""
@@ -53,11 +54,19 @@ class RequestTrace(NamedTuple):
     sticky: Sticky | None = None
     """Set if the request has a key: whether that key's own worker answered."""
     route: str | None = None
+    name: str = ""
+    http: str = ""
+    """Set, like ``name``, if the trace is kept for longer than the balancer knows them."""
 
 
 class TraceHistory:
-    def __init__(self, request_name: Callable[[int], str]) -> None:
+    def __init__(
+        self,
+        request_name: Callable[[int], str],
+        method_and_path: Callable[[int], str] | None = None,
+    ) -> None:
         self._request_name = request_name
+        self._method_and_path = method_and_path
         self._good: deque[Answered | RequestTrace] = deque(maxlen=TRACES_MAX)
         """Successful requests. Most are turned into traces only when a query needs them."""
         self._troubled: deque[RequestTrace] = deque(maxlen=TRACES_MAX)
@@ -65,15 +74,26 @@ class TraceHistory:
     def keep(self, trace: RequestTrace, *, is_troubled: bool = True) -> None:
         """Keep the trace of a completed request that needed several attempts or was not answered
         successfully."""
-        (self._troubled if is_troubled else self._good).append(trace)
+        if is_troubled:
+            # Not ``_replace``: CPython would keep thousands of the tuples that it fills.
+            named = RequestTrace(*trace[:-2], self._name_of(trace), self._http(trace))
+            self._troubled.append(named)
+        else:
+            self._good.append(trace)
 
     def keep_answers(self, answers: Iterable[Answered]) -> None:
         """Store the traces of requests that succeeded at the first attempt."""
         self._good.extend(answers)
 
     def named(self, name: str) -> Iterator[RequestTrace]:
-        """Return the traces of a completed request, if it is still kept."""
-        return (trace for trace in self._all() if self._request_name(trace.request) == name)
+        """Return the traces of the completed requests with this id that are still kept."""
+        return (trace for trace in self._all() if is_called(self._name_of(trace), name))
+
+    def _name_of(self, trace: RequestTrace) -> str:
+        return trace.name or self._request_name(trace.request)
+
+    def _http(self, trace: RequestTrace) -> str:
+        return trace.http or (self._method_and_path(trace.request) if self._method_and_path else "")
 
     def latest(self, number: int, *, is_troubled: bool) -> list[RequestTrace]:
         """Return the latest traces, oldest first. With ``is_troubled``, return only requests with
@@ -94,7 +114,8 @@ class TraceHistory:
         date = datetime.fromtimestamp(date_s - (now - arrived_at), UTC)
         first = trace.tries[0].started_at if trace.tries else None
         return {
-            "request": self._request_name(trace.request),
+            "request": self._name_of(trace),
+            **({"http": self._http(trace)} if self._method_and_path else {}),
             "arrived_at": date.isoformat(timespec="milliseconds"),
             "state": trace.state,
             "status": trace.status,

@@ -53,20 +53,22 @@ def requests(status: Status) -> Iterator[Reading]:
     """Yield the number of answered requests for each status and reason.
 
     The status contains two separate counts, by status and by reason. Answers of a status that none
-    of its reasons accounts for get the reason NONE.
+    of its reasons accounts for get the reason NONE, or ``app_error`` if they are errors of a web
+    application.
     """
     totals = status["totals"]
     if not totals:
         return
     by_status, by_reason = totals["by_status"], totals["by_reason"]
-    for code in STATUSES:
+    is_app = "app_error" in by_reason
+    for code in sorted({*STATUSES, *map(int, by_status)}):  # a web application may have any
         rest = by_status.get(str(code), 0)
         for reason in (reason for reason, status_code in REASONS.items() if status_code == code):
             count = min(rest, by_reason.get(reason, 0))
             yield (str(code), reason), count
             rest -= count
         if rest or code == 200:
-            yield (str(code), NONE), rest
+            yield (str(code), "app_error" if code >= 500 and is_app else NONE), rest
 
 
 def tries(status: Status) -> Iterator[Reading]:

@@ -9,7 +9,7 @@ from balancer.control.channel import Message
 from balancer.core.pool_settings import NO_ROUTE
 from balancer.core.pools.routes import closeness
 from balancer.text.printable_text import excerpt
-from balancer.web.gateway.http_response import Refusal
+from balancer.web.gateway.http_response import Refusal, draining
 
 TIMEOUT_MIN_S = 0.001
 """The header of a request has whole milliseconds."""
@@ -43,8 +43,10 @@ class ClusterPaths:
     def update(self, cluster: Message) -> None:
         """Replace the pools and the limits with those of a new message from the launcher."""
         self.pools = [Pool(**pool) for pool in cluster["pools"]]
+        self._exact = frozenset(path for path in self.all() if "*" not in path)
         self.deadline_s: float = cluster["deadline_s"]
         self.deadline_max_s: float = cluster["deadline_max_s"]
+        self.client_limit: int = cluster["client_limit"]
         self.max_body_bytes: int = cluster["max_body_bytes"]
         self.queue_limit_bytes: int = cluster["queue_limit_bytes"]
         self._has_changed.set()
@@ -64,6 +66,11 @@ class ClusterPaths:
         self.is_draining = True
         self._has_changed.set()
 
+    def refuse_if_draining(self) -> None:
+        """Raise Refusal if the cluster is about to stop."""
+        if self.is_draining:
+            raise draining()
+
     async def wait_for(self, path: str, timeout_s: float) -> float:
         """Wait until a pool that is starting serves this path, and return the time that is left.
         Raise Refusal if none does."""
@@ -79,9 +86,8 @@ class ClusterPaths:
 
     def has(self, path: str) -> bool:
         """Return True if some pool serves this path."""
-        route = path[1:] or None
-        return route in self._name_of_only_pool() or any(
-            closeness(pool.routes, route) for pool in self.pools
+        return path in self._exact or any(
+            closeness(pool.routes, path[1:] or None) for pool in self.pools
         )
 
     def refusal(self, path: str) -> Refusal:
@@ -101,7 +107,7 @@ class ClusterPaths:
         paths = [*self.all()]
         error = f"there is no {excerpt(path)}; this cluster has {', '.join(paths)}"
         if path.startswith(("/health", "/ready", "/live", "/metrics")):
-            error += "; /healthz, /readyz and /metrics are at the address of --dashboard"
+            error += "; probes GET /healthz or /readyz, and /metrics is at --dashboard"
         return Refusal(404, error, "no_route", paths=paths)
 
     def _name_of_only_pool(self) -> list[str]:

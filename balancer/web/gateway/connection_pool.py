@@ -1,89 +1,121 @@
 """The HTTP gateway's connections to the balancer.
 
-Each open request has a connection of its own. If its HTTP client hangs up, closing that connection
-withdraws the request. A ``cancel`` message would also kill the worker.
+Requests share a connection, so that one write or read carries several of them. A further
+connection opens only if the others have ``client_limit`` open requests each.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing, contextmanager
+from collections.abc import Callable
 
-from balancer.client.calls_and_resending import Request
+from balancer.client.calls_and_resending import BEGIN_STREAM, Request
 from balancer.client.connection.asyncio_connection import LoopConnection
-from balancer.client.streams import END, StreamSteps, async_chunks_of
-from balancer.errors import ClusterError
+from balancer.client.streams import CHUNK, END, ONE, explained
+from balancer.web.gateway.http_response import DRAINING, draining
+from balancer.wire.client_request import encode_payload
 from balancer.wire.reply import Reply
 
-IDLE_MAX = 64
-"""The most connections that are kept for later requests."""
+_NIL = encode_payload(None)
+
+
+class GatewayRequest(Request):
+    """A request of an HTTP client. Its result has only plain msgpack values. If the client hangs
+    up, the request leaves the queue, but no worker is killed for it."""
+
+    __slots__ = ()
+    wants_types = False
+    cancel_field = "withdraw"
 
 
 class ConnectionPool:
     """Connections to one cluster, which are opened when they are needed."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, client_limit: Callable[[], int]) -> None:
         self._address = address
-        self._idle: list[LoopConnection] = []
-        self._busy: set[LoopConnection] = set()
+        self._client_limit = client_limit
+        self._open_requests: dict[LoopConnection, int] = {}
         self.is_closed = False
 
     async def send(self, request: Request) -> Reply:
         """Return the reply to a request. If the task is cancelled, the request is withdrawn."""
-        with self._connection() as connection:
-            call = connection.submit(request)
-            try:
-                await call.owner
-            except asyncio.CancelledError:
-                self._busy.remove(connection)
-                raise
-            return call.reply()
+        connection = self._take_place()
+        try:
+            call = connection.submit(request, is_burst=True)
+            await call.owner
+        except asyncio.CancelledError:
+            connection.cancel(call)
+            raise
+        finally:
+            self.give_back(connection)
+        return self.checked(call.reply())
 
-    async def stream(self, request: Request) -> AsyncGenerator[Reply, None]:
-        """Yield the reply for each chunk of a stream, then one for its end or its error. Closing
-        the generator ends the stream in the cluster, too."""
-        steps = _RecordedSteps(request)
-        del request  # it may be large, and the stream long
-        with self._connection() as connection:
-            async with aclosing(async_chunks_of(connection, steps, self)) as chunks:
-                try:
-                    async for _ in chunks:
-                        yield steps.latest
-                except ClusterError as error:
-                    yield error.reply
-                    return
-                if steps.latest.status == END:
-                    yield steps.latest
+    def stream(self, request: Request) -> "Stream":
+        """Send a request whose result may come in chunks. The caller must close the stream."""
+        return Stream(self, self._take_place(), request)
 
     def close(self) -> None:
         """Close all connections. Requests that are still open end with a reply that says so."""
         self.is_closed = True
-        for connection in [*self._idle, *self._busy]:
+        for connection in self._open_requests:
             connection.close()
 
-    @contextmanager
-    def _connection(self) -> Iterator[LoopConnection]:
-        """Lend an idle or new connection to the balancer for one request. Afterwards keep it for
-        reuse, unless enough are idle or it is no longer usable."""
-        idle = self._idle
-        connection = idle.pop() if idle else LoopConnection(self._address, may_be_plain=True)
-        self._busy.add(connection)
-        try:
-            yield connection
-        finally:
-            if connection in self._busy and len(idle) < IDLE_MAX:
-                idle.append(connection)
-            else:
-                connection.close()
-            self._busy.discard(connection)
+    def checked(self, reply: Reply) -> Reply:
+        """Return the reply, or a 503 ``draining`` if the cluster has stopped without running it."""
+        is_unrun = self.is_closed and reply.reason == "connection_lost" and not reply.may_have_run
+        return DRAINING if is_unrun else reply
+
+    def give_back(self, connection: LoopConnection) -> None:
+        """Note that a request on this connection has ended."""
+        self._open_requests[connection] -= 1
+
+    def _take_place(self) -> LoopConnection:
+        """Return a connection that may have one more open request, and count that request. Raise
+        Refusal if the pool is closed."""
+        if self.is_closed:
+            raise draining()
+        limit = self._client_limit()
+        for connection, count in self._open_requests.items():
+            if count < limit:
+                self._open_requests[connection] = count + 1
+                return connection
+        connection = LoopConnection(self._address, may_be_plain=True)
+        self._open_requests[connection] = 1
+        return connection
 
 
-class _RecordedSteps(StreamSteps):
-    """Tracks the requests for a stream's chunks, and keeps the latest reply for the HTTP
-    response."""
+class Stream:
+    """The replies to a streamed request. The next chunk is asked for as soon as one has arrived."""
 
-    latest: Reply
+    def __init__(self, pool: ConnectionPool, connection: LoopConnection, request: Request) -> None:
+        request.extra = {**request.extra, **BEGIN_STREAM} if request.extra else BEGIN_STREAM
+        self._pool, self._connection = pool, connection
+        self._call = connection.submit(request, is_burst=True)
+        self._id = self._call.id
+        self._timeouts_s = request.timeout_s, request.try_timeout_s
+        self._chunks = 0
+        self._is_over = False
 
-    def read(self, reply: Reply) -> bool:
-        self.latest = reply
-        self.first = self.next  # frees the request
-        return super().read(reply)
+    async def next_reply(self) -> Reply:
+        """Return the next chunk, the whole result, the end or an error."""
+        await self._call.owner
+        reply = self._call.reply()
+        self._is_over = reply.status in (ONE, END)
+        if reply.status == CHUNK:
+            self._chunks += 1
+            self._ask("next")
+        return reply if reply.status < 300 else explained(self._pool.checked(reply), self._chunks)
+
+    def close(self) -> None:
+        """End the stream in the cluster, too. After an error it may still be open there."""
+        if not self._is_over:
+            self._connection.forget(self._call)
+            self._ask("close")
+        self._pool.give_back(self._connection)
+
+    def _ask(self, what: str) -> None:
+        timeout_s, try_timeout_s = self._timeouts_s
+        fields = {"hello": True, what: self._id}
+        request = GatewayRequest(_NIL, timeout_s, try_timeout_s=try_timeout_s, extra=fields)
+        if self._pool.is_closed:
+            self._call.answer = DRAINING
+        else:
+            self._call = self._connection.submit(request)

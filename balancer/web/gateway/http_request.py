@@ -8,14 +8,14 @@ import re
 import zlib
 from typing import Any, NoReturn
 
-from starlette.requests import Request
-from starlette.types import Scope
+from starlette.types import Receive, Scope
 
 from balancer.text.printable_text import quoted
 from balancer.text.units import parse_duration_s
 from balancer.web.gateway.http_response import USE_AN_APP, Refusal
 from balancer.web.gateway.request_body import BodyShare, read_body
 from balancer.web.gateway.upload import only_file
+from balancer.wire.request_names import CALLER_ID_CHARACTERS_MAX
 
 BINARY = "application/octet-stream"
 FORM = "multipart/form-data"
@@ -41,7 +41,7 @@ HEADERS = {
     "X-Key": "Requests with the same key go to the same worker.",
     "X-Once": "true: run the request at most once.",
     "Idempotency-Key": "Run at most once; a second request with the same key gets a 409.",
-    "X-Request-Id": "The response repeats it.",
+    "X-Request-Id": "The response repeats it, and the log and current() have it.",
 }
 """The headers that a request may have, each with its meaning."""
 _OPTION_HEADERS = frozenset(name.lower().encode() for name in HEADERS)
@@ -87,8 +87,14 @@ def read_options(headers: RawHeaders, *, default_timeout_s: float, max_s: float)
         "priority": _choice(headers, "X-Priority", PRIORITIES),
         "key": _text(headers, "X-Key"),
         "once": bool(is_once) or idempotency_key is not None,
-        "id": idempotency_key or _text(headers, "X-Request-Id"),
+        "id": idempotency_key or (_text(headers, "X-Request-Id") if is_once else None),
     }
+
+
+def read_caller_id(headers: RawHeaders) -> dict[str, str] | None:
+    """Return the field that passes the request's X-Request-Id on to the cluster, if it has one."""
+    caller_id = _text(headers, "X-Request-Id") if b"x-request-id" in headers else None
+    return {"caller_id": caller_id[:CALLER_ID_CHARACTERS_MAX]} if caller_id else None
 
 
 def _text(headers: RawHeaders, name: str) -> str | None:
@@ -125,10 +131,10 @@ def _choice(headers: RawHeaders, name: str, choices: dict[str, Any]) -> Any:
     return choices[text.lower()]
 
 
-async def read_payload(request: Request, headers: RawHeaders, share: BodyShare) -> Any:
+async def read_payload(receive: Receive, headers: RawHeaders, share: BodyShare) -> Any:
     """Read and decode the request's body. Raise Refusal if it is too large or invalid."""
     is_gzip = not headers.keys().isdisjoint(_CODING_HEADERS) and _is_gzip(headers)
-    body = await read_body(request, share)
+    body = await read_body(receive, headers, share)
     if is_gzip:
         body = await _unpacked(body, share)
     content_type = headers.get(b"content-type", b"")

@@ -17,6 +17,7 @@ from balancer.wire.value_paths import find_problem
 NOT_JSON = (TypeError, ValueError, RecursionError)
 """What ``encode_json`` raises if the value has something that JSON lacks."""
 USE_AN_APP = "for forms, queries or several files, serve a web application with --app"
+DRAINING = Reply(503, error="the cluster is about to stop", reason="draining", retry_after_ms=1000)
 
 
 class Refusal(Exception):
@@ -39,6 +40,11 @@ class Refusal(Exception):
 
     def response(self) -> Response:
         return json_response(self.body, self.status, self.headers)
+
+
+def draining() -> Refusal:
+    """Return the error for a request that comes while the cluster stops."""
+    return Refusal(DRAINING.status, DRAINING.error, DRAINING.reason, headers={"Retry-After": "1"})
 
 
 def json_response(

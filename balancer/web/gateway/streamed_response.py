@@ -1,15 +1,13 @@
 """Stream a result to an HTTP client, as server-sent events or as lines of JSON."""
 
-from collections.abc import AsyncGenerator
-from contextlib import aclosing, suppress
 from functools import lru_cache
 from typing import NamedTuple
 
 from starlette.datastructures import Headers
-from starlette.requests import ClientDisconnect
-from starlette.types import Receive, Scope, Send
+from starlette.types import Send
 
 from balancer.client.streams import CHUNK, END, ONE
+from balancer.web.gateway.connection_pool import Stream
 from balancer.web.gateway.http_request import read_qualities
 from balancer.web.gateway.http_response import (
     NOT_JSON,
@@ -18,7 +16,6 @@ from balancer.web.gateway.http_response import (
     not_json_reply,
     reply_headers,
 )
-from balancer.web.gateway.request_body import while_connected
 from balancer.wire.reply import Reply
 
 
@@ -54,41 +51,34 @@ class StreamedResponse:
     """The response for one stream. It has the status 200, because the status is sent before it is
     known how the stream ends. An error after that is the last chunk."""
 
-    def __init__(self, replies: AsyncGenerator[Reply, None], format: ChunkFormat) -> None:
-        """Prepare an HTTP response that sends each of ``replies`` as a chunk, then closes them."""
-        self._replies = replies
+    def __init__(self, stream: Stream, format: ChunkFormat) -> None:
+        """Prepare an HTTP response that sends each chunk of the stream."""
+        self._stream = stream
         self._format = format
         self._headers: dict[str, str] = {}
         self._chunks = 0
+        self._has_more = False
         self._unsent = b""
 
-    async def begin(self) -> Reply | None:
-        """Wait for the worker's first chunk. Return None if streaming can start, else the error."""
-        first = await anext(self._replies)
+    def begin(self, first: Reply) -> Reply | None:
+        """Take the worker's first reply. Return None if streaming can start, else the error."""
         self._headers = reply_headers(first)
-        error = self._encode(first)
-        if error is not None:
-            await self._replies.aclose()
-        return error
+        self._has_more = first.status == CHUNK
+        return self._encode(first)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send the chunks. If the client hangs up, end the stream."""
-        with suppress(ClientDisconnect):
-            await while_connected(receive, self._send_all(send))
-
-    async def _send_all(self, send: Send) -> None:
-        async with aclosing(self._replies):
-            await send(self._start())
+    async def send_all(self, send: Send) -> None:
+        """Send the head and the chunks, as fast as the client reads them."""
+        await send(self._start())
+        await self._send_unsent(send)
+        while self._has_more:
+            reply = await self._stream.next_reply()
+            error = self._encode(reply)
+            self._has_more = reply.status == CHUNK and error is None
+            if error is not None:
+                # The error may be only that of the next chunk, but others have come before.
+                fields = {**error_fields(error), "may_have_run": True, "pieces": self._chunks}
+                self._unsent = self._format.error % encode_json(fields)
             await self._send_unsent(send)
-            async for reply in self._replies:
-                error = self._encode(reply)
-                if error is not None:
-                    # The error may be only that of the next chunk, but others have come before.
-                    fields = {**error_fields(error), "may_have_run": True, "pieces": self._chunks}
-                    self._unsent = self._format.error % encode_json(fields)
-                await self._send_unsent(send)
-                if error is not None:
-                    break
         await send({"type": "http.response.body"})
 
     def _start(self) -> dict[str, object]:

@@ -3,15 +3,20 @@
 import asyncio
 import socket
 
+from starlette.types import ASGIApp
+from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
+
 from balancer.control.channel import Message
 from balancer.web.access import Access
 from balancer.web.connection_limits import Server
-from balancer.web.gateway.application import Application
+from balancer.web.gateway.app_requests import AppRequests
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool
 from balancer.web.gateway.documentation import Documentation
+from balancer.web.gateway.function_requests import FunctionRequests
+from balancer.web.gateway.health import RESERVED_PATHS, SHORT_PATHS, Health
 from balancer.web.gateway.http_connection import KEEP_ALIVE_S, GatewayProtocol, refuse
-from balancer.web.guards import guarded
+from balancer.web.guards import guarded, require_known_host, require_token
 from balancer.web.server_process import Commands
 
 
@@ -20,12 +25,13 @@ async def serve(
 ) -> None:
     """Serve until the launcher says stop or is gone."""
     paths = ClusterPaths(configuration["cluster"])
-    clients = ConnectionPool(configuration["bind"])
-    documentation = Documentation(configuration["name"], paths, needs_token=bool(access.tokens))
-    application = Application(clients, paths, documentation)
+    clients = ConnectionPool(configuration["bind"], lambda: paths.client_limit)
+    if not configuration["checks_host"]:
+        access.hosts = None
+    compose = _for_app if configuration["serves_app"] else _for_functions
     paths.is_draining = configuration["is_draining"]
     server = Server(
-        guarded(application, access, refuse),
+        compose(configuration, access, clients, paths),
         GatewayProtocol,
         timeout_keep_alive=KEEP_ALIVE_S,
         timeout_graceful_shutdown=1,
@@ -42,3 +48,23 @@ async def serve(
                 server.should_exit = True
                 await serving
                 return
+
+
+def _for_functions(
+    configuration: Message, access: Access, clients: ConnectionPool, paths: ClusterPaths
+) -> ASGIApp:
+    documentation = Documentation(configuration["name"], paths, needs_token=bool(access.tokens))
+    app = guarded(FunctionRequests(clients, paths, documentation), access, refuse)
+    return Health(configuration["name"], paths).before(app, SHORT_PATHS + RESERVED_PATHS)
+
+
+def _for_app(
+    configuration: Message, access: Access, clients: ConnectionPool, paths: ClusterPaths
+) -> ASGIApp:
+    """Leave origins, methods and headers to the application. Check only what options ask for."""
+    health = Health(configuration["name"], paths)
+    app: ASGIApp = AppRequests(clients, paths, health, configuration["retry_post"])
+    if proxies := configuration["trusted_proxies"]:
+        app = ProxyHeadersMiddleware(app, proxies)  # type: ignore[arg-type,assignment]
+    app = require_known_host(require_token(app, access, refuse), access.hosts, refuse)
+    return health.before(app, RESERVED_PATHS)

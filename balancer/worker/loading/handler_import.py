@@ -38,12 +38,7 @@ def import_handler(spec: str) -> Any:
     Raises UnknownHandler if the name does not lead to a usable handler. Any other exception comes
     from the import of user code.
     """
-    module_name, _, path = spec.partition(":")
-    if not (all(module_name.split(".")) and all(path.split("."))) or "/" in module_name:
-        raise UnknownHandler(
-            f"{spec!r} does not name a handler: write module:attribute, for example jobs:handle"
-        )
-    target = _attribute(_import(module_name), path, spec)
+    target = import_object(spec)
     if takes_batches(target):
         _check_batch(target, spec)
     elif isinstance(target, type) and not routes_of(target):
@@ -54,6 +49,16 @@ def import_handler(spec: str) -> Any:
         _explain_missing_routes(target)
     _check_constructor(target)
     return target
+
+
+def import_object(spec: str) -> Any:
+    """Return what ``module:attribute`` names. Raise UnknownHandler if there is no such thing."""
+    module_name, _, path = spec.partition(":")
+    if not (all(module_name.split(".")) and all(path.split("."))) or "/" in module_name:
+        raise UnknownHandler(
+            f"{spec!r} does not name a handler: write module:attribute, for example jobs:handle"
+        )
+    return _attribute(_import(module_name), path, spec)
 
 
 def takes_batches(target: Any) -> bool:

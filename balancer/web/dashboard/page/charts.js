@@ -9,14 +9,14 @@ const HEIGHT = 168;
 const MARGIN = { left: 46, right: 10, top: 8, bottom: 20 };
 const DEATHS = new Set(["died", "hung", "lost", "balancer"]);
 
-const sumBut = (byStatus, left) =>
-  Object.entries(byStatus).reduce((sum, [code, n]) => (code === left ? sum : sum + n), 0);
+const errorsIn = (byStatus) =>
+  Object.entries(byStatus).reduce((sum, [code, n]) => (code < "400" ? sum : sum + n), 0);
 
 const THROUGHPUT = {
   title: "Per second",
   lines: [
     { name: "answers", kind: "main", isArea: true, of: (p) => p.answers_per_s, format: rate },
-    { name: "errors", kind: "bad", isArea: true, of: (p) => sumBut(p.by_status_per_s, "200"), format: rate, isRare: true },
+    { name: "errors", kind: "bad", isArea: true, of: (p) => errorsIn(p.by_status_per_s), format: rate, isRare: true },
     { name: "failovers", kind: "warn", of: (p) => p.failovers_per_s, format: rate, isRare: true },
   ],
   scale: linear,

@@ -67,7 +67,7 @@ function drawFrontend(cluster, totals, point) {
   rows.forEach(([status, number], place) => {
     const row = list.children[place];
     const [code, share, figure] = row.children;
-    setData(row, "tone", status === "200" ? "green" : status < "500" ? "amber" : "red");
+    setData(row, "tone", status < "400" ? "green" : status < "500" ? "amber" : "red");
     setText(code, status);
     share.firstElementChild.style.width = `${(100 * number) / Math.max(1, all)}%`;
     setText(figure, count(number));

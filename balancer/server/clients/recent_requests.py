@@ -1,0 +1,37 @@
+"""Keep what logs and traces show of a request after its message is gone."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from balancer.wire.encoding import Blob
+from balancer.wire.http_messages import METHOD_AND_PATH_BYTES, method_and_path_of
+from balancer.wire.request_names import suffix_for
+
+ENDED_KEPT = 4096
+"""More than there are traces of successful requests."""
+
+
+class RecentRequests:
+    """The callers' ids, and the first bytes of HTTP requests, of open and recently ended
+    requests."""
+
+    def __init__(self, open_requests: Mapping[Any, object]) -> None:
+        self._open_requests = open_requests
+        self._kept: dict[int, tuple[str, bytes]] = {}
+
+    def keep(self, request: int, caller_id: str | None, payload: Blob) -> None:
+        start = payload if isinstance(payload, bytes) else payload.buffer
+        suffix = suffix_for(caller_id) if caller_id else ""
+        self._kept[request] = suffix, bytes(start[:METHOD_AND_PATH_BYTES])
+        if len(self._kept) > 2 * ENDED_KEPT + len(self._open_requests):
+            for old in [*self._kept][:-ENDED_KEPT]:
+                if old not in self._open_requests:
+                    del self._kept[old]
+
+    def name_suffix(self, request: int) -> str:
+        """Return what follows the balancer's own id in the name of a request."""
+        return self._kept[request][0] if request in self._kept else ""
+
+    def method_and_path(self, request: int) -> str:
+        """Return a text like ``GET /items`` for a request to a web application, or else ""."""
+        return method_and_path_of(self._kept[request][1]) if request in self._kept else ""

@@ -1,0 +1,111 @@
+"""Pass each HTTP request to a worker of the web application, and its response back unchanged."""
+
+from contextlib import closing
+
+from starlette.responses import PlainTextResponse
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from balancer.client.streams import CHUNK, END, ONE
+from balancer.web.gateway import health
+from balancer.web.gateway.cluster_paths import ClusterPaths
+from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest, Stream
+from balancer.web.gateway.http_request import read_caller_id, read_headers
+from balancer.web.gateway.http_response import Refusal, to_response
+from balancer.web.gateway.request_body import BodyMemory, read_body
+from balancer.web.http_exchange import ResponseAborted
+from balancer.wire.client_request import encode_payload
+from balancer.wire.http_messages import Headers, HttpRequest
+from balancer.wire.reply import Reply
+
+IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})
+"""A request with one of these may run twice (RFC 9110, 9.2.2)."""
+NO_WEBSOCKETS = PlainTextResponse("WebSockets are not supported: serve them with uvicorn\n", 501)
+APP_FAILED = PlainTextResponse("Internal Server Error", 500)
+"""The text of the exception is only in the log, because it may tell secrets."""
+NO_APP = "the worker serves no web application: start it with --app"
+
+
+class AppRequests:
+    """The ASGI application of a gateway whose workers serve a web application."""
+
+    def __init__(
+        self, clients: ConnectionPool, paths: ClusterPaths, probes: health.Health, retry_post: bool
+    ) -> None:
+        self._clients = clients
+        self._paths = paths
+        self._probes = probes
+        self._repeatable = IDEMPOTENT_METHODS | ({"POST", "PATCH"} if retry_post else set())
+        self._memory = BodyMemory()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            own_response = await self._pass_on(scope, receive, send)
+        except Refusal as refusal:
+            own_response = refusal.response()
+        if own_response is not None:
+            await own_response(scope, receive, send)
+
+    async def _pass_on(self, scope: Scope, receive: Receive, send: Send) -> ASGIApp | None:
+        """Send the application's response. Return one of the gateway if there is none to send."""
+        headers, paths = read_headers(scope), self._paths
+        if b"sec-websocket-key" in headers:
+            return NO_WEBSOCKETS
+        paths.refuse_if_draining()
+        with self._memory.share(
+            body_max=paths.max_body_bytes, total_max=paths.queue_limit_bytes
+        ) as share:
+            packed = self._pack(scope, await read_body(receive, headers, share))
+            packed.extra = read_caller_id(headers)
+            with closing(self._clients.stream(packed)) as stream:
+                del packed  # it may be large, and the stream long
+                first = await stream.next_reply()
+                share.release()
+                if first.status not in (ONE, CHUNK):
+                    return APP_FAILED if first.reason == "handler_error" else to_response(first)
+                if type(first.body) is not list or len(first.body) != 3:
+                    raise Refusal(502, NO_APP, "garbled", may_have_run=True)
+                if first.body[0] == 404 and health.is_probe(scope, health.SHORT_PATHS):
+                    return await self._probes.response(scope["path"])
+                await _send_response(first, stream, send)
+        return None
+
+    def _pack(self, scope: Scope, body: bytearray) -> GatewayRequest:
+        request = HttpRequest(
+            method=scope["method"],
+            raw_path=scope["raw_path"],
+            query_string=scope["query_string"],
+            http_version=scope["http_version"],
+            scheme=scope["scheme"],
+            client=scope["client"],
+            server=scope["server"],
+            headers=scope["headers"],
+            body=body,  # type: ignore[typeddict-item]  # msgpack packs it as bytes
+        )
+        once = scope["method"] not in self._repeatable
+        return GatewayRequest(encode_payload(request), self._paths.deadline_s, once)
+
+
+async def _send_response(first: Reply, stream: Stream, send: Send) -> None:
+    """Send a whole response, or its chunks as fast as the client reads them."""
+    status, headers, chunk = first.body
+    await send({"type": "http.response.start", "status": status, "headers": headers})
+    missing_bytes = 0 if first.status == ONE else _content_length(headers)
+    has_more = first.status == CHUNK
+    while has_more:
+        missing_bytes -= len(chunk)
+        # A client that has every byte hangs up, so the last chunk waits for the end of the stream.
+        if missing_bytes:
+            await send({"type": "http.response.body", "body": chunk, "more_body": True})
+            chunk = b""
+        reply = await stream.next_reply()
+        has_more = reply.status == CHUNK
+        if has_more:
+            chunk = reply.body
+        elif reply.status != END and missing_bytes:
+            raise ResponseAborted
+    await send({"type": "http.response.body", "body": chunk})
+
+
+def _content_length(headers: Headers) -> int:
+    """Return the length that the headers promise, or -1."""
+    return next((int(value) for name, value in headers if name.lower() == b"content-length"), -1)

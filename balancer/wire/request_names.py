@@ -1,0 +1,29 @@
+"""The id of a request in logs, traces and ``current()``: ``3fa9c1-17``, or ``3fa9c1-17@order-4711``
+if its caller gave it an id, too."""
+
+import re
+
+CALLER_ID_CHARACTERS_MAX = 128
+_SEPARATOR = "@"
+# urllib.parse could do the percent-encoding, but would add 4 ms to the start of each worker.
+_UNSAFE, _ESCAPED = rb"[^\w.=+:-]", rb"%([0-9A-F]{2})"
+
+
+def suffix_for(caller_id: str) -> str:
+    """Return what follows the balancer's id. It is safe in a log line and in a file name."""
+    text = caller_id[:CALLER_ID_CHARACTERS_MAX].encode(errors="replace")
+    escaped = re.sub(_UNSAFE, lambda found: b"%%%02X" % ord(found[0]), text)
+    return _SEPARATOR + escaped[:CALLER_ID_CHARACTERS_MAX].decode()
+
+
+def caller_id_in(name: str) -> str | None:
+    """Return the id that the caller gave the request of this name, or None."""
+    escaped = name.partition(_SEPARATOR)[2].encode()
+    text = re.sub(_ESCAPED, lambda found: bytes.fromhex(found[1].decode()), escaped)
+    return text.decode(errors="replace") or None
+
+
+def is_called(name: str, text: str) -> bool:
+    """Return True if the text is the name of a request, or one of the two ids in it."""
+    own, separator, callers = name.partition(_SEPARATOR)
+    return text in (name, own) or (bool(separator) and suffix_for(text) == separator + callers)

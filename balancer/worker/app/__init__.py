@@ -1,0 +1,1 @@
+"""Serve an ASGI or WSGI application in a worker."""

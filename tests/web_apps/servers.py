@@ -1,0 +1,44 @@
+"""Run a web application in a cluster, in gunicorn or in uvicorn."""
+
+import socket
+import subprocess
+import sys
+import tempfile
+import uuid
+from contextlib import contextmanager, suppress
+
+from tests.http_gateway.running import gateway
+from tests.support.http import HttpClient
+from tests.support.ports import free_port
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
+
+OPTIONS = {
+    "gunicorn": "--bind 127.0.0.1:{port} --workers {workers} --no-control-socket",
+    "uvicorn": "--port {port} --workers {workers} --no-access-log",
+}
+
+
+def cluster(app, *arguments, workers=2, **options):
+    options["bind"] = f"ipc://{tempfile.gettempdir()}/{uuid.uuid4().hex}"  # as by default
+    return gateway("--app", app, "-w", str(workers), *arguments, workers=workers, **options)
+
+
+@contextmanager
+def other_server(name, app, workers=1, cwd=PROJECT, env=None):
+    """Yield a client for gunicorn or uvicorn. Its ``pid`` is that of the server's first process."""
+    client = HttpClient(free_port())
+    options = OPTIONS[name].format(port=client.port, workers=workers).split()
+    command = [sys.executable, "-m", name, *options, "--log-level", "critical", app]
+
+    def listens():
+        with suppress(OSError), socket.create_connection(("127.0.0.1", client.port)):
+            return True
+
+    with subprocess.Popen(command, cwd=cwd, env=env) as process:
+        try:
+            wait_until(listens, what=name)
+            client.pid = process.pid
+            yield client
+        finally:
+            process.terminate()

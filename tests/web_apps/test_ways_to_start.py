@@ -1,0 +1,86 @@
+"""An application from Python, on another machine and with ``--reload``; its lifespan and tasks."""
+
+import http.client
+import subprocess
+from contextlib import closing
+
+import pytest
+
+import balancer
+from tests.http_gateway.running import gateway
+from tests.support.cluster import LONG_TIMEOUTS, command_here, run_cluster_command
+from tests.support.http import HttpClient
+from tests.support.ports import free_address, free_port
+from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.web_apps.servers import cluster
+
+pytestmark = pytest.mark.system
+
+FASTAPI = "tests.web_apps.fastapi_app:app"
+FACTORY = """
+def make(settings=None):
+    def app(environ, start_response):
+        start_response("200 OK", [])
+        return [b"%s"]
+    return app
+"""
+
+
+def test_a_program_starts_a_cluster_for_an_application():
+    client = HttpClient(free_port())
+    with balancer.Cluster(app="tests.web_apps.bare:asgi", http=client.host, workers=1) as own:
+        assert client.post("/", b"abc").json["size"] == 3
+        with pytest.raises(balancer.BadRequest, match="send an HTTP request"):
+            own.call("hello")
+
+
+def test_a_worker_with_a_key_serves_an_application(tmp_path):
+    app, address, key = "tests.web_apps.bare:wsgi", free_address(), tmp_path / "key"
+    key.write_text(command_here("key").stdout)
+    key.chmod(0o600)
+    config = tmp_path / "cluster.toml"
+    pool = f'[[pool]]\nname = "far"\nendpoints = ["{address}"]\n'
+    config.write_text(f'app = "{app}"\nkey = "{key}"\n{pool}')
+    command = run_cluster_command("worker", "--app", app, "--bind", address, "--key", str(key))
+    with subprocess.Popen(command, cwd=PROJECT) as worker:
+        try:
+            with gateway("--config", str(config), *LONG_TIMEOUTS, workers=1) as server:
+                assert server.get(f"/dies-once?{tmp_path}/runs").status == 200
+                assert server.get("/large/20000000").body == b"x" * 20_000_000
+        finally:
+            worker.terminate()
+
+
+def test_a_saved_factory_is_loaded_again(tmp_path):
+    (tmp_path / "shop.py").write_text(FACTORY % "old")
+    with cluster("shop:make()", "--reload", workers=1, cwd=tmp_path) as server:
+        server.cluster.wait_for_log("reload on save")
+        assert server.get("/").text == "old"
+        (tmp_path / "shop.py").write_text(FACTORY % "newer")
+        wait_until(lambda: server.get("/").text == "newer")
+
+
+def test_a_background_task_runs_after_its_response_and_before_the_shutdown(tmp_path):
+    steps, gate = tmp_path / "steps", tmp_path / "gate"
+    with cluster(FASTAPI, *LONG_TIMEOUTS, workers=1, env={"LIFESPAN_FILE": str(steps)}) as server:
+        assert server.post(f"/later?gate={gate}", b"").status == 200
+        server.cluster.launcher.terminate()
+        server.cluster.wait_for_log("draining")
+        gate.touch()
+        server.cluster.launcher.wait(PATIENCE_S)
+    assert steps.read_text().split() == ["startup", "task", "shutdown"]
+
+
+def test_a_quiet_stream_of_events_ends_when_its_client_leaves(tmp_path):
+    log = tmp_path / "gate.log"
+    with cluster(FASTAPI, *LONG_TIMEOUTS, workers=1) as server:
+        pid = server.cluster.worker("app-1")["pid"]
+        with closing(http.client.HTTPConnection("127.0.0.1", server.port, PATIENCE_S)) as client:
+            client.request("GET", f"/events?gate={tmp_path}/gate")
+            with client.getresponse() as response:
+                assert response.readline().decode() == "data: Grüße\n"
+        wait_until(log.exists, what="the end of the generator")
+        assert server.get("/items/cup").status == 200
+        assert server.cluster.worker("app-1")["pid"] == pid
+    assert "Traceback" not in server.cluster.log()
