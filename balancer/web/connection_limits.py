@@ -70,6 +70,8 @@ class Server(uvicorn.Server):
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         self._accepting.cancel()
         await super().shutdown(sockets)
+        for connection in list(self._connections):
+            connection.drop()
 
     async def on_tick(self, counter: int) -> bool:
         if counter % TICKS_PER_CHECK == 0:
@@ -177,7 +179,13 @@ class LimitedProtocol(HttpProtocol):
         self._connections.discard(self)
         if self._closing_since is None and (self._last is None or self._is_in_request()):
             self._refuse(503, error, _RETRY)
-        self.loop.call_soon(self._drop)  # after the task that writes the refusal
+        self.loop.call_soon(self.drop)  # after the task that writes the refusal
+
+    def shutdown(self) -> None:
+        is_idle = not self._unanswered and not self._check_reader(monotonic())
+        super().shutdown()
+        if is_idle:
+            self.drop()  # TLS would wait for the close of a client that is not reading
 
     def check_limits(self, now: float) -> None:
         """End the connection if it is above one of its time limits."""
@@ -189,12 +197,12 @@ class LimitedProtocol(HttpProtocol):
             return
         waited_s = now - self.waiting_since
         if self._needs_reset:
-            self._drop()
+            self.drop()
         elif self._closing_since is not None:
             is_late = now - self._closing_since >= self.closing_timeout_s
             if is_late or waited_s >= self.closing_silence_s:
                 self._close_transport()
-                self._drop()
+                self.drop()
         elif not self._is_clients_turn():
             self.waiting_since = now
         elif self._is_in_request():
@@ -231,7 +239,7 @@ class LimitedProtocol(HttpProtocol):
         if self._stalled_since is None or delivered_bytes - self._delivered_bytes >= PROGRESS_BYTES:
             self._delivered_bytes, self._stalled_since = delivered_bytes, now
         elif now - self._stalled_since >= self.stalled_reader_timeout_s:
-            self._drop()
+            self.drop()
         return True
 
 

@@ -37,6 +37,7 @@ class Connection(Protocol):
 
     def write(self, data: bytes) -> None: ...
     def resume_reading(self) -> None: ...
+    def set_reset_on_close(self, resets: bool) -> None: ...
     def finish_response(self) -> None: ...
     def abort_response(self) -> None: ...
 
@@ -159,6 +160,8 @@ class Exchange:
         if not self.is_started:
             self.held_head = self._head(message["status"], message.get("headers", ()))
             self.is_started = True
+            if self.ends_with_connection:
+                self._connection.set_reset_on_close(True)
             if self._missing_bytes is None:  # the first chunk of a stream may take long
                 self.flush_head()
             return
@@ -167,13 +170,20 @@ class Exchange:
         for start in range(0, len(body) or 1, PIECE_BYTES):
             if connection.writable is not None:
                 await connection.writable.wait()
+            if self.is_over:
+                return
             end = start + PIECE_BYTES
-            self._write_piece(body[start:end], is_last=not has_more and end >= len(body))
-        if not has_more and not self.is_over:
+            is_last = not has_more and end >= len(body)
+            self._write_piece(body[start:end], is_last)
+            if not is_last:
+                await asyncio.sleep(0)  # asyncio reports a failed write only in a later turn
+        if not has_more:
             self.is_over = True
             self._notify()
             if self._has_body and self._missing_bytes:
                 self.keeps_alive = False
+            if self.ends_with_connection:
+                connection.set_reset_on_close(False)
             connection.finish_response()
 
     def flush_head(self) -> None:

@@ -21,7 +21,6 @@ SEND_BUFFER_BYTES = 256 * 1024
 PROGRESS_BYTES = 1024
 """Less than this does not count as progress, so that a byte now and then gains no time."""
 _RESPONSE_PREFIX = b"HTTP/1.1 "
-_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
 
 class HttpProtocol(asyncio.Protocol):
@@ -43,6 +42,7 @@ class HttpProtocol(asyncio.Protocol):
     _written_bytes = 0
     _written_ahead_bytes = 0
     _body_bytes = 0
+    _pipelined_bytes = 0
 
     def __init__(self, config: uvicorn.Config, server_state: ServerState, *_: object) -> None:
         self.loop = asyncio.get_running_loop()
@@ -103,7 +103,11 @@ class HttpProtocol(asyncio.Protocol):
         if self._last is not None and not self._last.is_received:
             self._note_body(self._last, len(data))
         if len(self._unanswered) > 1:
-            self._pause_reading()
+            self._pipelined_bytes += len(data)
+            if self._pipelined_bytes > PIECE_BYTES:  # no sooner, because a pause hides a hang-up
+                self._pause_reading()
+        else:
+            self._pipelined_bytes = 0
 
     def _note_body(self, exchange: Exchange, size_bytes: int) -> None:
         self._body_bytes += size_bytes
@@ -182,10 +186,7 @@ class HttpProtocol(asyncio.Protocol):
     def write(self, data: bytes) -> None:
         if self._written_ahead_bytes:
             data, self._written_ahead_bytes = data[self._written_ahead_bytes :], 0
-        if self._transport.is_closing():
-            self._cancel_requests()  # connection_lost comes later, and an application may not pause
-            self.writable = self.writable or asyncio.Event()
-        else:
+        if not self._transport.is_closing():
             self._written_bytes += len(data)
             self._transport.write(data)
 
@@ -223,6 +224,12 @@ class HttpProtocol(asyncio.Protocol):
         else:
             self._close_transport()
 
+    def set_reset_on_close(self, resets: bool) -> None:
+        """Choose how the kernel ends the connection. That also holds if this process is killed."""
+        with suppress(OSError):
+            linger = struct.pack("ii", resets, 0)
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+
     def _close(self) -> None:
         """Close once the client has stopped sending, and drop what it sends until then.
 
@@ -249,14 +256,12 @@ class HttpProtocol(asyncio.Protocol):
     def _end_if_reset(self) -> None:
         with suppress(OSError):  # it is closed already
             if self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-                self._drop()
+                self.drop()
 
-    def _drop(self) -> None:
+    def drop(self) -> None:
+        """End the connection at once."""
         self._connections.discard(self)
         self._cancel_requests()
-        if self._needs_reset:
-            with suppress(OSError):
-                self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
         self._transport.abort()
 
     def _cancel_requests(self) -> None:

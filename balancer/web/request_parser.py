@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from typing import Protocol
-from urllib.parse import unquote, urlsplit
+from urllib.parse import quote_from_bytes, unquote, urlsplit
 
 import httptools
 from starlette.types import Scope
@@ -10,6 +10,8 @@ from starlette.types import Scope
 HEAD_BYTES_MAX = 64 * 1024
 _INVALID_URL = "the target must be a path or an HTTP URL, with special characters percent-encoded"
 _FRAMING = (b"content-length", b"transfer-encoding")
+_LENGTH_DIGITS_MAX = 20
+_ASCII = bytes(range(128))
 
 
 class BadRequest(Exception):
@@ -41,6 +43,8 @@ class RequestParser:
     _body: Body
     _keeps_alive = True
     _is_resuming = False
+    _is_between_requests = True
+    _is_in_first_line = False
     _bytes_without_result = 0
     """What has arrived since the last complete head or part of a body."""
     _target = b""
@@ -54,6 +58,8 @@ class RequestParser:
     def feed(self, data: bytes) -> None:
         """Parse the next bytes. Raise BadRequest if they are invalid or above the limit."""
         self._bytes_without_result += len(data)
+        if self._is_between_requests or self._is_in_first_line:
+            data = self._escape_first_line(data)
         while data and not self.is_done:
             try:
                 self._parser.feed_data(data)
@@ -70,6 +76,12 @@ class RequestParser:
                     raise BadRequest(400, f"the request is not valid HTTP: {error}") from None
         if self._bytes_without_result > HEAD_BYTES_MAX and not self.is_done:
             raise self._too_large()
+
+    def _escape_first_line(self, data: bytes) -> bytes:
+        """Percent-encode bytes outside ASCII. curl sends them in a query, but httptools refuses."""
+        line, end, rest = data.partition(b"\n")
+        self._is_in_first_line = not end
+        return data if line.isascii() else quote_from_bytes(line, _ASCII).encode() + end + rest
 
     def _resume_after_offer(self) -> bytes:
         """Ignore an offer to upgrade to another protocol, such as HTTP/2.
@@ -92,10 +104,11 @@ class RequestParser:
         if self.is_done:
             raise EOFError  # only an exception stops httptools
         self.is_in_head = True
+        self._is_between_requests = False
         self._target = b""
         self._headers: list[tuple[bytes, bytes]] = []
         self._head_bytes = 0
-        self._expects_continue = False
+        self._expects_continue = self._has_host = False
 
     def on_url(self, part: bytes) -> None:
         self._target += part
@@ -105,8 +118,14 @@ class RequestParser:
             name, value = name.lower(), value.rstrip(b" \t")
             self._headers.append((name, value))
             self._head_bytes += len(name) + len(value) + 4
-            if name == b"expect":
+            if name == b"host":
+                if self._has_host:
+                    raise BadRequest(400, "the request has several Host headers: send one")
+                self._has_host = True
+            elif name == b"expect":
                 self._expects_continue = value.lower() == b"100-continue"
+            elif name == b"content-length" and len(value) > _LENGTH_DIGITS_MAX:
+                raise BadRequest(400, f"Content-Length may have {_LENGTH_DIGITS_MAX} digits")
 
     def on_headers_complete(self) -> None:
         if self._is_resuming:
@@ -135,6 +154,7 @@ class RequestParser:
     def on_message_complete(self) -> None:
         if not self._parser.should_upgrade():
             self._bytes_without_result = 0
+            self._is_between_requests = True
             self.is_done = not self._keeps_alive
             self._body.end_body()
 

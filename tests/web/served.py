@@ -36,7 +36,7 @@ class Served(ExitStack):
         self._loop.set_exception_handler(lambda loop, error: self.errors.append(error))
         self._thread = threading.Thread(target=self._run, args=(runner,))
         self._thread.start()
-        self.callback(self._stop)
+        self.callback(self.stop)
 
     async def _call_app(self, scope, receive, send):
         await self.app(scope, receive, send)
@@ -46,7 +46,7 @@ class Served(ExitStack):
         with runner:
             runner.run(self._server.serve_at(self._listener, Mock(certificate=certificate)))
 
-    def _stop(self):
+    def stop(self):
         self._server.should_exit = True
         self._thread.join(PATIENCE_S)
         assert not self._thread.is_alive()

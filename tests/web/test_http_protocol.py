@@ -2,6 +2,7 @@
 
 import asyncio
 import http.client
+import queue
 import socket
 import ssl
 import threading
@@ -236,13 +237,42 @@ def test_targets(server, start, path, query, host):
 
 
 @without_tls
-@pytest.mark.parametrize(
-    "start", ["GET *", "GET a", "GET ftp://a/", "GET http://[/", "GET /é", "GET /?é"]
-)
+@pytest.mark.parametrize("start", ["GET *", "GET a", "GET ftp://a/", "GET http://[/"])
 def test_invalid_targets(server, start):
     status, text = answer(server.connect(head(first=f"{start} HTTP/1.1")))
     assert status == 400
     assert b"percent-encoded" in text
+
+
+@without_tls
+@pytest.mark.parametrize("piece_bytes", [1, 1000])
+def test_bytes_outside_ascii_are_percent_encoded_in_the_target_only(server, piece_bytes):
+    sent = head("Name: é", "Content-Length: 2", first="POST /é?q=%20ü HTTP/1.1") + "é".encode()
+    client = server.connect()
+    for _ in range(2):
+        for start in range(0, len(sent), piece_bytes):
+            client.sendall(sent[start : start + piece_bytes])
+            server.pass_time(0)
+        assert answer(client) == (200, b"2")
+        scope = server.counter.scopes.pop()
+        assert (scope["path"], scope["query_string"]) == ("/é", b"q=%20%C3%BC")
+        assert (b"name", "é".encode()) in scope["headers"]
+
+
+@without_tls
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["Host: there"],
+        ["Transfer-Encoding: chunked", "Content-Length: 5"],
+        ["Content-Length: 4", "Content-Length: 5"],
+        [f"Content-Length: {5:05000}"],
+    ],
+)
+def test_a_doubtful_host_or_framing_gets_a_400(server, lines):
+    status, text = answer(server.connect(head(*lines) + b"0\r\n\r\n"))
+    assert (status, server.counter.scopes) == (400, [])
+    assert lines[-1].partition(":")[0] in text.decode()
 
 
 @without_tls
@@ -345,6 +375,37 @@ def test_a_hang_up_cancels_the_application(server, is_streaming):
     wait_until(lambda: server.counter.cancelled)
 
 
+def test_a_hang_up_after_pipelined_requests_cancels_the_application(server):
+    server.app = responding(then=server.counter.wait)
+    server.counter.is_open = False
+    client = server.connect(head() * 3)
+    begin(client).close()
+    client.close()
+    wait_until(lambda: server.pass_time(0) or server.counter.cancelled)
+
+
+@without_tls
+def test_pipelined_requests_are_read_ahead_only_up_to_a_limit(server):
+    server.counter.is_open = False
+    client = server.connect(head(f"Cookie: {'x' * 1000}") * 80)
+    wait_until(lambda: any(one._is_paused for one in list(server.connections)))
+    client.sendall(head(CLOSE))
+    server.counter.is_open = True
+    assert read_all(client).count(b"200 OK") == 81
+
+
+@pytest.mark.parametrize("parts", [[LARGE], [b"x"] * 100], ids=["whole", "parts"])
+def test_a_hang_up_between_two_writes_is_not_logged(server, caplog, parts):
+    async def app(scope, receive, send):
+        clients.get(timeout=PATIENCE_S).close()  # the event loop has no turn to notice it
+        await responding(*parts)(scope, receive, send)
+
+    server.app, clients = app, queue.Queue()
+    clients.put(client := server.connect(head()))
+    wait_until(lambda: client.fileno() < 0 and not server.connections)
+    assert caplog.messages == []
+
+
 @without_tls
 @pytest.mark.parametrize("is_streaming", [False, True])
 def test_a_client_that_closes_its_half_gets_the_response(server, is_streaming):
@@ -361,6 +422,29 @@ def test_half_of_a_request_gets_a_400(server):
     client = server.connect(head("Content-Length: 2") + b"x")
     client.shutdown(socket.SHUT_WR)
     assert answer(client)[0] == 400
+
+
+# --- a server that stops ------------------------------------------------------------------------
+
+
+def test_an_idle_connection_does_not_hold_up_a_stop(server, caplog):
+    client = server.connect(head())
+    answer(client)
+    [connection] = server.connections
+    wait_until(lambda: server.pass_time(0) or connection.is_idle_since(server.now))
+    server.stop()
+    assert caplog.messages == []
+    assert client.recv(1) == b""
+
+
+@without_tls
+def test_a_stop_leaves_a_response_without_framing_incomplete(server):
+    server.app = responding(b"a", then=asyncio.Event().wait)
+    with begin(server.connect(OLD)) as response:
+        assert response.read(1) == b"a"
+        server.stop()
+        with pytest.raises(ConnectionResetError):
+            response.read()
 
 
 # --- many connections ---------------------------------------------------------------------------
