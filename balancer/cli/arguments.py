@@ -167,6 +167,20 @@ class _Parser(argparse.ArgumentParser):
 # --- refusals -----------------------------------------------------------------------------------
 
 
+_OF_WEB_SERVERS = {
+    "-b": "write --http HOST:PORT",
+    "-c": "write --config FILE",
+    "--timeout": "write --try-timeout for each worker, and a longer --deadline for the request",
+    "--factory": "--app calls a factory without it",
+    "--forwarded-allow-ips": "write --trusted-proxies",
+    **dict.fromkeys(("-k", "--worker-class", "--threads"), "a worker takes one request at a time"),
+    **dict.fromkeys(("--chdir", "--app-dir"), "start the cluster in that directory"),
+    **dict.fromkeys(("--env", "--env-file"), "workers inherit the environment"),
+    "--log-level": "the log has one level, and --access-log adds each request",
+}
+"""What to do in place of a flag of gunicorn or uvicorn."""
+
+
 def _refuse_unknown(arguments: Sequence[str]) -> None:
     if arguments:
         flag = arguments[0].partition("=")[0]
@@ -180,6 +194,8 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
             hint = "; write --bind tcp://HOST:PORT for ZeroMQ clients, or --http HOST:PORT"
         elif name.startswith(("health", "ready", "metrics")):
             hint = "; --dashboard HOST:PORT serves /healthz, /readyz and /metrics"
+        elif flag in _OF_WEB_SERVERS:
+            hint = f"; {_OF_WEB_SERVERS[flag]}; docs/web-apps.md has gunicorn's and uvicorn's flags"
         raise ConfigError(f"unknown option {quoted(flag)}{hint} (see {TO_TYPE} --help)")
 
 

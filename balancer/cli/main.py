@@ -73,6 +73,8 @@ def _command(word: str, argv: list[str]) -> int:
         config = load(arguments.flags, arguments.handlers, os.environ)
         _refuse_without_packages()
         _refuse_outdated_modules()
+        if config.app is not None:
+            _refuse_impossible_web_servers(config)
         raise_descriptor_limit()
         return check_handlers(config)
     if word in ("key", "worker", "bench"):

@@ -12,9 +12,9 @@ def read_address(text: str) -> str:
     """Return the text if it is a valid tcp or ipc address, else raise ValueError."""
     scheme, separator, rest = text.partition("://")
     if not separator or scheme not in ("tcp", "ipc") or not text.isprintable():
-        raise ValueError(
-            f"{text!r} is not an address; write tcp://127.0.0.1:5555 or ipc:///path/to/socket"
-        )
+        fix = "write tcp://127.0.0.1:5555 or ipc:///path/to/socket"
+        fix += "; the address for HTTP is --http" if re.fullmatch(r"[\w.]*:\d+", text) else ""
+        raise ValueError(f"{text!r} is not an address; {fix}")
     if scheme == "ipc":
         _check_ipc_path(text, rest)
     else:

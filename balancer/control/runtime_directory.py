@@ -94,7 +94,7 @@ class RuntimeDirectory:
                 raise NameTaken(
                     f"a cluster named '{name}' is running already (pid {_owner_of(self.path)}): "
                     f"stop it with '{TO_TYPE} stop --name {name}', or give this one another "
-                    "--name and --bind"
+                    "--name and --bind (with --app: --name and --http)"
                 ) from None
             if _is_at(lock, self.path):
                 return lock

@@ -14,7 +14,7 @@ from balancer.worker.app import asgi, loading
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX
 from balancer.worker.app.loading import import_app, load_app
 from balancer.worker.async_handlers import process_loop
-from balancer.worker.loading.handler_import import UnknownHandler
+from balancer.worker.loading.handler_import import UnknownHandler, import_handler
 
 TEXT = [("Content-Type", "text/plain")]
 START = {"type": "http.response.start", "status": 200}
@@ -226,3 +226,14 @@ def test_the_kind_of_an_application_follows_from_its_signature(app, is_asgi, mon
 def test_what_is_no_application_is_refused(spec):
     with pytest.raises(UnknownHandler, match="neither an ASGI nor a WSGI application"):
         import_app(spec)
+
+
+def test_a_module_without_the_usual_name_is_told_to_give_one():
+    with pytest.raises(UnknownHandler, match="write its name, like os:app"):
+        import_app("os:application")
+
+
+@pytest.mark.parametrize("spec", ["wsgiref.simple_server:demo_app", "tests.web_apps.bare:asgi"])
+def test_an_application_is_not_taken_for_a_function_with_several_parameters(spec):
+    with pytest.raises(UnknownHandler, match=f"write --app {spec}"):
+        import_handler(spec)

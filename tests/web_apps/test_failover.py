@@ -64,6 +64,7 @@ def test_an_idempotent_request_goes_to_the_next_worker_after_a_death(server, fil
 def test_any_other_request_runs_at_most_once(server, file, method):
     answer = server.request(method, f"/dies-once?{file}")
     assert (answer.status, answer.json["may_have_run"]) == (503, True)
+    assert f"a {method} runs at most once" in answer.json["error"]
     assert lines(file) == ["run"]
 
 
@@ -142,6 +143,13 @@ def test_a_stream_goes_at_its_clients_pace_and_ends_when_that_leaves(server, fil
             assert server.get("/").status == 200
         assert len(lines(file)) < 150
     wait_until(lambda: lines(file)[-1] == "closed")
+
+
+def test_a_request_behind_open_streams_is_told_why_it_timed_out(app, file):
+    with cluster(app, "--deadline", "3s", "--try-timeout", "2.9s", workers=1) as server:
+        with opened(server, f"/endless?{file}"):
+            assert "each open stream holds one" in server.get("/").json["error"]
+        server.cluster.wait_for_log("each open stream holds one")
 
 
 def test_a_head_request_ends_an_endless_stream(server, file):
@@ -238,3 +246,4 @@ def test_a_websocket_is_refused_in_one_line(server):
     answer = server.request("GET", "/", headers)
     assert (answer.status, answer.text.count("\n")) == (501, 1)
     assert "WebSockets are not supported" in answer.text
+    server.cluster.wait_for_log("WebSockets are not supported")

@@ -4,6 +4,7 @@ import pytest
 
 from balancer.config.cluster import from_options, load
 from balancer.config.config_error import ConfigError
+from tests.support.cluster import command_here
 
 
 def test_an_application_has_one_pool_and_no_port_but_that_of_http():
@@ -39,3 +40,10 @@ def test_plain_http_beyond_loopback_takes_one_option(app):
 def test_an_error_names_the_fix(pools, options, fix):
     with pytest.raises(ConfigError, match=fix):
         from_options(pools, options)
+
+
+@pytest.mark.parametrize(
+    ("words", "fix"), [("--threads 4", "one request at a time"), ("--bind :8000", "is --http")]
+)
+def test_a_flag_of_gunicorn_gets_a_hint(words, fix):
+    assert fix in command_here("--app", "main:app", *words.split()).stderr

@@ -1,11 +1,13 @@
 """Pass each HTTP request to a worker of the web application, and its response back unchanged."""
 
 from contextlib import closing
+from dataclasses import replace
 
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from balancer.client.streams import CHUNK, END, ONE
+from balancer.web.access import WarningLog
 from balancer.web.gateway import health
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest, Stream
@@ -19,9 +21,10 @@ from balancer.wire.reply import Reply
 
 IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})
 """A request with one of these may run twice (RFC 9110, 9.2.2)."""
-NO_WEBSOCKETS = PlainTextResponse("WebSockets are not supported: serve them with uvicorn\n", 501)
+NO_WEBSOCKETS = "WebSockets are not supported: serve them with uvicorn"
 APP_FAILED = PlainTextResponse("Internal Server Error", 500)
 """The text of the exception is only in the log, because it may tell secrets."""
+ALL_BUSY = "no worker was free, and each open stream holds one: add workers"
 NO_APP = "the worker serves no web application: start it with --app"
 
 
@@ -29,11 +32,17 @@ class AppRequests:
     """The ASGI application of a gateway whose workers serve a web application."""
 
     def __init__(
-        self, clients: ConnectionPool, paths: ClusterPaths, probes: health.Health, retry_post: bool
+        self,
+        clients: ConnectionPool,
+        paths: ClusterPaths,
+        probes: health.Health,
+        log: WarningLog,
+        retry_post: bool,
     ) -> None:
         self._clients = clients
         self._paths = paths
         self._probes = probes
+        self._log = log
         self._repeatable = IDEMPOTENT_METHODS | ({"POST", "PATCH"} if retry_post else set())
         self._memory = BodyMemory()
 
@@ -49,7 +58,8 @@ class AppRequests:
         """Send the application's response. Return one of the gateway if there is none to send."""
         headers, paths = read_headers(scope), self._paths
         if b"sec-websocket-key" in headers:
-            return NO_WEBSOCKETS
+            self._log.warn("a request was refused", NO_WEBSOCKETS)
+            return PlainTextResponse(f"{NO_WEBSOCKETS}\n", 501)
         paths.refuse_if_draining()
         with self._memory.share(
             body_max=paths.max_body_bytes, total_max=paths.queue_limit_bytes
@@ -61,13 +71,25 @@ class AppRequests:
                 first = await stream.next_reply()
                 share.release()
                 if first.status not in (ONE, CHUNK):
-                    return APP_FAILED if first.reason == "handler_error" else to_response(first)
+                    return self._error_response(first, scope["method"])
                 if type(first.body) is not list or len(first.body) != 3:
                     raise Refusal(502, NO_APP, "garbled", may_have_run=True)
                 if first.body[0] == 404 and health.is_probe(scope, health.SHORT_PATHS):
                     return await self._probes.response(scope["path"])
                 await _send_response(first, stream, send)
         return None
+
+    def _error_response(self, reply: Reply, method: str) -> ASGIApp:
+        """Return the response for an error of the cluster, with advice for HTTP."""
+        if reply.reason == "handler_error":
+            return APP_FAILED
+        if reply.reason == "exhausted" and reply.may_have_run and method not in self._repeatable:
+            error = f"its worker died or timed out, and a {method} runs at most once"
+            reply = replace(reply, error=f"{error}; --retry-post lets POST and PATCH run again")
+        elif reply.reason == "deadline" and not reply.attempts:
+            self._log.warn("a request timed out in the queue", ALL_BUSY)
+            reply = replace(reply, error=f"{reply.error} ({ALL_BUSY})")
+        return to_response(reply)
 
     def _pack(self, scope: Scope, body: bytearray) -> GatewayRequest:
         request = HttpRequest(

@@ -63,7 +63,7 @@ def _for_app(
 ) -> ASGIApp:
     """Leave origins, methods and headers to the application. Check only what options ask for."""
     health = Health(configuration["name"], paths)
-    app: ASGIApp = AppRequests(clients, paths, health, configuration["retry_post"])
+    app: ASGIApp = AppRequests(clients, paths, health, access.log, configuration["retry_post"])
     if proxies := configuration["trusted_proxies"]:
         app = ProxyHeadersMiddleware(app, proxies)  # type: ignore[arg-type,assignment]
     app = require_known_host(require_token(app, access, refuse), access.hosts, refuse)

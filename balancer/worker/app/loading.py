@@ -16,7 +16,14 @@ App = Callable[..., Any]
 def import_app(spec: str) -> App:
     """Import the application ``module:attribute``. Call it first if it is a factory, a function
     that needs no arguments. Raise UnknownHandler if the result is no application."""
-    app: App = import_object(spec)
+    try:
+        app: App = import_object(spec)
+    except UnknownHandler as error:
+        if not isinstance(error.__cause__, AttributeError) or not spec.endswith(":application"):
+            raise
+        module = spec.partition(":")[0]
+        text = f"{module} has no attribute 'application': write its name, like {module}:app"
+        raise UnknownHandler(text) from error
     if _is_factory(app):
         app = app()
     if not callable(app) or not (_takes(app, 2) or _takes(app, 3)):

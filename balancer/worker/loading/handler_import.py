@@ -249,6 +249,8 @@ def _check_call(call: object, spec: str, arguments: int, what: str = "the reques
         signature.bind(*[None] * arguments)
     except TypeError as error:
         fix = ""
+        if any(names <= signature.parameters.keys() for names in _APP_PARAMETERS):
+            raise UnknownHandler(f"{spec} is a web application: write --app {spec}") from error
         if arguments == 1 and "." in spec.partition(":")[2] and "self" in signature.parameters:
             fix = f"; name the class instead: {spec.rpartition('.')[0]}"
         elif what != _REQUESTS and parameters_of(call if arguments == 1 else _bound(call)):
@@ -272,6 +274,7 @@ def _count_required(function: FunctionType) -> int:
     return function.__code__.co_argcount - len(function.__defaults__ or ())
 
 
+_APP_PARAMETERS = ({"environ", "start_response"}, {"scope", "receive", "send"})
 _CHOICES_MAX = 10
 _CO_VARARGS, _CO_ASYNC_GENERATOR = 0x4, 0x200
 """The flags of these names in ``inspect``, without the slow import."""
