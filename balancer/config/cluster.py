@@ -175,9 +175,11 @@ def _chosen(settings: Mapping[str, Any], owner: type[Config] | type[Limits]) -> 
 
 
 def _with_app_defaults(settings: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Add the addresses of an application. Its clients use HTTP, so ZeroMQ needs no port."""
+    """Add the defaults for an application. Its clients use HTTP, so ZeroMQ needs no port. Its
+    background tasks get as long as open requests do."""
     sockets = path_of(settings.get("name", Config().name), settings.get("runtime_dir"))
-    return {"http": APP_ADDRESS, "bind": f"ipc://{sockets}/clients", **settings}
+    addresses = {"http": APP_ADDRESS, "bind": f"ipc://{sockets}/clients"}
+    return {**addresses, "stop_grace": Config().drain_timeout_s, **settings}
 
 
 def _limits(settings: Mapping[str, Any]) -> Limits:

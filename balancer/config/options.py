@@ -258,6 +258,7 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             "stop_grace",
             DURATION,
             "how long a worker that stops may take for close() and its threads before it is killed",
+            "3s; with app 25s",
         ),
         Option("deadline", DURATION, "total time of a request, from arrival to answer"),
         Option("deadline_max", DURATION, "the longest deadline that a client may ask for"),

@@ -65,6 +65,7 @@ class Dispatcher:
             ev.StreamArrived: streams.on_arrived,
             ev.ChunkAsked: streams.on_chunk_asked,
             ev.StreamClosed: streams.on_closed,
+            ev.StreamKept: streams.on_kept,
             ev.ChunkArrived: streams.on_chunk,
             ev.StreamIdle: streams.on_idle,
             ev.SlotAdded: self._on_slot_added,

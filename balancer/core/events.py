@@ -228,6 +228,14 @@ class StreamClosed:
 
 
 @record
+class StreamKept:
+    """A client is still busy with the last chunk of its stream, and will ask for more."""
+
+    client: ClientId
+    stream: StreamId
+
+
+@record
 class SlotAdded:
     """Event: a pool has a new place (slot) for a worker, with or without a process yet."""
 
@@ -445,6 +453,7 @@ Event = (
     | StreamArrived
     | ChunkAsked
     | StreamClosed
+    | StreamKept
     | SlotAdded
     | SlotRemoved
     | SlotRetired

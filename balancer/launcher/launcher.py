@@ -115,7 +115,10 @@ class Launcher:
         self._dask = DaskProcess(self._context, self._supervisor)
         self._dns = DnsProcess(self._context, self._supervisor.reconfigure_balancer)
         self._reload = Reload(self._context, self._supervisor, self._dask, read_again)
-        self.shutdown = Shutdown(self._context, self._balancer, self._supervisor, self._reload)
+        self._http = HttpProcess(self._context, self._supervisor)
+        self.shutdown = Shutdown(
+            self._context, self._balancer, self._supervisor, self._reload, self._http
+        )
         self._operations = Operations(self._context, self._supervisor, self._dask, self.shutdown)
         self._control_server = ControlServer(
             self._context,
@@ -125,7 +128,6 @@ class Launcher:
             self.shutdown,
             self._announcements,
         )
-        self._http = HttpProcess(self._context, self._supervisor)
         self._auxiliary = (
             CurveProcess(self._context, lambda: self._announcements.on_ready("gateway")),
             DashboardProcess(self._context),
@@ -153,10 +155,8 @@ class Launcher:
         while self._balancer.process or self._supervisor.is_alive or not self.shutdown.has_begun:
             self._loop.turn()
             self._supervisor.follow_loading_pools()
-            if self.shutdown.has_begun:
-                self._http.drain()
-                if self._balancer.process is None:
-                    self.shutdown.stop_workers()
+            if self.shutdown.has_begun and self._balancer.process is None:
+                self.shutdown.stop_workers()
         for service in (*self._auxiliary, *self._supervisor.templates):
             service.stop()
         while self._loop.children:

@@ -4,6 +4,7 @@ from balancer.config.cluster import Config
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.reload.config_reload import Reload
 from balancer.launcher.services.balancer_process import BalancerProcess
+from balancer.launcher.services.gateway_processes import HttpProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 
 SECOND_STOP_S = 3.0
@@ -21,6 +22,7 @@ class Shutdown:
         balancer: BalancerProcess,
         supervisor: WorkerSupervisor,
         reload: Reload,
+        http: HttpProcess,
     ) -> None:
         self.failure = ""
         """Why the cluster has failed; empty if it was stopped on request."""
@@ -29,6 +31,7 @@ class Shutdown:
         self._balancer = balancer
         self._supervisor = supervisor
         self._reload = reload
+        self._http = http
         self._stop_signals = 0
         self._are_workers_stopped = False
 
@@ -88,8 +91,10 @@ class Shutdown:
         self._balancer.ask_to_stop(drain, timeout_s + DRAIN_MARGIN_S)
         self._supervisor.rolling_restart.stop()
         self._reload.stop()
+        self._http.drain(timeout_s)
 
     def _kill_all(self) -> None:
         self._are_workers_stopped = True
         self._balancer.kill()
         self._supervisor.kill()
+        self._http.drain(0.0)

@@ -1,90 +1,87 @@
 """Run a web server with limits for each connection.
 
 The limits keep clients that open many connections, send slowly or read slowly from blocking others.
-uvicorn's ``ServerState`` and ``on_tick`` are not public, so pyproject.toml bounds its version.
 """
 
 import asyncio
-import contextlib
 import fcntl
 import heapq
 import socket
 import sys
 import termios
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from email.utils import formatdate
 from time import monotonic
 from typing import Any
 
-import uvicorn
 from starlette.types import ASGIApp
 
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.web.access import Access
-from balancer.web.http_exchange import ResponseAborted as ResponseAborted
+from balancer.web.http_exchange import ServerState
 from balancer.web.http_protocol import PROGRESS_BYTES, HttpProtocol
 from balancer.web.tls_acceptor import PAUSE_S, TlsAcceptor
 
-TICKS_PER_CHECK = 3
-"""The limits of all connections are checked this rarely. uvicorn ticks ten times a second."""
+CHECK_INTERVAL_S = 0.3
+LAST_REQUEST_S = 1.0
+"""How long a server that stops waits for a client that has nothing to read."""
 IDLE_BEFORE_EVICTION_S = 0.5
 """A connection that has waited for its client for less than this is not closed for a newer one."""
 ACCEPTED_PER_TURN = 64
 _RETRY = {"retry-after": "1"}
 
 
-class Server(uvicorn.Server):
-    """A uvicorn server for one ASGI application. It runs until ``should_exit`` is set, its task is
-    cancelled or the process is killed."""
+class Server:
+    """An HTTP server for one ASGI application."""
 
-    def __init__(self, app: ASGIApp, protocol: "type[LimitedProtocol]", **options: Any) -> None:
-        """Configure uvicorn with this protocol class. ``options`` are passed to
-        ``uvicorn.Config``."""
-        config = uvicorn.Config(
-            app,
-            http=protocol,
-            ws="none",
-            lifespan="off",
-            log_config=None,
-            log_level="error",
-            access_log=False,
-            proxy_headers=False,
-            server_header=False,
-            **options,
-        )
-        super().__init__(config)
+    def __init__(self, app: ASGIApp, protocol: "type[LimitedProtocol]") -> None:
+        self.state = ServerState(app)
         self._protocol = protocol
-        self._connections: set[Any] = self.server_state.connections
+        self._connections = self.state.connections
         self._connecting: set[asyncio.Task[None]] = set()
+        self._must_stop = asyncio.Event()
         # A third is for connections, one for handshakes, and one for refusals and the cluster.
         self._fd_share = raise_descriptor_limit() // 3
         self._connections_max = min(protocol.connections_max, self._fd_share)
 
     async def serve_at(self, listener: socket.socket, access: Access) -> None:
-        """Serve the clients of this socket, with TLS if there is a certificate."""
-        await self.on_tick(0)  # sets the Date header
+        """Serve the clients of this socket, with TLS if there is a certificate. After ``stop``,
+        return when they have read their responses."""
         async with asyncio.TaskGroup() as group:
-            self._accepting = group.create_task(self._accept(listener, access))
-            self._accepting.add_done_callback(lambda _: listener.close())
-            await self.serve([])
+            checking = group.create_task(self._check_periodically())
+            accepting = group.create_task(self._accept(listener, access))
+            accepting.add_done_callback(lambda _: listener.close())
+            await self._must_stop.wait()
+            accepting.cancel()
+            await self._end_connections()
+            checking.cancel()
 
-    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        self._accepting.cancel()
-        await super().shutdown(sockets)
+    def stop(self) -> None:
+        self._must_stop.set()
+
+    def check_limits(self) -> None:
+        """End the connections that are above a limit."""
+        now = monotonic()
         for connection in list(self._connections):
-            connection.drop()
+            connection.check_limits(now)
+        self._evict_excess()
 
-    async def on_tick(self, counter: int) -> bool:
-        if counter % TICKS_PER_CHECK == 0:
-            now = monotonic()
-            for connection in list(self._connections):
-                connection.check_limits(now)
-            self._evict_excess()
-        return await super().on_tick(counter)
+    async def _check_periodically(self) -> None:
+        while True:
+            self.state.date_line = b"date: " + formatdate(usegmt=True).encode()
+            self.check_limits()
+            await asyncio.sleep(CHECK_INTERVAL_S)
 
-    @contextlib.contextmanager
-    def capture_signals(self) -> Iterator[None]:
-        """Install no signal handlers: the launcher decides when the process ends."""
-        yield
+    async def _end_connections(self) -> None:
+        clock = asyncio.get_running_loop().time
+        waits_until = clock() + LAST_REQUEST_S
+        for connection in list(self._connections):
+            connection.shutdown()
+        while self._connections:
+            await asyncio.sleep(PAUSE_S)
+            for connection in list(self._connections) if clock() >= waits_until else ():
+                if not connection.has_unread_data():
+                    connection.drop()
 
     async def _accept(self, listener: socket.socket, access: Access) -> None:
         """Accept connections. While there is no room, they wait in the kernel's backlog."""
@@ -117,7 +114,7 @@ class Server(uvicorn.Server):
             await asyncio.sleep(PAUSE_S)
 
     def _new_protocol(self) -> "LimitedProtocol":
-        protocol = self._protocol(self.config, self.server_state)
+        protocol = self._protocol(self.state)
         protocol.on_connected = self._admit
         return protocol
 
@@ -152,6 +149,7 @@ class LimitedProtocol(HttpProtocol):
     """Limit for receiving the head of a request, and then each KiB of its body."""
     stalled_reader_timeout_s = 5.0
     """A connection is closed if its client reads less than a KiB in this time while data waits."""
+    keep_alive_s = 5.0
     closing_silence_s = 5.0
     closing_timeout_s = 30.0
     """A connection that is closing waits until its client is silent, but no longer than this."""
@@ -163,6 +161,7 @@ class LimitedProtocol(HttpProtocol):
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
+        self._scope["delivered_bytes"] = lambda: self._delivered_bytes
         if self.on_connected is not None:
             self.on_connected(self)
 
@@ -181,8 +180,11 @@ class LimitedProtocol(HttpProtocol):
             self._refuse(503, error, _RETRY)
         self.loop.call_soon(self.drop)  # after the task that writes the refusal
 
+    def has_unread_data(self) -> bool:
+        return self._check_reader(monotonic())
+
     def shutdown(self) -> None:
-        is_idle = not self._unanswered and not self._check_reader(monotonic())
+        is_idle = not self._unanswered and not self.has_unread_data()
         super().shutdown()
         if is_idle:
             self.drop()  # TLS would wait for the close of a client that is not reading
@@ -208,7 +210,7 @@ class LimitedProtocol(HttpProtocol):
         elif self._is_in_request():
             if waited_s >= self.request_timeout_s:
                 self._refuse(408, self._timeout_text())
-        elif waited_s >= (self._keep_alive_s if self._last else self.request_timeout_s):
+        elif waited_s >= (self.keep_alive_s if self._last else self.request_timeout_s):
             self._close()
 
     def _is_clients_turn(self) -> bool:

@@ -3,13 +3,13 @@
 import asyncio
 import re
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from functools import lru_cache
 from http import HTTPStatus
 from typing import Any, Protocol
 
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Scope
-from uvicorn.server import ServerState
 
 PIECE_BYTES = 64 * 1024
 """A body is read ahead, and written, in pieces of this size."""
@@ -27,12 +27,23 @@ class ResponseAborted(Exception):
     incomplete. Nothing is logged."""
 
 
+@dataclass
+class ServerState:
+    """What all connections of a server share."""
+
+    app: ASGIApp
+    connections: set[Any] = field(default_factory=set)
+    tasks: set[Any] = field(default_factory=set)
+    """The tasks of open requests. An event loop keeps only weak references to them."""
+    date_line: bytes = b""
+    """The header Date. The server renews it."""
+
+
 class Connection(Protocol):
     """What an exchange needs of its connection."""
 
     loop: asyncio.AbstractEventLoop
     state: ServerState
-    tasks: set[Any]
     writable: asyncio.Event | None
 
     def write(self, data: bytes) -> None: ...
@@ -94,7 +105,7 @@ class Exchange:
         finally:
             if not self.is_over:
                 await self._fail()
-            self._connection.tasks.discard(self.task)
+            self._connection.state.tasks.discard(self.task)
 
     async def _fail(self) -> None:
         self.keeps_alive = False
@@ -111,7 +122,7 @@ class Exchange:
             self._notify()
             if self.task is not None:
                 self.task.cancel()
-                self.task.add_done_callback(self._connection.tasks.discard)
+                self.task.add_done_callback(self._connection.state.tasks.discard)
 
     # --- the request ----------------------------------------------------------------------------
 
@@ -218,7 +229,7 @@ class Exchange:
                     continue
             lines.append(name + b": " + value)
         if not has_date:
-            lines += map(b": ".join, self._connection.state.default_headers)
+            lines.append(self._connection.state.date_line)
         lines += self._choose_framing(status, length)
         head = b"\r\n".join(lines)
         if len(head) - len(head.translate(None, _CONTROLS)) != 2 * (len(lines) - 1):

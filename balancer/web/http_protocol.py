@@ -1,4 +1,8 @@
-"""One HTTP/1 connection: answer its requests in order, and end it without losing a response."""
+"""One HTTP/1 connection: answer its requests in order, and end it without losing a response.
+
+uvicorn's protocol class is not used, because it resets a client that still sends after its
+refusal, sends chunks to HTTP/1.0 clients, and has no limits for heads and slow clients.
+"""
 
 import asyncio
 import socket
@@ -7,14 +11,12 @@ from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
 from time import monotonic
-from typing import Any, cast
+from typing import Any
 
-import uvicorn
 from starlette.types import ASGIApp, Scope
-from uvicorn.server import ServerState
 
 from balancer.web.guards import refuse_in_plain_text
-from balancer.web.http_exchange import PIECE_BYTES, Exchange
+from balancer.web.http_exchange import PIECE_BYTES, Exchange, ServerState
 from balancer.web.request_parser import BadRequest, RequestParser
 
 SEND_BUFFER_BYTES = 256 * 1024
@@ -24,7 +26,7 @@ _RESPONSE_PREFIX = b"HTTP/1.1 "
 
 
 class HttpProtocol(asyncio.Protocol):
-    """A protocol class for uvicorn. It has no timers: it notes the times that the limits need.
+    """An HTTP connection of an ASGI application. It has no timers, and only notes times.
 
     If the client hangs up, the task of its request is cancelled.
     """
@@ -44,13 +46,11 @@ class HttpProtocol(asyncio.Protocol):
     _body_bytes = 0
     _pipelined_bytes = 0
 
-    def __init__(self, config: uvicorn.Config, server_state: ServerState, *_: object) -> None:
+    def __init__(self, state: ServerState) -> None:
         self.loop = asyncio.get_running_loop()
-        self.state = server_state
-        self.tasks: set[Any] = server_state.tasks
-        self._connections: set[Any] = server_state.connections
-        self._app = cast(ASGIApp, config.app)
-        self._keep_alive_s = config.timeout_keep_alive
+        self.state = state
+        self._connections = state.connections
+        self._app = state.app
         self._unanswered: deque[Exchange] = deque()
         """The requests whose heads have arrived. Only the first of them is being answered."""
         self.waiting_since = monotonic()
@@ -168,7 +168,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def _start(self, exchange: Exchange) -> None:
         exchange.task = self.loop.create_task(exchange.run())
-        self.tasks.add(exchange.task)
+        self.state.tasks.add(exchange.task)
 
     def _refuse(self, status: int, error: str, headers: Mapping[str, str] | None = None) -> None:
         """Answer the request that is arriving with an error, after those before it. Then close."""
@@ -218,7 +218,7 @@ class HttpProtocol(asyncio.Protocol):
     # --- closing --------------------------------------------------------------------------------
 
     def shutdown(self) -> None:
-        """Close after the current response. uvicorn calls this when the server stops."""
+        """Close after the current response, because the server stops."""
         if self._unanswered:
             self._unanswered[0].keeps_alive = False
         else:

@@ -130,7 +130,7 @@ def _load(options: argparse.Namespace, built: tuple[Any, Any]) -> Handler:
         return load(options.handler, built)
     from balancer.worker.app.loading import load_app
 
-    return load_app(built[0], options.max_body)
+    return load_app(built[0], options.max_body, options.stop_grace)
 
 
 def _handle_signals(options: argparse.Namespace) -> None:
@@ -334,6 +334,7 @@ def _parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
         "--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="SIZE", help=help
     )
     parser.add_argument("--balancer-can-kill", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--stop-grace", type=float, default=3.0, help=argparse.SUPPRESS)
     parser.add_argument("--describe", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
     parser.add_argument("--max-requests", type=int, metavar="N", help=argparse.SUPPRESS)

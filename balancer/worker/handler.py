@@ -15,6 +15,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextvars import ContextVar
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, NamedTuple
 
@@ -92,6 +93,8 @@ class CurrentRequest:
 # One per process, not per thread or context: a worker handles one request at a time, and threads
 # that the handler starts for it ask about the same request.
 current_request = CurrentRequest()
+own_request = ContextVar[Callable[[], Current] | None]("own_request", default=None)
+"""Set in the tasks of an ASGI application, because those outlive their requests."""
 
 
 def current() -> Current:
@@ -100,9 +103,10 @@ def current() -> Current:
     In ``batch()`` the result covers the whole batch: the id of the first request, the highest
     attempt and the earliest deadline. Raises RuntimeError if no request is being handled.
     """
-    if current_request.make_current is None:
+    make_current = own_request.get() or current_request.make_current
+    if make_current is None:
         raise RuntimeError("current() can only be called while a handler works on a request")
-    found, ends_at = current_request.make_current(), current_request.task_ends_at
+    found, ends_at = make_current(), current_request.task_ends_at
     return found if ends_at is None else found._replace(deadline=min(found.deadline, ends_at))
 
 

@@ -17,6 +17,7 @@ from balancer.core.events import (
     SlotRetired,
     StreamArrived,
     StreamClosed,
+    StreamKept,
     WorkerReply,
 )
 from balancer.core.limits import Limits
@@ -321,3 +322,11 @@ def test_nothing_is_kept_of_streams_that_have_ended() -> None:
         story.at(1000.0, asks(number + 1, client), answer("a", 500))
     assert len(story.core._streams._streams) < 100
     assert not story.core._streams.are_open
+
+
+def test_a_client_that_keeps_its_stream_gets_the_idle_time_again() -> None:
+    story = streaming("a", stream_idle_s=60.0)
+    assert story.at(1050.0, StreamKept(ClientId(b"client"), ID)) == []
+    assert story.at(1109.9) == []
+    assert story.at(1110.0) == [ENDS_STREAM]
+    assert story.at(1110.1, StreamKept(ClientId(b"client"), ID), end("a")) == []

@@ -28,13 +28,13 @@ def test_it_speaks_ipv6() -> None:
 
 
 def test_what_is_not_installed_is_told(tmp_path: Path) -> None:
-    missing = "raise ModuleNotFoundError(\"No module named 'uvicorn'\", name='uvicorn')"
-    (tmp_path / "uvicorn.py").write_text(missing)
+    missing = "raise ModuleNotFoundError(\"No module named 'httptools'\", name='httptools')"
+    (tmp_path / "httptools.py").write_text(missing)
     dashboard = Dashboard("nobody", constants=None)
     dashboard.start(str(tmp_path))
     told = dashboard.next_message()
     assert told["op"] == "cannot_serve"
-    assert f"needs uvicorn: {sys.executable} -m pip install uvicorn" in told["error"]
+    assert f"needs httptools: {sys.executable} -m pip install httptools" in told["error"]
     assert dashboard.process.wait(PATIENCE_S) == 3
     dashboard.close()
 

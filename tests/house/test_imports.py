@@ -19,7 +19,7 @@ LOADS_NEITHER = {
     "balancer.worker.__main__": "asyncio tomllib dataclasses inspect balancer.core",
     "balancer.remote.supervisor.__main__": "zmq asyncio",
     "balancer.server.__main__": "asyncio tomllib",
-    "balancer.web.dashboard.__main__": "starlette uvicorn httptools prometheus_client",
+    "balancer.web.dashboard.__main__": "starlette httptools prometheus_client",
     "balancer.web.dashboard.web_server": "zmq msgpack tomllib workers",
     "balancer.web.gateway.__main__": "starlette uvicorn httptools zmq msgpack",
 }

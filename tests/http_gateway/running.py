@@ -69,4 +69,4 @@ def gateway(*arguments: str, workers: int = 2, **options: Any) -> Iterator[Gatew
         cluster.wait_for_workers(workers)
         cluster.wait_for_log(f"on http://127.0.0.1:{port}/")
         yield Gateway(cluster, port)
-    assert "http        |" not in cluster.log()
+    assert "http        |" not in cluster.log(), cluster.log()

@@ -11,10 +11,11 @@ import pytest
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from balancer.web.connection_limits import LimitedProtocol, Server
+from balancer.web.connection_limits import LimitedProtocol
 from balancer.web.gateway.http_request import BINARY, read_headers, read_payload
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
+from balancer.web.http_exchange import ServerState
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.system
@@ -52,10 +53,10 @@ async def payloads_of(reads: Sequence[bytes]) -> list[Any]:
     class Patient(LimitedProtocol):
         request_timeout_s = PATIENCE_S
 
-    server = Server(application, Patient)
+    state = ServerState(application, date_line=b"date: now")
     ours, theirs = socket.socketpair()
     _, protocol = await asyncio.get_running_loop().connect_accepted_socket(
-        lambda: Patient(server.config, server.server_state, {}), theirs
+        lambda: Patient(state), theirs
     )
     reader, writer = await asyncio.open_unix_connection(sock=ours)
     for data in filter(None, reads):

@@ -37,6 +37,8 @@ def test_pools_and_limits_may_change(new: Config) -> None:
         (replace(OLD, log_format="json"), "log_format cannot change"),
         (replace(OLD, dashboard="127.0.0.1:80"), "dashboard cannot change"),
         (replace(OLD, dashboard_admin=True), "dashboard_admin cannot change"),
+        (replace(OLD, app="m:a"), "app cannot change"),
+        (replace(OLD, retry_post=True), "retry_post cannot change"),
         (replace(OLD, http="127.0.0.1:80"), "http cannot change"),
         (replace(OLD, pools=(Pool(name="s", handler="m:a"),)), "pool 's' cannot change between"),
         (replace(OLD, pools=(Pool(name="a", handler=None),)), "pool 'a' cannot change between"),

@@ -94,6 +94,8 @@ def test_nothing_is_left_after_the_launcher_is_killed(tmp_path):
         child = cluster.evaluate("subprocess.Popen(['sleep', '600']).pid")
         processes = cluster.processes()
         assert {child, cluster.template_pid()} <= {*processes}
+        # While a third thread measures memory for a status, it shares the launcher's sockets.
+        wait_until(lambda: len(os.listdir(f"/proc/{cluster.launcher.pid}/task")) <= 2)
         cluster.launcher.kill()
         wait_until(lambda: not any(map(is_alive, processes)))
 
@@ -200,6 +202,8 @@ def test_what_an_import_has_started_ends_with_the_launcher(tmp_path):
         restart(cluster)
         wait_until((tmp_path / "loading").exists)
         processes = cluster.processes()
+        # While a third thread measures memory for a status, it shares the launcher's sockets.
+        wait_until(lambda: len(os.listdir(f"/proc/{cluster.launcher.pid}/task")) <= 2)
         cluster.launcher.kill()
         wait_until(lambda: not any(map(is_alive, processes)))
 

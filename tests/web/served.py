@@ -12,7 +12,7 @@ from balancer.net.keys.certificate import Certificate
 from balancer.net.listener import listen_tcp
 from balancer.web import connection_limits, http_protocol, tls_acceptor
 from balancer.web.connection_limits import Server
-from balancer.web.gateway.http_connection import KEEP_ALIVE_S, GatewayProtocol
+from balancer.web.gateway.http_connection import GatewayProtocol
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
 
@@ -26,10 +26,8 @@ class Served(ExitStack):
         for module in (connection_limits, http_protocol):
             monkeypatch.setattr(module, "monotonic", lambda: self.now)
         monkeypatch.setattr(tls_acceptor, "HANDSHAKE_TIMEOUT_S", NEVER_S)
-        self._server = Server(
-            self._call_app, protocol, timeout_keep_alive=KEEP_ALIVE_S, timeout_graceful_shutdown=1
-        )
-        self.connections = self._server.server_state.connections
+        self._server = Server(self._call_app, protocol)
+        self.connections = self._server.state.connections
         self._listener = self.enter_context(listen_tcp("127.0.0.1", 0))
         runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
         self._loop = runner.get_loop()
@@ -47,7 +45,8 @@ class Served(ExitStack):
             runner.run(self._server.serve_at(self._listener, Mock(certificate=certificate)))
 
     def stop(self):
-        self._server.should_exit = True
+        if self._thread.is_alive():
+            self._loop.call_soon_threadsafe(self._server.stop)
         self._thread.join(PATIENCE_S)
         assert not self._thread.is_alive()
 
@@ -55,9 +54,9 @@ class Served(ExitStack):
         """Move the clock, with a check of the limits before and after."""
 
         async def move():
-            await self._server.on_tick(0)
+            self._server.check_limits()
             self.now += seconds
-            await self._server.on_tick(0)
+            self._server.check_limits()
 
         for client in self._clients:
             if client.fileno() >= 0:  # a delayed acknowledgement would take all of this time

@@ -11,9 +11,9 @@ from unittest.mock import Mock
 import pytest
 from starlette.responses import Response
 
-from balancer.web.connection_limits import ResponseAborted
-from balancer.web.gateway.http_connection import KEEP_ALIVE_S, GatewayProtocol
+from balancer.web.gateway.http_connection import GatewayProtocol
 from balancer.web.guards import require_known_host, require_token
+from balancer.web.http_exchange import ResponseAborted
 from balancer.web.request_parser import HEAD_BYTES_MAX
 from tests.support.waiting import PATIENCE_S, wait_until, wait_until_async
 from tests.web.conftest import write_files
@@ -143,7 +143,7 @@ def test_an_idle_connection_is_kept_and_then_closed(server):
     for _ in range(3):
         client.sendall(head())
         assert answer(client) == (200, b"0")
-        server.pass_time(KEEP_ALIVE_S - 1)
+        server.pass_time(GatewayProtocol.keep_alive_s - 1)
     wait_until(lambda: server.pass_time(1) or not server.connections)
 
 

@@ -3,18 +3,23 @@
 import asyncio
 import io
 import sys
+from contextlib import suppress
+from functools import partial
 from wsgiref.validate import validator
 
 import pytest
 
+from balancer import current
 from balancer.wire.encoding import unpack
 from balancer.wire.http_messages import status_of
 from balancer.wire.worker_messages import encode_value
-from balancer.worker.app import asgi, loading
+from balancer.worker.app import asgi, loading, wsgi
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX
 from balancer.worker.app.loading import import_app, load_app
 from balancer.worker.async_handlers import process_loop
+from balancer.worker.handler import Current, current_request
 from balancer.worker.loading.handler_import import UnknownHandler, import_handler
+from tests.support.waiting import NEVER_S
 
 TEXT = [("Content-Type", "text/plain")]
 START = {"type": "http.response.start", "status": 200}
@@ -35,8 +40,12 @@ def request(**fields):
     return usual | fields
 
 
+def handler_of(app, stop_grace_s=NEVER_S):
+    return load_app(app, 1 << 20, stop_grace_s)
+
+
 def begin(app, **fields):
-    return load_app(app, 1 << 20).begin_stream(request(**fields))
+    return handler_of(app).begin_stream(request(**fields))
 
 
 def wsgi_of(headers, body, status="200 OK"):
@@ -163,6 +172,29 @@ def test_a_file_is_read_in_large_blocks_and_closed():
     assert file.closed
 
 
+def test_a_large_body_goes_in_chunks_that_a_slow_client_can_read():
+    first, *rest = begin(wsgi_of([], [bytes(5 * CHUNK_BYTES_MAX)]))
+    assert [*map(len, (first[2], *rest))] == [CHUNK_BYTES_MAX] * 5
+
+
+class FailsToClose(tuple):
+    def close(self):
+        raise KeyError("in close")
+
+
+def test_a_result_is_closed_and_an_exception_there_changes_no_response(capsys):
+    assert begin(wsgi_of([("Content-Length", "2")], FailsToClose([b"ok"])))[2] == b"ok"
+    with pytest.raises(TypeError):
+        begin(wsgi_of([], FailsToClose(["text"])))
+    assert capsys.readouterr().err.count("KeyError: 'in close'") == 2
+
+
+@pytest.mark.parametrize(("path", "rest"), [(b"/shop/a", "/a"), (b"/shopping", "/shopping")])
+def test_the_script_name_is_no_part_of_the_path(monkeypatch, path, rest):
+    monkeypatch.setattr(wsgi, "_SCRIPT_NAME", "/shop")
+    assert wsgi.environ_of(request(raw_path=path))["PATH_INFO"] == rest
+
+
 # --- ASGI -----------------------------------------------------------------------------------------
 
 
@@ -172,12 +204,12 @@ def test_a_quiet_response_gets_empty_chunks_and_then_learns_of_the_disconnect(mo
 
     async def app(scope, receive, send):
         assert scope["type"] == "http"
-        await send(START)
+        await send(START | {"headers": [(b"content-type", b"text/event-stream")]})
         received.extend([(await receive())["type"] for _ in range(2)])
 
-    handler = load_app(app, 1 << 20)
+    handler = handler_of(app)
     chunks = handler.begin_stream(request())
-    assert [next(chunks), next(chunks), received] == [[200, [], b""], b"", []]
+    assert [next(chunks)[2], next(chunks), received] == [b"", b"", []]
     chunks.close()
     handler.close()
     assert received == ["http.request", "http.disconnect"]
@@ -188,10 +220,50 @@ def test_an_exception_after_the_response_is_logged(capsys):
         await asgi_of(START, body_message(b"ok"))(scope, receive, send)
         raise KeyError("late")
 
-    handler = load_app(app, 1 << 20)
+    handler = handler_of(app)
     assert handler.begin_stream(request()) == [200, [], b"ok"]
     handler.close()
     assert "KeyError: 'late'" in capsys.readouterr().err
+
+
+def test_the_head_of_another_response_waits_for_the_body(monkeypatch):
+    monkeypatch.setattr(asgi, "SILENCE_MAX_S", 0.001)
+
+    async def app(scope, receive, send):
+        await asgi_of(START)(scope, receive, send)
+        await asyncio.sleep(0.02)
+        await send(body_message(b"late"))
+
+    assert begin(app) == [200, [], b"late"]
+
+
+@pytest.mark.parametrize(("task_s", "stop_grace_s"), [(0.02, NEVER_S), (NEVER_S, 0.01)])
+def test_background_tasks_keep_their_requests_and_end_before_the_shutdown(
+    task_s, stop_grace_s, monkeypatch, capsys
+):
+    steps = []
+
+    async def app(scope, receive, send):
+        if scope["type"] == "lifespan":
+            for _ in range(2):
+                steps.append((await receive())["type"])
+                await send({"type": f"{steps[-1]}.complete"})
+            return
+        scope["state"].setdefault("owner", current().id)
+        await asgi_of(START, body_message(b"ok"))(scope, receive, send)
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(task_s)
+        steps.append((current().id, scope["state"]["owner"]))
+
+    handler = handler_of(app, stop_grace_s)
+    for name in "ab":
+        monkeypatch.setattr(current_request, "make_current", partial(Current, name, 1, 0.0))
+        handler.begin_stream(request())
+    handler.close()
+    assert steps[0::3] == ["lifespan.startup", "lifespan.shutdown"]
+    assert sorted(steps[1:3]) == [("a", "a"), ("b", "b")]
+    assert ("raise --stop-grace" in capsys.readouterr().err) == (task_s == NEVER_S)
+    assert not handler.begin_stream.args[0].__self__._calls
 
 
 def test_a_failed_startup_is_raised():
@@ -200,7 +272,7 @@ def test_a_failed_startup_is_raised():
         await send({"type": "lifespan.startup.failed", "message": "Traceback\nno database"})
 
     with pytest.raises(RuntimeError, match="startup failed: no database"):
-        load_app(app, 1 << 20)
+        handler_of(app)
     process_loop().run(asyncio.sleep(0))
 
 
@@ -219,7 +291,7 @@ def test_a_failed_startup_is_raised():
 def test_the_kind_of_an_application_follows_from_its_signature(app, is_asgi, monkeypatch):
     monkeypatch.setattr(loading, "found", app, raising=False)
     assert import_app(f"{loading.__name__}:found") is app
-    assert load_app(app, 1000).uses_event_loop == is_asgi
+    assert handler_of(app).uses_event_loop == is_asgi
 
 
 @pytest.mark.parametrize("spec", ["workers.demo:echo", "os:sep", "os:getpid"])

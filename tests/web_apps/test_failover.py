@@ -2,12 +2,16 @@
 
 import http.client
 import signal
+import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
 import pytest
 
+from balancer.launcher.services.gateway_processes import HTTP_STOP_GRACE_S
 from tests.support.cluster import LONG_TIMEOUTS, command_here
+from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.web_apps.servers import cluster
 
@@ -152,6 +156,27 @@ def test_a_request_behind_open_streams_is_told_why_it_timed_out(app, file):
         server.cluster.wait_for_log("each open stream holds one")
 
 
+def test_a_steady_reader_may_take_longer_for_a_chunk_than_stream_idle(app):
+    size = 2 * MAX_BODY
+    options = "--stream-idle", "2s", "--max-body", str(MAX_BODY)
+    with cluster(app, *options, workers=1) as server, server.connect() as connection:
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        connection.sendall(f"GET /large/{size} HTTP/1.0\r\n\r\n".encode())
+        with http.client.HTTPResponse(connection) as response:
+            response.begin()
+            for _ in range(50):
+                size -= len(response.read(10_000))
+                time.sleep(0.1)
+            assert len(response.read()) == size
+
+
+def test_a_download_counts_as_answered_although_its_client_leaves_at_once(server):
+    gone = server.totals()["clients_gone"]
+    for _ in range(20):
+        server.get(f"/large/{MAX_BODY + 1}")
+    assert server.totals()["clients_gone"] == gone
+
+
 def test_a_head_request_ends_an_endless_stream(server, file):
     assert server.request("HEAD", f"/endless?{file}").status == 200
     wait_until(lambda: lines(file)[-1] == "closed")
@@ -180,6 +205,23 @@ def test_recycling_and_rolling_restarts_lose_no_post(app, options):
                     server.cluster.launcher.send_signal(signal.SIGHUP)
     assert ("template has loaded" in server.cluster.log()) == bool(options)
     assert "refused" not in server.cluster.log()
+
+
+@pytest.mark.parametrize("is_hurried", [False, True])
+def test_a_stop_waits_for_a_download_unless_it_is_hurried(app, is_hurried):
+    with (
+        cluster(app, *LONG_TIMEOUTS, workers=1) as server,
+        opened(server, "/large/15000000") as got,
+    ):
+        worker = server.cluster.look()["workers"][0]["pid"]
+        server.cluster.launcher.terminate()
+        wait_until(lambda: not is_alive(worker))
+        if is_hurried:
+            server.cluster.launcher.terminate()
+        else:
+            time.sleep(HTTP_STOP_GRACE_S + 0.5)
+            assert len(got.read()) == 15_000_000
+        assert server.cluster.launcher.wait(PATIENCE_S / 2) == 0
 
 
 def test_more_requests_may_be_open_than_one_client_may_have(app, file):

@@ -84,3 +84,15 @@ def test_a_quiet_stream_of_events_ends_when_its_client_leaves(tmp_path):
         assert server.get("/items/cup").status == 200
         assert server.cluster.worker("app-1")["pid"] == pid
     assert "Traceback" not in server.cluster.log()
+
+
+def test_a_worker_that_was_started_without_app_is_named_as_the_cause(tmp_path):
+    address, config = free_address(), tmp_path / "cluster.toml"
+    config.write_text(f'app = "main:app"\n[[pool]]\nendpoints = ["{address}"]\n')
+    command = run_cluster_command("worker", "workers.demo:echo", "--bind", address)
+    with subprocess.Popen(command, cwd=PROJECT) as worker:
+        try:
+            with gateway("--config", str(config), workers=1) as server:
+                assert "start it with --app" in server.get("/").json["error"]
+        finally:
+            worker.terminate()

@@ -57,6 +57,15 @@ def defaulting(function):
     return wrapper
 
 
+def filling(function):
+    @functools.wraps(function)
+    def wrapper(*args, **kwargs):
+        dict.update(kwargs, b="own")
+        return function(*args, **kwargs)
+
+    return wrapper
+
+
 def binding(function):
     with_own = functools.partial(function, b="own")
 
@@ -143,7 +152,7 @@ class Batches:
 decorated, cached, wrapped = passing(passing(later)), functools.cache(pair), Passing(pair)
 bound = functools.partial(lambda first, a, b: [a, b], 0)
 supplied, stored, defaulted = passing(supplying(pair)), storing(pair), defaulting(pair)
-prebound = binding(pair)
+prebound, filled = binding(pair), filling(pair)
 patched = mock.patch(f"{__name__}.rest", new_callable=lambda: "own")(pair)
 trusted = task(unpack=True)(mock.patch.dict({})(pair))
 
@@ -166,7 +175,10 @@ def test_the_items_of_a_request_are_the_arguments(name, request_):
 
 @pytest.mark.parametrize(
     "name",
-    ["optional", "whole", "named_whole", "supplied", "stored", "defaulted", "prebound", "patched"],
+    [
+        *("optional", "whole", "named_whole", "supplied", "stored", "defaulted", "prebound"),
+        *("patched", "filled"),
+    ],
 )
 def test_what_can_take_one_argument_gets_the_whole_request(name):
     assert call(name, [1, 2]) == [[1, 2], "own"]

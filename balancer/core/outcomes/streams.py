@@ -20,6 +20,7 @@ from balancer.core.events import (
     StreamClosed,
     StreamId,
     StreamIdle,
+    StreamKept,
     TryTimedOut,
     WorkerReply,
 )
@@ -110,6 +111,14 @@ class Streams:
             if stream_of(request) == event.stream:
                 self._requests.drop(request, is_cancelled=True)
         self._end((event.client, event.stream), now)
+
+    def on_kept(self, event: StreamKept, now: float) -> None:
+        """Start the idle time of a stream again."""
+        key = event.client, event.stream
+        stream = self._streams.get(key)
+        if stream is not None and stream.alarm is not None:
+            self._stop_waiting(stream)
+            self._wait_for_client(key, stream, now)
 
     def on_client_gone(self, event: ClientGone, now: float) -> None:
         """End all streamed results of a client that has disconnected."""

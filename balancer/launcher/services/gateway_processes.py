@@ -2,6 +2,7 @@
 
 import contextlib
 import socket
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -12,8 +13,7 @@ from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.web.address import Address, CannotBind, listen, parse_address, send_listener
 
 TOKEN_FILE = "dashboard.token"
-
-
+HTTP_STOP_GRACE_S = 2.0
 CURVE_STOP_GRACE_S = 3.0
 """Time that the gateway gets to send its last replies."""
 
@@ -28,8 +28,6 @@ class WebProcess(SupervisedProcess):
 
     flag = ""
     """The option that sets the address."""
-    stop_grace_s = 0.0
-    """Time that the server gets to send its last responses."""
 
     def __init__(self, context: LauncherContext, address: str | None) -> None:
         """Prepare a server at ``address``. With None, no process is ever started."""
@@ -44,6 +42,10 @@ class WebProcess(SupervisedProcess):
     def announcement(self, url: str) -> str:
         """Return the log line for a server that listens for the first time."""
         return f"on {url}"
+
+    def stop_grace_s(self) -> float:
+        """Return the time that the server gets to send its last responses."""
+        return 0.0
 
     def start(self) -> None:
         """Bind the address at the first start, and start the process."""
@@ -60,7 +62,7 @@ class WebProcess(SupervisedProcess):
         """Accept no more connections, and end the process."""
         if self._listener is not None:
             self._listener.close()
-        self.ask_to_stop({"op": "stop"}, self.stop_grace_s if self.was_ever_ready else 0.0)
+        self.ask_to_stop({"op": "stop"}, self.stop_grace_s() if self.was_ever_ready else 0.0)
 
     def _on_started(self) -> None:
         assert self.process is not None
@@ -96,12 +98,11 @@ class HttpProcess(WebProcess):
     name = "http"
     module = "balancer.web.gateway"
     flag = "--http"
-    stop_grace_s = 2.0
 
     def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor) -> None:
         super().__init__(context, context.config.http)
         self._supervisor = supervisor
-        self._is_draining = False
+        self._drain_ends_at: float | None = None
         self._told: Message = {}
         """The latest description of the cluster that was sent."""
 
@@ -117,7 +118,7 @@ class HttpProcess(WebProcess):
             "checks_host": checks_host,
             "bind": self._context.balancer_address,
             "cluster": self._told,
-            "is_draining": self._is_draining,
+            "is_draining": self._drain_ends_at is not None,
         }
 
     def update(self) -> None:
@@ -126,11 +127,17 @@ class HttpProcess(WebProcess):
             self._told = cluster
             self.send({"op": "update", "cluster": cluster})
 
-    def drain(self) -> None:
-        """Tell the gateway to refuse new requests, because the cluster is about to stop."""
-        if not self._is_draining:
-            self._is_draining = True
+    def drain(self, timeout_s: float) -> None:
+        """Tell the gateway to refuse new requests, because the cluster is about to stop. Its
+        clients get this long to read their responses."""
+        self._drain_ends_at = time.monotonic() + timeout_s
+        if self.is_wanted:
             self.send({"op": "drain"})
+        else:
+            self.stop()  # again, with less time
+
+    def stop_grace_s(self) -> float:
+        return HTTP_STOP_GRACE_S + max(0.0, (self._drain_ends_at or 0.0) - time.monotonic())
 
     def _cluster(self) -> Message:
         config = self._supervisor.config_with_routes()
@@ -150,6 +157,7 @@ class HttpProcess(WebProcess):
             "pools": pools,
             "deadline_s": config.limits.deadline_s,
             "deadline_max_s": config.limits.deadline_max_s,
+            "stream_idle_s": config.limits.stream_idle_s,
             "client_limit": config.limits.client_limit,
             "max_body_bytes": config.limits.max_body_bytes,
             "queue_limit_bytes": config.limits.queue_limit_bytes,

@@ -19,6 +19,7 @@ from balancer.core.events import (
     StreamArrived,
     StreamClosed,
     StreamId,
+    StreamKept,
 )
 from balancer.core.limits import Limits
 from balancer.server.clients.open_requests import ClientRequest, once_id_digest
@@ -34,9 +35,9 @@ class ControlMessages:
     def __init__(self, cluster_run_id: str, open_requests: dict[RequestId, ClientRequest]) -> None:
         """Create the handler of control messages. It answers a client's greeting with
         ``cluster_run_id``, and adds requests for streamed results to ``open_requests``."""
-        self.cancelled: list[Event] = []
-        """Events for cancelled requests and closed streams. The caller handles these after the
-        requests that arrived with them."""
+        self.events: list[Event] = []
+        """The events of messages that are answered at once, such as a cancellation. The caller
+        takes them."""
         self._cluster_run_id = cluster_run_id
         self._open_requests = open_requests
 
@@ -65,10 +66,12 @@ class ControlMessages:
             return ChunkAsked(_to_arrival(request, hello, frames[0]), continued), None
         closed = _stream_id(fields, "close")
         if closed is not None:
-            self.cancelled.append(StreamClosed(hello.connection.id, closed))
+            self.events.append(StreamClosed(hello.connection.id, closed))
+        elif (kept := _stream_id(fields, "keep")) is not None:
+            self.events.append(StreamKept(hello.connection.id, kept))
         elif (stops_work := fields.get("cancel") is True) or fields.get("withdraw") is True:
             found = _find_named(self._open_requests, hello)
-            self.cancelled += [RequestCancelled(one, stops_work) for one in found]
+            self.events += [RequestCancelled(one, stops_work) for one in found]
         welcome = reply_encoding.encode_welcome(
             self._cluster_run_id, hello.header.id, limits.max_body_bytes, limits.deadline_s
         )

@@ -196,17 +196,18 @@ class Frontend:
                     arrivals.append(event)
                 elif event is not None:
                     events.append(event)
+                elif self._control.events:
+                    # They may end earlier arrivals, and later ones may need the room.
+                    events += [*_as_one_event(arrivals), *self._control.events]
+                    arrivals.clear()
+                    self._control.events.clear()
             self._finish_read(connection, gone)
             if connection.has_more and not messages:
                 break  # the whole budget brought no complete message
             share -= max(LEAST_SHARE, len(messages), connection.read_bytes // BYTES_PER_MESSAGE)
             if share <= 0:
                 break
-        if arrivals:
-            events.append(RequestsArrived(tuple(arrivals)) if len(arrivals) > 1 else arrivals[0])
-        events += [*self._control.cancelled, *gone]  # after the arrivals, which they may refer to
-        self._control.cancelled.clear()
-        return events
+        return [*events, *_as_one_event(arrivals), *gone]
 
     def _finish_read(self, connection: ClientConnection, gone: list[ClientGone]) -> None:
         """Update the bookkeeping of a connection that was read, and close it if it has ended."""
@@ -348,3 +349,7 @@ class Frontend:
         drain_connections(told, LINGER_S)
         for connection in list(self._connections):
             self._close(connection)
+
+
+def _as_one_event(arrivals: list[RequestArrived]) -> list[Event]:
+    return [RequestsArrived(tuple(arrivals))] if len(arrivals) > 1 else [*arrivals]

@@ -66,7 +66,7 @@ class AppRequests:
         ) as share:
             packed = self._pack(scope, await read_body(receive, headers, share))
             packed.extra = read_caller_id(headers)
-            with closing(self._clients.stream(packed)) as stream:
+            with closing(self._clients.stream(packed, scope["delivered_bytes"])) as stream:
                 del packed  # it may be large, and the stream long
                 first = await stream.next_reply()
                 share.release()

@@ -46,6 +46,7 @@ class ClusterPaths:
         self._exact = frozenset(path for path in self.all() if "*" not in path)
         self.deadline_s: float = cluster["deadline_s"]
         self.deadline_max_s: float = cluster["deadline_max_s"]
+        self.stream_idle_s: float = cluster["stream_idle_s"]
         self.client_limit: int = cluster["client_limit"]
         self.max_body_bytes: int = cluster["max_body_bytes"]
         self.queue_limit_bytes: int = cluster["queue_limit_bytes"]

@@ -6,14 +6,16 @@ connection opens only if the others have ``client_limit`` open requests each.
 
 import asyncio
 from collections.abc import Callable
+from typing import Protocol
 
 from balancer.client.calls_and_resending import BEGIN_STREAM, Request
-from balancer.client.connection.asyncio_connection import LoopConnection
+from balancer.client.connection.asyncio_connection import AsyncCall, LoopConnection
 from balancer.client.streams import CHUNK, END, ONE, explained
 from balancer.web.gateway.http_response import DRAINING, draining
 from balancer.wire.client_request import encode_payload
 from balancer.wire.reply import Reply
 
+KEEPS_PER_IDLE_TIME = 10
 _NIL = encode_payload(None)
 
 
@@ -26,12 +28,19 @@ class GatewayRequest(Request):
     cancel_field = "withdraw"
 
 
+class Limits(Protocol):
+    """The cluster's limits, which a reload may change."""
+
+    client_limit: int
+    stream_idle_s: float
+
+
 class ConnectionPool:
     """Connections to one cluster, which are opened when they are needed."""
 
-    def __init__(self, address: str, client_limit: Callable[[], int]) -> None:
+    def __init__(self, address: str, limits: Limits) -> None:
         self._address = address
-        self._client_limit = client_limit
+        self.limits = limits
         self._open_requests: dict[LoopConnection, int] = {}
         self.is_closed = False
 
@@ -48,9 +57,10 @@ class ConnectionPool:
             self.give_back(connection)
         return self.checked(call.reply())
 
-    def stream(self, request: Request) -> "Stream":
-        """Send a request whose result may come in chunks. The caller must close the stream."""
-        return Stream(self, self._take_place(), request)
+    def stream(self, request: Request, delivered_bytes: Callable[[], int]) -> "Stream":
+        """Send a request whose result may come in chunks. The caller must close the stream.
+        ``delivered_bytes`` tells how much the HTTP client has read."""
+        return Stream(self, self._take_place(), request, delivered_bytes)
 
     def close(self) -> None:
         """Close all connections. Requests that are still open end with a reply that says so."""
@@ -72,7 +82,7 @@ class ConnectionPool:
         Refusal if the pool is closed."""
         if self.is_closed:
             raise draining()
-        limit = self._client_limit()
+        limit = self.limits.client_limit
         for connection, count in self._open_requests.items():
             if count < limit:
                 self._open_requests[connection] = count + 1
@@ -85,7 +95,13 @@ class ConnectionPool:
 class Stream:
     """The replies to a streamed request. The next chunk is asked for as soon as one has arrived."""
 
-    def __init__(self, pool: ConnectionPool, connection: LoopConnection, request: Request) -> None:
+    def __init__(
+        self,
+        pool: ConnectionPool,
+        connection: LoopConnection,
+        request: Request,
+        delivered_bytes: Callable[[], int],
+    ) -> None:
         request.extra = {**request.extra, **BEGIN_STREAM} if request.extra else BEGIN_STREAM
         self._pool, self._connection = pool, connection
         self._call = connection.submit(request, is_burst=True)
@@ -93,6 +109,8 @@ class Stream:
         self._timeouts_s = request.timeout_s, request.try_timeout_s
         self._chunks = 0
         self._is_over = False
+        self._delivered_bytes = delivered_bytes
+        self._timer: asyncio.TimerHandle | None = None
 
     async def next_reply(self) -> Reply:
         """Return the next chunk, the whole result, the end or an error."""
@@ -101,21 +119,31 @@ class Stream:
         self._is_over = reply.status in (ONE, END)
         if reply.status == CHUNK:
             self._chunks += 1
-            self._ask("next")
+            self._call.answer = DRAINING  # it stays the current call if the pool is closed
+            self._call = self._send("next") or self._call
+            if self._timer is None:
+                self._keep_open(self._delivered_bytes())
         return reply if reply.status < 300 else explained(self._pool.checked(reply), self._chunks)
 
     def close(self) -> None:
         """End the stream in the cluster, too. After an error it may still be open there."""
+        if self._timer is not None:
+            self._timer.cancel()
         if not self._is_over:
             self._connection.forget(self._call)
-            self._ask("close")
+            self._send("close")
         self._pool.give_back(self._connection)
 
-    def _ask(self, what: str) -> None:
+    def _keep_open(self, before_bytes: int) -> None:
+        """Keep the stream from ending as idle while a slow HTTP client reads one chunk."""
+        if (now_bytes := self._delivered_bytes()) != before_bytes:
+            self._send("keep")
+        pause_s = self._pool.limits.stream_idle_s / KEEPS_PER_IDLE_TIME
+        self._timer = asyncio.get_running_loop().call_later(pause_s, self._keep_open, now_bytes)
+
+    def _send(self, what: str) -> AsyncCall | None:
+        """Send a message about this stream, unless the pool is closed."""
         timeout_s, try_timeout_s = self._timeouts_s
         fields = {"hello": True, what: self._id}
         request = GatewayRequest(_NIL, timeout_s, try_timeout_s=try_timeout_s, extra=fields)
-        if self._pool.is_closed:
-            self._call.answer = DRAINING
-        else:
-            self._call = self._connection.submit(request)
+        return None if self._pool.is_closed else self._connection.submit(request)

@@ -41,7 +41,7 @@ class FunctionRequests:
         try:
             if scope["method"] != "POST":
                 response = self._documentation.respond(HttpRequest(scope), headers)
-            elif reply := await self._call(scope["path"], headers, receive, send):
+            elif reply := await self._call(scope, headers, receive, send):
                 if reply.reason == "no_route":
                     raise self._paths.not_found(scope["path"])
                 response = to_response(reply)
@@ -51,10 +51,10 @@ class FunctionRequests:
             await response(scope, receive, send)
 
     async def _call(
-        self, path: str, headers: RawHeaders, receive: Receive, send: Send
+        self, scope: Scope, headers: RawHeaders, receive: Receive, send: Send
     ) -> Reply | None:
         """Call the function, and return its reply. Return None after a streamed response."""
-        paths = self._paths
+        paths, path = self._paths, scope["path"]
         paths.refuse_if_draining()
         options = read_options(
             headers, default_timeout_s=paths.deadline_s, max_s=paths.deadline_max_s
@@ -69,7 +69,7 @@ class FunctionRequests:
             format = accepted_format(headers.get(b"accept", b""))
             if format is None:
                 return await self._clients.send(packed)
-            with closing(self._clients.stream(packed)) as stream:
+            with closing(self._clients.stream(packed, scope["delivered_bytes"])) as stream:
                 del packed  # it may be large, and the stream long
                 response = StreamedResponse(stream, format)
                 error = response.begin(await stream.next_reply())

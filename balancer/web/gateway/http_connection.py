@@ -7,10 +7,6 @@ from starlette.responses import Response
 from balancer.web.connection_limits import LimitedProtocol
 from balancer.web.gateway.http_response import Refusal
 
-KEEP_ALIVE_S = 75
-"""How long an idle connection is kept. A client that reuses one just as it is closed loses its
-request, so this is longer than what most clients keep one for."""
-
 
 def refuse(status: int, error: str, headers: Mapping[str, str] | None) -> Response:
     return Refusal(status, error, "refused", headers=headers).response()
@@ -23,6 +19,9 @@ class GatewayProtocol(LimitedProtocol):
     connections_max = 4000
     request_timeout_s = 60.0
     stalled_reader_timeout_s = 60.0
+    keep_alive_s = 75.0
+    """A client that reuses a connection just as it is closed loses its request, so this is longer
+    than what most clients keep one for."""
 
     def refusal(self, status: int, error: str, headers: Mapping[str, str] | None) -> Response:
         return refuse(status, error, headers)

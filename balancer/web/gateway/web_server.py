@@ -15,7 +15,7 @@ from balancer.web.gateway.connection_pool import ConnectionPool
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.function_requests import FunctionRequests
 from balancer.web.gateway.health import RESERVED_PATHS, SHORT_PATHS, Health
-from balancer.web.gateway.http_connection import KEEP_ALIVE_S, GatewayProtocol, refuse
+from balancer.web.gateway.http_connection import GatewayProtocol, refuse
 from balancer.web.guards import guarded, require_known_host, require_token
 from balancer.web.server_process import Commands
 
@@ -25,17 +25,12 @@ async def serve(
 ) -> None:
     """Serve until the launcher says stop or is gone."""
     paths = ClusterPaths(configuration["cluster"])
-    clients = ConnectionPool(configuration["bind"], lambda: paths.client_limit)
+    clients = ConnectionPool(configuration["bind"], paths)
     if not configuration["checks_host"]:
         access.hosts = None
     compose = _for_app if configuration["serves_app"] else _for_functions
     paths.is_draining = configuration["is_draining"]
-    server = Server(
-        compose(configuration, access, clients, paths),
-        GatewayProtocol,
-        timeout_keep_alive=KEEP_ALIVE_S,
-        timeout_graceful_shutdown=1,
-    )
+    server = Server(compose(configuration, access, clients, paths), GatewayProtocol)
     serving = asyncio.create_task(server.serve_at(listener, access))
     async for message in commands:
         match message:
@@ -45,7 +40,7 @@ async def serve(
                 paths.drain()
             case {"op": "stop"}:
                 clients.close()
-                server.should_exit = True
+                server.stop()
                 await serving
                 return
 

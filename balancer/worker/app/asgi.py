@@ -12,16 +12,16 @@ from time import monotonic
 from typing import Any
 from urllib.parse import unquote
 
-from balancer.text.printable_text import printable_block
 from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import Exchange
 from balancer.worker.async_handlers import process_loop
-from balancer.worker.exception_text import format_traceback
-from balancer.worker.handler import current_request
+from balancer.worker.handler import current_request, own_request
 
 SILENCE_MAX_S = 0.5
 """A response that has begun gets an empty chunk after this time. So a quiet stream of events does
 not time out, and its application learns soon that the client has left."""
+TASKS_SHARE_OF_GRACE = 0.8
+"""The rest of ``stop_grace`` is for the application's shutdown."""
 
 Message = Mapping[str, Any]
 AsgiApp = Callable[..., Awaitable[None]]
@@ -30,9 +30,10 @@ AsgiApp = Callable[..., Awaitable[None]]
 class AsgiServer:
     """An ASGI application between its startup and its shutdown."""
 
-    def __init__(self, app: AsgiApp) -> None:
+    def __init__(self, app: AsgiApp, stop_grace_s: float) -> None:
         """Run the application's startup. Raise RuntimeError if that fails."""
         self._app = app
+        self._tasks_timeout_s = stop_grace_s * TASKS_SHARE_OF_GRACE
         self._state: dict[str, Any] = {}
         self._calls: set[asyncio.Task[None]] = set()
         self._events, self._results = asyncio.Queue[Message](), asyncio.Queue[Message]()
@@ -50,7 +51,12 @@ class AsgiServer:
     def close(self) -> None:
         """Wait for the background tasks of requests, then run the application's shutdown."""
         if self._calls:
-            process_loop().run(asyncio.wait(self._calls))
+            _, left = process_loop().run(asyncio.wait(self._calls, timeout=self._tasks_timeout_s))
+            for call in left:
+                call.cancel()
+            if left:
+                fix = "raise --stop-grace to let them finish"
+                print(f"background tasks are cancelled ({len(left)}): {fix}", file=sys.stderr)
         process_loop().run(self._announce("shutdown"))
 
     def _scope_of(self, request: HttpRequest) -> dict[str, Any]:
@@ -103,21 +109,24 @@ class AsgiExchange(Exchange):
     def __init__(self, request: HttpRequest) -> None:
         super().__init__(request)
         self._request_body: bytes | None = request["body"]
-        self._make_current = current_request.make_current
         self._block: bytes | None = None
         """What the application has sent and ``read`` has not yet returned."""
         self._error: BaseException | None = None
         self._may_send, self._is_closed = asyncio.Event(), asyncio.Event()
         self._has_refused_body = False
+        self._may_be_silent = False
+        """True for server-sent events, and after the first part of any other body. Until then, the
+        time limits apply and another worker can take over."""
 
     def read(self) -> bytes:
+        self.make_current = current_request.make_current  # each chunk has its own deadline
         self._may_send.set()
         loop, silent_until = process_loop(), monotonic() + SILENCE_MAX_S
         while self._block is None:
             if self._error is not None:
                 error, self._error = self._error, None
                 raise error
-            if self.status and monotonic() >= silent_until:
+            if self._may_be_silent and monotonic() >= silent_until:
                 return b""
             loop.run_until_readable((), SILENCE_MAX_S)
         block, self._block = self._block, None
@@ -130,6 +139,8 @@ class AsgiExchange(Exchange):
 
     async def run(self, app: AsgiApp, scope: dict[str, Any]) -> None:
         """Call the application. Keep its exception for ``read``, or log it if that is too late."""
+        if self.make_current is not None:
+            own_request.set(lambda: self.make_current())  # type: ignore[misc]
         try:
             await app(scope, self._receive, self._send)
             if not self.is_complete and not self._is_closed.is_set():
@@ -155,6 +166,7 @@ class AsgiExchange(Exchange):
         if not self.status:
             headers = [(bytes(name), bytes(value)) for name, value in message.get("headers", ())]
             self._set_head(int(message["status"]), headers)
+            self._may_be_silent = any(one.startswith(b"text/event-stream") for _, one in headers)
             return
         block = bytes(message.get("body", b""))
         if self.is_complete or self._is_closed.is_set():
@@ -164,14 +176,13 @@ class AsgiExchange(Exchange):
             return await asyncio.sleep(0)
         block = self._counted(block, is_last=not message.get("more_body"))
         self._block = (self._block or b"") + block
+        self._may_be_silent = True
         self._may_send.clear()
         asyncio.get_running_loop().stop()
         await self._may_send.wait()
 
     def _log_error(self) -> None:
         error, self._error = self._error, None
-        if error is None or self._has_refused_body or isinstance(error, asyncio.CancelledError):
-            return
-        name = self._make_current().id if self._make_current else ""
-        trace = printable_block(format_traceback(error))
-        print(f"request {name!r} failed after its response: {trace}", file=sys.stderr)
+        is_expected = self._has_refused_body or isinstance(error, asyncio.CancelledError)
+        if error is not None and not is_expected:
+            self.log_late_error(error)

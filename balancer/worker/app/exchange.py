@@ -5,13 +5,17 @@ response that the application has not finished, or that is above ``max_body``, b
 """
 
 import re
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from typing import Any
 
 from balancer.errors.handler import BadRequest
+from balancer.text.printable_text import printable_block
 from balancer.wire.http_messages import Headers, HttpRequest
+from balancer.worker.exception_text import format_traceback
+from balancer.worker.handler import current_request
 
 CHUNK_BYTES_MAX = 256 * 1024
 """A slow client must be able to read one chunk within ``stream_idle``."""
@@ -32,6 +36,7 @@ class Exchange(ABC):
         self.head_bytes = _FRAMING_BYTES
         self.is_complete = False
         """True once ``read`` has returned the end of the body."""
+        self.make_current = current_request.make_current
         self._is_head_request = request["method"] == "HEAD"
         self._missing_bytes: int | None = None
 
@@ -42,6 +47,12 @@ class Exchange(ABC):
     @abstractmethod
     def close(self) -> None:
         """Tell the application that no more of its response is needed."""
+
+    def log_late_error(self, error: BaseException) -> None:
+        """Log an exception that can no longer change the response."""
+        name = self.make_current().id if self.make_current else ""
+        trace = printable_block(format_traceback(error))
+        print(f"request {name!r} failed after its response: {trace}", file=sys.stderr)
 
     def _set_head(self, status: int, headers: Headers) -> None:
         """Keep the status and the headers. Raise ValueError if HTTP does not allow them."""

@@ -35,14 +35,14 @@ def import_app(spec: str) -> App:
     return app
 
 
-def load_app(app: App, max_body_bytes: int) -> Handler:
+def load_app(app: App, max_body_bytes: int, stop_grace_s: float) -> Handler:
     """Start the application, and return the handler that passes HTTP requests to it."""
     is_asgi, close = _is_asgi(app), None
     begin: Callable[[Any], Any] = partial(WsgiExchange, app)
     if is_asgi:
         from balancer.worker.app.asgi import AsgiServer  # It takes 50 ms to import asyncio.
 
-        server = AsgiServer(app)
+        server = AsgiServer(app, stop_grace_s)
         begin, close = server.begin, server.close
     call = partial(respond, begin, max_body_bytes)
     handler = Handler(collecting(call), close, uses_event_loop=is_asgi)

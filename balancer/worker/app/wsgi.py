@@ -66,9 +66,11 @@ class WsgiExchange(Exchange):
         return False
 
     def close(self) -> None:
-        close = getattr(self._result, "close", None)
-        if close is not None:
-            close()
+        try:
+            if hasattr(self._result, "close"):
+                self._result.close()
+        except Exception as error:
+            self.log_late_error(error)
 
 
 def environ_of(request: HttpRequest) -> WSGIEnvironment:

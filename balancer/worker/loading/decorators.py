@@ -65,10 +65,13 @@ def _source_passes_on(code: CodeType, callees: list[str], skipped: int) -> bool:
 
 
 def _changes(node: ast.AST, names: tuple[str | None, ...]) -> bool:
-    """Return True if this part of the source may change one of these variables."""
+    """Return True if this part of the source may change ``args`` or ``kwargs``, so named."""
     match node:
         case ast.Name(id=name, ctx=ast.Store()) | ast.Subscript(ast.Name(name), ctx=ast.Store()):
             return name in names
         case ast.Attribute(ast.Name(name), method):
             return name in names and method not in _READING_METHODS
+        case ast.Call(args=items, keywords=keywords):  # another function may fill the dict
+            passed = [*items, *(one.value for one in keywords if one.arg)]
+            return any(isinstance(one, ast.Name) and one.id == names[-1] for one in passed)
     return False
