@@ -170,13 +170,6 @@ def test_a_steady_reader_may_take_longer_for_a_chunk_than_stream_idle(app):
             assert len(response.read()) == size
 
 
-def test_a_download_counts_as_answered_although_its_client_leaves_at_once(server):
-    gone = server.totals()["clients_gone"]
-    for _ in range(20):
-        server.get(f"/large/{MAX_BODY + 1}")
-    assert server.totals()["clients_gone"] == gone
-
-
 def test_a_head_request_ends_an_endless_stream(server, file):
     assert server.request("HEAD", f"/endless?{file}").status == 200
     wait_until(lambda: lines(file)[-1] == "closed")

@@ -16,7 +16,7 @@ from balancer.web.gateway.http_response import Refusal, to_response
 from balancer.web.gateway.request_body import BodyMemory, read_body
 from balancer.web.http_exchange import ResponseAborted
 from balancer.wire.client_request import encode_payload
-from balancer.wire.http_messages import Headers, HttpRequest
+from balancer.wire.http_messages import HttpRequest
 from balancer.wire.reply import Reply
 
 IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})
@@ -111,23 +111,11 @@ async def _send_response(first: Reply, stream: Stream, send: Send) -> None:
     """Send a whole response, or its chunks as fast as the client reads them."""
     status, headers, chunk = first.body
     await send({"type": "http.response.start", "status": status, "headers": headers})
-    missing_bytes = 0 if first.status == ONE else _content_length(headers)
-    has_more = first.status == CHUNK
-    while has_more:
-        missing_bytes -= len(chunk)
-        # A client that has every byte hangs up, so the last chunk waits for the end of the stream.
-        if missing_bytes:
-            await send({"type": "http.response.body", "body": chunk, "more_body": True})
-            chunk = b""
+    reply = first
+    while reply.status == CHUNK:
+        await send({"type": "http.response.body", "body": chunk, "more_body": True})
         reply = await stream.next_reply()
-        has_more = reply.status == CHUNK
-        if has_more:
-            chunk = reply.body
-        elif reply.status != END and missing_bytes:
-            raise ResponseAborted
+        chunk = reply.body or b""
+    if reply.status not in (ONE, END):
+        raise ResponseAborted
     await send({"type": "http.response.body", "body": chunk})
-
-
-def _content_length(headers: Headers) -> int:
-    """Return the length that the headers promise, or -1."""
-    return next((int(value) for name, value in headers if name.lower() == b"content-length"), -1)
