@@ -17,7 +17,7 @@ PIECE_BYTES = 64 * 1024
 _PHRASES = {status.value: status.phrase.encode() for status in HTTPStatus}
 _STATUS_LINES = {n: b"HTTP/1.1 %d %b" % (n, _PHRASES.get(n, b"")) for n in range(100, 1000)}
 _WITHOUT_BODY = frozenset([*range(100, 200), 204, 304])
-_CONTROLS = bytes([*range(9), *range(10, 32), 127])
+_CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 _TOKEN = re.compile(rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
 _NOTED_HEADERS = frozenset([b"content-length", b"transfer-encoding", b"connection", b"date"])
 
@@ -216,7 +216,7 @@ class Exchange:
         """Return the head of the response, and choose the framing of its body."""
         lines, length, has_date = [_STATUS_LINES[status]], None, False
         for name, value in headers:
-            name = _header_name(name)
+            name, line = _header_line(name, value)
             if name in _NOTED_HEADERS:
                 if name == b"content-length":
                     length = int(value)
@@ -227,14 +227,11 @@ class Exchange:
                 elif b"close" in value.lower() or not self.keeps_alive:
                     self.keeps_alive = False
                     continue
-            lines.append(name + b": " + value)
+            lines.append(line)
         if not has_date:
             lines.append(self._connection.state.date_line)
         lines += self._choose_framing(status, length)
-        head = b"\r\n".join(lines)
-        if len(head) - len(head.translate(None, _CONTROLS)) != 2 * (len(lines) - 1):
-            raise ValueError("a header of the response has a control character")
-        return head + b"\r\n\r\n"
+        return b"\r\n".join(lines) + b"\r\n\r\n"
 
     def _choose_framing(self, status: int, length: int | None) -> list[bytes]:
         """Decide how the body and the connection end. Return the header lines that say so."""
@@ -258,7 +255,8 @@ class Exchange:
 
 
 @lru_cache(maxsize=256)
-def _header_name(name: bytes) -> bytes:
-    if not _TOKEN.fullmatch(name):
-        raise ValueError(f"{name!r} is no valid name for a header")
-    return name.lower()
+def _header_line(name: bytes, value: bytes) -> tuple[bytes, bytes]:
+    """Return a header's name in lower case, and its line. Raise ValueError if it is invalid."""
+    if not _TOKEN.fullmatch(name) or _CONTROL.search(value):
+        raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
+    return name.lower(), name.lower() + b": " + value

@@ -167,7 +167,7 @@ def _add_target(scope: Scope, target: bytes) -> None:
         target = _as_path(scope, target)
     path, _, scope["query_string"] = target.partition(b"#")[0].partition(b"?")
     scope["raw_path"] = path
-    scope["path"] = unquote(path.decode())
+    scope["path"] = unquote(path.decode()) if b"%" in path else path.decode()
 
 
 def _as_path(scope: Scope, target: bytes) -> bytes:

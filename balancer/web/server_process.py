@@ -6,6 +6,7 @@ death, the kernel queues new connections.
 
 import asyncio
 import contextlib
+import gc
 import os
 import signal
 import socket
@@ -19,6 +20,7 @@ from balancer.control.channel import (
     encode_message,
     read_first_message,
 )
+from balancer.process.memory_allocator import keep_freed_memory
 from balancer.process.parent_death import attach_to_launcher
 from balancer.text.run_and_install_commands import how_to_install
 from balancer.web.access import Access
@@ -41,6 +43,7 @@ def run(flag: str, load: Callable[[], Serve]) -> int:
     """
     launcher = attach_to_launcher()
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the launcher handles Ctrl-C
+    keep_freed_memory()  # asyncio allocates 256 KiB for each read
     listener = receive_listener(launcher)
     configuration = read_first_message(launcher)
     hosts = known_hosts(Address(*listener.getsockname()[:2]), configuration["hosts"])
@@ -51,6 +54,7 @@ def run(flag: str, load: Callable[[], Serve]) -> int:
     except ValueError as error:
         text = str(error)
     else:
+        gc.freeze()  # what is loaded lives as long as the process
         asyncio.run(serve(configuration, access, listener, _commands(launcher)))
         return 0
     launcher.sendall(encode_message({"op": "cannot_serve", "error": text}))

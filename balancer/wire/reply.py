@@ -37,6 +37,7 @@ class Reply:
 
 
 _FIELDS = Reply.__dataclass_fields__.keys()
+_USUAL_FIELDS = {"status", "body", "worker", "attempts"}
 
 
 ReadTyped = Callable[[bytes, memoryview], Any]
@@ -55,6 +56,10 @@ def decode_reply(frame: bytes, read_typed: ReadTyped | None = None) -> Reply:
         except WireError:
             fields = _decode_body_apart(frame, None)
     try:
+        if fields.keys() == _USUAL_FIELDS and type(fields["status"]) is int:
+            return Reply(
+                fields["status"], fields["body"], "", "", fields["worker"], fields["attempts"]
+            )
         tried = tuple(Try(t["worker"], t["why"], t["ms"]) for t in fields.pop("tried", ()))
         known = fields
         if not fields.keys() <= _FIELDS:  # a later version of the balancer may send more

@@ -9,6 +9,7 @@ import asyncio
 import atexit
 import faulthandler
 import os
+import selectors
 import signal
 import sys
 import threading
@@ -169,22 +170,23 @@ class LoopPoll:
 
     def __init__(self) -> None:
         self._poll = poll()
-        self._descriptors: set[int] = set()
+        self._selector = selectors.DefaultSelector()
+        """Has the same descriptors, so that the event loop has to add and remove only this one."""
 
     def register(self, source: Any, events: int) -> None:
         self._poll.register(source, events)
-        self._descriptors.add(source if isinstance(source, int) else source.fileno())
+        self._selector.register(source, selectors.EVENT_READ)
 
     def unregister(self, descriptor: int) -> None:
         self._poll.unregister(descriptor)
-        self._descriptors.discard(descriptor)
+        self._selector.unregister(descriptor)
 
     def poll(self, timeout_ms: int) -> list[tuple[int, int]]:
         """Return the descriptors with events, after at most ``timeout_ms``."""
         ready = self._poll.poll(0)
         if ready or not timeout_ms:
             return ready
-        process_loop().run_until_readable(self._descriptors, timeout_ms / 1000)
+        process_loop().run_until_readable([self._selector.fileno()], timeout_ms / 1000)
         return self._poll.poll(0)
 
 

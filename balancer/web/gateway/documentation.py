@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, Response
+from starlette.types import ASGIApp
 
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.http_request import BINARY, HEADERS, RawHeaders, read_qualities
@@ -36,7 +37,7 @@ class Documentation:
     paths: ClusterPaths
     needs_token: bool
 
-    def respond(self, request: Request, headers: RawHeaders) -> Response:
+    def respond(self, request: Request, headers: RawHeaders) -> ASGIApp:
         """Return the page at the path of a GET request. Raise Refusal if there is none."""
         path = request.scope["path"]
         if path in ("/", "/docs"):
@@ -50,7 +51,7 @@ class Documentation:
             raise Refusal(405, error, headers={"Allow": "POST"})
         raise self.paths.refusal(path)
 
-    def _overview(self, request: Request, headers: RawHeaders) -> Response:
+    def _overview(self, request: Request, headers: RawHeaders) -> ASGIApp:
         url = f"{request.scope['scheme']}://{request.headers.get('host', 'localhost')}"
         if read_qualities(headers.get(b"accept", b"")).get("text/html"):
             return HTMLResponse(as_html(self.name, url, operations(self.paths), self.needs_token))

@@ -2,10 +2,8 @@
 
 from collections.abc import Mapping
 
-from starlette.responses import Response
-
 from balancer.web.connection_limits import LimitedProtocol
-from balancer.web.gateway.http_response import Refusal
+from balancer.web.gateway.http_response import Refusal, Response
 
 
 def refuse(status: int, error: str, headers: Mapping[str, str] | None) -> Response:

@@ -5,11 +5,10 @@ import json
 import math
 import reprlib
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
-from starlette.responses import Response
-from starlette.types import Message, Send
+from starlette.types import Message, Receive, Scope, Send
 
 from balancer.wire.reply import Reply
 from balancer.wire.value_paths import find_problem
@@ -18,6 +17,23 @@ NOT_JSON = (TypeError, ValueError, RecursionError)
 """What ``encode_json`` raises if the value has something that JSON lacks."""
 USE_AN_APP = "for forms, queries or several files, serve a web application with --app"
 DRAINING = Reply(503, error="the cluster is about to stop", reason="draining", retry_after_ms=1000)
+
+
+@dataclass(slots=True)
+class Response:
+    """A whole response, as an ASGI application. It takes less time than Starlette's."""
+
+    body: bytes
+    status: int
+    headers: Mapping[str, str] | None
+    media_type: bytes
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        lines = [(b"content-length", b"%d" % len(self.body)), (b"content-type", self.media_type)]
+        for name, value in self.headers.items() if self.headers else ():
+            lines.append((name.encode(), value.encode("latin-1")))
+        await send({"type": "http.response.start", "status": self.status, "headers": lines})
+        await send({"type": "http.response.body", "body": self.body})
 
 
 class Refusal(Exception):
@@ -52,7 +68,7 @@ def json_response(
 ) -> Response:
     """Return a response with the value as one line of JSON. Raise one of NOT_JSON if JSON cannot
     hold the value."""
-    return Response(encode_json(value) + b"\n", status, headers, "application/json")
+    return Response(encode_json(value) + b"\n", status, headers, b"application/json")
 
 
 def to_response(reply: Reply) -> Response:
@@ -61,7 +77,7 @@ def to_response(reply: Reply) -> Response:
     if reply.status != 200:
         return json_response(error_fields(reply), reply.status, headers)
     if isinstance(reply.body, bytes):
-        return Response(reply.body, 200, headers, "application/octet-stream")
+        return Response(reply.body, 200, headers, b"application/octet-stream")
     try:
         return json_response(reply.body, 200, headers)
     except NOT_JSON as error:
