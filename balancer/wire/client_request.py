@@ -97,7 +97,9 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
 
 
 _TOO_MANY_FRAMES = "too many frames: send a payload, or a header and a payload"
-_HEADER_KEYS = {"v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id"}
+_HEADER_KEYS = {
+    *("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "caller_id")
+}
 
 
 def _is_surely_header(frame: Blob) -> bool:
