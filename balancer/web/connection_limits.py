@@ -20,7 +20,7 @@ from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.web.access import Access
 from balancer.web.http_exchange import ServerState
 from balancer.web.http_protocol import PROGRESS_BYTES, HttpProtocol
-from balancer.web.tls_acceptor import PAUSE_S, TlsAcceptor
+from balancer.web.tls_acceptor import PAUSE_S, TlsAcceptor, until_readable
 
 CHECK_INTERVAL_S = 0.3
 LAST_REQUEST_S = 1.0
@@ -80,7 +80,7 @@ class Server:
         while self._connections:
             await asyncio.sleep(PAUSE_S)
             for connection in list(self._connections) if clock() >= waits_until else ():
-                if not connection.has_unread_data():
+                if not connection.is_downloading():
                     connection.drop()
 
     async def _accept(self, listener: socket.socket, access: Access) -> None:
@@ -92,11 +92,15 @@ class Server:
         while True:
             await self._wait_for_room()
             try:
-                connection, (host, *_) = await loop.sock_accept(listener)
+                connection, (host, *_) = listener.accept()
+            except BlockingIOError:
+                await until_readable(listener)  # asyncio's sock_accept fails if it is cancelled
+                continue
             except OSError as error:
                 warnings.warn("cannot accept a client", str(error))
                 await asyncio.sleep(PAUSE_S)
                 continue
+            connection.setblocking(False)
             if tls is not None:
                 await tls.add(connection, host)
             else:
@@ -180,11 +184,13 @@ class LimitedProtocol(HttpProtocol):
             self._refuse(503, error, _RETRY)
         self.loop.call_soon(self.drop)  # after the task that writes the refusal
 
-    def has_unread_data(self) -> bool:
-        return self._check_reader(monotonic())
+    def is_downloading(self) -> bool:
+        """Return True if a response has begun, and the client has not read all of it."""
+        is_writing = bool(self._unanswered) and self._unanswered[0].is_started
+        return is_writing or self._check_reader(monotonic())
 
     def shutdown(self) -> None:
-        is_idle = not self._unanswered and not self.has_unread_data()
+        is_idle = not self._unanswered and not self.is_downloading()
         super().shutdown()
         if is_idle:
             self.drop()  # TLS would wait for the close of a client that is not reading

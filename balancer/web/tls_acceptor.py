@@ -87,12 +87,7 @@ class TlsAcceptor:
     async def _peek(self, connection: socket.socket) -> bytes:
         """Wait for the client's first byte and return it, but leave it unread. Return empty bytes
         if the client has left."""
-        is_readable = asyncio.Event()
-        self._loop.add_reader(connection, is_readable.set)
-        try:
-            await is_readable.wait()
-        finally:
-            self._loop.remove_reader(connection)
+        await until_readable(connection)
         return connection.recv(1, socket.MSG_PEEK)
 
     async def _shake_hands(self, connection: socket.socket) -> None:
@@ -115,3 +110,12 @@ class TlsAcceptor:
         # Closing with unread data could reset the connection before the client has the response.
         while await self._loop.sock_recv(connection, _READ_BYTES):
             await asyncio.sleep(PAUSE_S)
+
+
+async def until_readable(source: socket.socket) -> None:
+    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(source, is_readable.set)
+    try:
+        await is_readable.wait()
+    finally:
+        loop.remove_reader(source)

@@ -158,14 +158,16 @@ def test_a_request_behind_open_streams_is_told_why_it_timed_out(app, file):
 
 def test_a_steady_reader_may_take_longer_for_a_chunk_than_stream_idle(app):
     size = 2 * MAX_BODY
-    options = "--stream-idle", "2s", "--max-body", str(MAX_BODY)
-    with cluster(app, *options, workers=1) as server, server.connect() as connection:
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    options = "--stream-idle", "3s", "--max-body", str(MAX_BODY)
+    with cluster(app, *options, workers=1) as server, socket.socket() as connection:
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8192)
+        connection.settimeout(PATIENCE_S)
+        connection.connect(("127.0.0.1", server.port))
         connection.sendall(f"GET /large/{size} HTTP/1.0\r\n\r\n".encode())
         with http.client.HTTPResponse(connection) as response:
             response.begin()
-            for _ in range(50):
-                size -= len(response.read(10_000))
+            for _ in range(60):
+                size -= len(response.read(4000))
                 time.sleep(0.1)
             assert len(response.read()) == size
 

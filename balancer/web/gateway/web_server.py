@@ -31,18 +31,22 @@ async def serve(
     compose = _for_app if configuration["serves_app"] else _for_functions
     paths.is_draining = configuration["is_draining"]
     server = Server(compose(configuration, access, clients, paths), GatewayProtocol)
-    serving = asyncio.create_task(server.serve_at(listener, access))
-    async for message in commands:
-        match message:
-            case {"op": "update", "cluster": cluster}:
-                paths.update(cluster)
-            case {"op": "drain"}:
-                paths.drain()
-            case {"op": "stop"}:
-                clients.close()
-                server.stop()
-                await serving
-                return
+
+    async def follow_commands() -> None:
+        async for message in commands:  # also after "stop", because reading answers the pings
+            match message:
+                case {"op": "update", "cluster": cluster}:
+                    paths.update(cluster)
+                case {"op": "drain"}:
+                    paths.drain()
+                case {"op": "stop"}:
+                    clients.close()
+                    server.stop()
+
+    async with asyncio.TaskGroup() as group:
+        following = group.create_task(follow_commands())
+        await server.serve_at(listener, access)
+        following.cancel()
 
 
 def _for_functions(
