@@ -185,8 +185,8 @@ class LimitedProtocol(HttpProtocol):
         self.loop.call_soon(self.drop)  # after the task that writes the refusal
 
     def is_downloading(self) -> bool:
-        """Return True if a response has begun, and the client has not read all of it."""
-        is_writing = bool(self._unanswered) and self._unanswered[0].is_started
+        """Return True if the client has not read all that the application has sent."""
+        is_writing = bool(self._unanswered) and self._unanswered[0].has_more_pieces
         return is_writing or self._check_reader(monotonic())
 
     def shutdown(self) -> None:

@@ -63,6 +63,8 @@ class Exchange:
     """The application has given the status."""
     is_over = False
     """The response is complete, or nothing more of it can be sent."""
+    has_more_pieces = False
+    """A part of the body that the application has sent is not written yet."""
     is_chunked = False
     ends_with_connection = False
     """The response has no framing, so only a reset can mark it as incomplete."""
@@ -184,7 +186,8 @@ class Exchange:
             if self.is_over:
                 return
             end = start + PIECE_BYTES
-            is_last = not has_more and end >= len(body)
+            self.has_more_pieces = end < len(body)
+            is_last = not has_more and not self.has_more_pieces
             self._write_piece(body[start:end], is_last)
             if not is_last:
                 await asyncio.sleep(0)  # asyncio reports a failed write only in a later turn
