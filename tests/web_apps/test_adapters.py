@@ -266,6 +266,17 @@ def test_background_tasks_keep_their_requests_and_end_before_the_shutdown(
     assert not handler.begin_stream.args[0].__self__._calls
 
 
+@pytest.mark.parametrize("has_lifespan", [False, True])
+def test_an_exception_in_a_lifespan_is_logged_if_the_application_has_one(has_lifespan, capsys):
+    async def app(scope, receive, send):
+        if has_lifespan:
+            await receive()
+        raise KeyError("no model")
+
+    handler_of(app).close()
+    assert ("KeyError: 'no model'" in capsys.readouterr().err) == has_lifespan
+
+
 def test_a_failed_startup_is_raised():
     async def app(scope, receive, send):
         await receive()

@@ -12,9 +12,11 @@ from time import monotonic
 from typing import Any
 from urllib.parse import unquote
 
+from balancer.text.printable_text import printable_block
 from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import Exchange
 from balancer.worker.async_handlers import process_loop
+from balancer.worker.exception_text import format_traceback
 from balancer.worker.handler import current_request, own_request
 
 SILENCE_MAX_S = 0.5
@@ -80,10 +82,21 @@ class AsgiServer:
     async def _run_lifespan(self) -> None:
         versions = {"version": "3.0", "spec_version": "2.0"}
         scope = {"type": "lifespan", "asgi": versions, "state": self._state}
+        has_lifespan = False
+
+        async def receive() -> Message:
+            nonlocal has_lifespan
+            has_lifespan = True
+            return await self._events.get()
+
         try:
-            await self._app(scope, self._events.get, self._results.put)
-        except Exception:
-            pass  # by the specification, the application has no lifespan, or has reported a failure
+            await self._app(scope, receive, self._results.put)
+        except Exception as error:
+            # An application without a lifespan raises at once. ``_announce`` raises a reported
+            # failure. After any other exception, the specification has the server go on.
+            if has_lifespan and self._results.empty():
+                trace = printable_block(format_traceback(error))
+                print(f"the application's lifespan raised: {trace}", file=sys.stderr)
         finally:
             self._results.put_nowait({"type": "ended"})
 
