@@ -116,11 +116,11 @@ class Manager(threading.Thread):
                 self.processes[worker] = new = ExecutorWorker(self._start, self.sender, worker.slot)
                 if self._is_done():  # the thread may have ended meanwhile
                     new.retire()
-            except BaseException as error:
-                is_interrupt = not isinstance(error, Exception)
-                self._on_failed_start(worker, f"{type(error).__name__}: {error}", is_interrupt)
-                if is_interrupt:
-                    raise
+            except Exception as error:
+                self._on_failed_start(worker, f"{type(error).__name__}: {error}", False)
+            except BaseException:  # Ctrl-C is no fault of the worker
+                self._lock.run(self._pool.workers.remove, worker)
+                raise
             finally:
                 self.wake()
 

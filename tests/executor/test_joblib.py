@@ -94,11 +94,19 @@ def test_the_first_error_ends_the_other_calls() -> None:
             parallel([delayed(calls.refuse)(3)])
 
 
-def test_ctrl_c_ends_all_calls() -> None:
-    [pid] = Parallel()([delayed(os.getpid)()])
+def test_ctrl_c_ends_all_calls(tmp_path: Path) -> None:
+    """Both calls have begun before the signal, so that it does not interrupt a worker's start."""
+
+    def hang(owner: int, interrupts: bool) -> None:
+        calls.meet(tmp_path)
+        if interrupts:
+            os.kill(owner, signal.SIGINT)
+        calls.hang()
+
     with pytest.raises(KeyboardInterrupt):
-        Parallel()([delayed(os.kill)(os.getpid(), signal.SIGINT), delayed(calls.hang)()])
-    wait_until(lambda: not is_alive(pid))
+        Parallel()(delayed(hang)(os.getpid(), interrupts) for interrupts in (True, False))
+    first, second = (int(file.name) for file in tmp_path.iterdir())
+    wait_until(lambda: not is_alive(first) and not is_alive(second))
 
 
 def test_the_workers_end_with_the_block(tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 import multiprocessing
 import os
+import signal
 from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
 
@@ -41,6 +42,27 @@ def test_a_worker_that_is_killed_while_it_starts_costs_no_call(tmp_path: Path) -
         worker.kill()
         gate.touch()
         assert future.result(PATIENCE_S) == 4
+
+
+def test_ctrl_c_while_a_worker_starts_is_not_logged_and_leaves_the_executor_usable(caplog) -> None:
+    class InterruptsSecondStart:
+        starts = 0
+
+        def __reduce__(self):
+            self.starts += 1
+            if self.starts == 2:
+                signal.raise_signal(signal.SIGINT)
+            return int, ()
+
+    with Executor(2, initializer=abs, initargs=(InterruptsSecondStart(),)) as executor:
+        hanging = executor.submit(calls.hang)
+        try:
+            with pytest.raises(KeyboardInterrupt):
+                executor.submit(calls.double, 1)
+            assert executor.submit(calls.double, 2).result(PATIENCE_S) == 4
+        finally:
+            hanging.kill()
+    assert "cannot start" not in caplog.text
 
 
 def test_a_lock_of_another_context_is_named_as_the_reason() -> None:
