@@ -154,3 +154,14 @@ def test_a_reply_that_waited_while_the_client_could_not_read_is_not_timed_out():
             wait_until(lambda: select.select(connection.filenos(), [], [], 0)[0])
             wait_until(lambda: connection.ended, step=lambda: connection.advance(now + 10))
     assert call.answer == answered(body)
+
+
+def test_closing_keeps_a_reply_that_has_arrived_but_was_not_read():
+    with router() as (socket, address):
+        now = monotonic()
+        with closing(Connection(address, now, may_be_plain=True)) as connection:
+            call = connection.submit(Request(b"\x01", NEVER_S), None, now)
+            wait_until(lambda: socket.poll(0), step=lambda: connection.advance(now))
+            answer_next(socket)
+            wait_until(lambda: select.select(connection.filenos(), [], [], 0)[0])
+    assert call.answer == answered("answer")

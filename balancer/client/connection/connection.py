@@ -223,7 +223,10 @@ class Connection(Generic[Owner]):
             self.blocked, self.generation = blocked, self.generation + 1
 
     def close(self) -> None:
-        """Close the sockets and end all open calls."""
+        """Close the sockets and end all open calls. Replies that have arrived are read first."""
+        if self._calls and not self.is_foreign:
+            for dealer in self._dealers():
+                self._receive(dealer)
         self.is_closed = True
         for call in list(self._calls.values()):
             self._end(call, lost_reply(call.may_have_run, CLOSED))
