@@ -15,7 +15,7 @@ from itertools import chain, count
 from operator import itemgetter
 from typing import Any
 
-from balancer.process.parent_death import own_descriptors
+from balancer.process.parent_death import start_launcher_thread
 from balancer.text.printable_text import marked_lines, printable_block, printable_line
 
 LINE_CHARACTERS_MAX = 8192
@@ -152,10 +152,7 @@ class Console:
         self._wake = threading.Condition()
         self._is_held = True
         self._is_closing = False
-        self._has_started = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="console", daemon=True)
-        self._thread.start()
-        self._has_started.wait()
+        self._thread = start_launcher_thread(self._run, "console")
 
     def write(self, source: str, text: str, level: str = "info", **fields: Any) -> None:
         """Write a message to the log. If it has several lines, all but the first begin with "|
@@ -189,12 +186,10 @@ class Console:
         self._thread.join(timeout_s)
 
     def _run(self) -> None:
-        own_descriptors()
         # A write from the background of a terminal with `stty tostop` would raise SIGTTOU. The
         # launcher takes that signal as a request for one worker less, so each line would remove a
         # worker. A thread that blocks the signal may write (tty_ioctl(4)).
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
-        self._has_started.set()
         self._write_lines()
 
     def _write_lines(self) -> None:

@@ -13,6 +13,7 @@ import select
 import signal
 import sys
 import threading
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # the workers of an Executor start faster without it
@@ -79,18 +80,30 @@ def _die() -> None:
     os._exit(1)
 
 
-def own_descriptors() -> None:
-    """Give the calling thread its own table of file descriptors. Linux only.
+def start_launcher_thread(target: Callable[[], None], name: str) -> threading.Thread:
+    """Start a thread that, on Linux, has its own copy of the table of file descriptors.
 
-    Every extra thread of the launcher must call this before the first process is started. When the
-    launcher is killed, its sockets to the workers then close with its main thread, and the kernel
-    kills each worker's whole process group. If they closed later, the parent-death signal would
-    come first, which kills only the worker itself.
+    Start every extra thread of the launcher with this, before the first process. When the launcher
+    is killed, its sockets to the workers then close with its main thread, and the kernel kills each
+    worker's whole process group. If they closed later, the parent-death signal would come first,
+    which kills only the worker itself.
     """
-    if sys.platform == "linux":
-        import ctypes
+    has_copy = threading.Event()
 
-        ctypes.CDLL(None).unshare(CLONE_FILES)
+    def run() -> None:
+        try:
+            if sys.platform == "linux":
+                import ctypes
+
+                ctypes.CDLL(None).unshare(CLONE_FILES)
+        finally:
+            has_copy.set()
+        target()
+
+    thread = threading.Thread(target=run, name=name, daemon=True)
+    thread.start()
+    has_copy.wait()
+    return thread
 
 
 def kill_group_on_hangup(fd: int) -> None:

@@ -1,7 +1,6 @@
 """The launcher measures memory in the background, and seldom."""
 
 import math
-import os
 import subprocess
 import sys
 import threading
@@ -40,6 +39,12 @@ def loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[Loop]:
         yield loop
 
 
+@pytest.fixture
+def readings(loop: Loop) -> Iterator[MemoryReadings]:
+    with closing(MemoryReadings(loop)) as readings:
+        yield readings
+
+
 def refreshed(loop: Loop, readings: MemoryReadings, *pids: int) -> dict[int, MemoryUse | None]:
     seen: list[dict[int, MemoryUse | None]] = []
     readings.refresh(pids, lambda: seen.append(dict(readings.by_pid)))
@@ -49,8 +54,10 @@ def refreshed(loop: Loop, readings: MemoryReadings, *pids: int) -> dict[int, Mem
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells own from shared memory")
-def test_a_forked_pair_shares_what_was_there_before_the_fork(loop: Loop) -> None:
-    readings, command = MemoryReadings(loop), [sys.executable, "-c", FORKED_PAIR]
+def test_a_forked_pair_shares_what_was_there_before_the_fork(
+    loop: Loop, readings: MemoryReadings
+) -> None:
+    command = [sys.executable, "-c", FORKED_PAIR]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as pair:
         assert pair.stdout is not None
         parent, child = refreshed(loop, readings, pair.pid, int(pair.stdout.readline())).values()
@@ -62,12 +69,11 @@ def test_a_forked_pair_shares_what_was_there_before_the_fork(loop: Loop) -> None
 
 
 def test_values_are_reused_until_their_cost_is_made_up(
-    loop: Loop, monkeypatch: pytest.MonkeyPatch
+    loop: Loop, readings: MemoryReadings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     measured: list[int] = []
     monkeypatch.setattr(status, "memory_use", measured.append)
     monkeypatch.setattr(status, "CPU_SHARE_MAX", 1e-12)
-    readings = MemoryReadings(loop)
     for _ in range(3):
         refreshed(loop, readings, 1, 2)
     assert measured == [1, 2]
@@ -75,11 +81,14 @@ def test_values_are_reused_until_their_cost_is_made_up(
 
 @pytest.mark.parametrize(("outdated_after_s", "shown"), [(math.inf, USE), (0.0, None)])
 def test_a_slow_measurement_is_not_waited_for(
-    outdated_after_s: float, shown: MemoryUse | None, loop: Loop, monkeypatch: pytest.MonkeyPatch
+    outdated_after_s: float,
+    shown: MemoryUse | None,
+    loop: Loop,
+    readings: MemoryReadings,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     may_go_on = threading.Event()
     monkeypatch.setattr(status, "memory_use", lambda _: USE)
-    readings = MemoryReadings(loop)
     assert refreshed(loop, readings, 1) == {1: USE}
     monkeypatch.setattr(status, "memory_use", lambda _: may_go_on.wait(PATIENCE_S) and USE)
     monkeypatch.setattr(status, "WAIT_S", 0.01)
@@ -87,12 +96,3 @@ def test_a_slow_measurement_is_not_waited_for(
     assert refreshed(loop, readings, 1, 2) == {1: shown, 2: None}
     may_go_on.set()
     wait_until(lambda: readings.by_pid == {1: USE, 2: USE})
-
-
-def test_without_a_thread_there_are_no_values(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(_: threading.Thread) -> None:
-        raise RuntimeError("can't start new thread")
-
-    with monkeypatch.context() as patch:
-        patch.setattr(threading.Thread, "start", refuse)
-        assert refreshed(loop, MemoryReadings(loop), os.getpid()) == {os.getpid(): None}

@@ -1,13 +1,18 @@
 """The life of a template: workers are forked from it, and it dies, freezes and is renewed."""
 
+import ctypes
 import os
 import re
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
+from balancer.control.queries_and_readiness import ask
 from tests.preload.running import preloaded, write_handler
 from tests.support.cluster import command_here, run_cluster_command
 from tests.support.processes import is_alive
@@ -94,10 +99,28 @@ def test_nothing_is_left_after_the_launcher_is_killed(tmp_path):
         child = cluster.evaluate("subprocess.Popen(['sleep', '600']).pid")
         processes = cluster.processes()
         assert {child, cluster.template_pid()} <= {*processes}
-        # While a third thread measures memory for a status, it shares the launcher's sockets.
-        wait_until(lambda: len(os.listdir(f"/proc/{cluster.launcher.pid}/task")) <= 2)
         cluster.launcher.kill()
         wait_until(lambda: not any(map(is_alive, processes)))
+
+
+def test_nothing_is_left_if_the_launcher_is_killed_while_it_measures_memory(tmp_path):
+    """The kernel finishes a measurement before it ends the thread, and 512 MiB take a while."""
+    if ctypes.CDLL(None).unshare(0):
+        pytest.skip("unshare is not permitted here")
+    with preloaded(tmp_path, top="import subprocess; MODEL = b'x' * 2**29") as cluster:
+        cluster.wait_for_workers(2)
+        child = cluster.evaluate("subprocess.Popen(['sleep', '600']).pid")
+
+        def is_measuring():
+            with suppress(OSError):
+                files = Path(f"/proc/{cluster.launcher.pid}/task").glob("*/fd/*")
+                return any(file.readlink().name == "smaps_rollup" for file in files)
+
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(wait_until, lambda: not ask(cluster.name, "status"))
+            wait_until(is_measuring, step=os.sched_yield)
+            cluster.launcher.kill()
+        wait_until(lambda: not is_alive(child))
 
 
 def test_the_cluster_stops_while_workers_wait_for_their_template(tmp_path):

@@ -188,6 +188,7 @@ class ControlServer:
     def close(self) -> None:
         self._loop.selector.unregister(self._listener)
         self._listener.close()
+        self._memory.close()
 
     def _accept(self) -> None:
         try:

@@ -1,11 +1,10 @@
 """Assemble the cluster's status from the launcher's state and the balancer's counters."""
 
 import os
-import threading
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime
+from queue import SimpleQueue
 from typing import Any
 
 from balancer.config.cluster import Config
@@ -15,6 +14,7 @@ from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.process.event_loop import Loop
 from balancer.process.memory_use import MemoryUse, memory_use
+from balancer.process.parent_death import start_launcher_thread
 
 _COUNTED = ("served", "empty", "timeout", "died", "garbled", "undelivered")
 _UP = ("idle", "busy", "overdue", "ejected")
@@ -230,31 +230,36 @@ class MemoryReadings:
     def __init__(self, loop: Loop) -> None:
         self.by_pid: dict[int, MemoryUse | None] = {}
         self._loop = loop
-        self._thread = threading.Thread()
         self._started_at = self._due_at = 0.0
+        self._is_measuring = False
+        self._wanted: SimpleQueue[list[int] | None] = SimpleQueue()
+        self._thread = start_launcher_thread(self._run, "memory")
 
     def refresh(self, pids: Iterable[int], then: Callable[[], None]) -> None:
         """Measure the processes if that is due. Call ``then`` on the event loop when ``by_pid`` has
         their values, or after WAIT_S at the latest."""
         now = time.monotonic()
-        if now >= self._due_at and not self._thread.is_alive():
+        if not self._is_measuring and now >= self._due_at:
             known = self.by_pid if now < self._due_at + OUTDATED_AFTER_S else {}
             self.by_pid = {pid: known.get(pid) for pid in pids}
-            self._started_at = now
-            self._thread = threading.Thread(
-                target=self._measure, args=(list(self.by_pid),), name="memory", daemon=True
-            )
-            with suppress(RuntimeError):  # at the limit of processes, the status must still work
-                self._thread.start()
+            self._started_at, self._is_measuring = now, True
+            self._wanted.put(list(self.by_pid))
         self._wait(then)
 
+    def close(self) -> None:
+        self._wanted.put(None)
+        self._thread.join(WAIT_S)
+
     def _wait(self, then: Callable[[], None]) -> None:
-        if self._thread.is_alive() and time.monotonic() < self._started_at + WAIT_S:
+        if self._is_measuring and time.monotonic() < self._started_at + WAIT_S:
             self._loop.after(POLL_INTERVAL_S, lambda: self._wait(then))
         else:
             then()
 
-    def _measure(self, pids: Sequence[int]) -> None:
-        for pid in pids:
-            self.by_pid[pid] = memory_use(pid)
-        self._due_at = self._started_at + time.thread_time() / CPU_SHARE_MAX
+    def _run(self) -> None:
+        while (pids := self._wanted.get()) is not None:
+            before_s = time.thread_time()
+            for pid in pids:
+                self.by_pid[pid] = memory_use(pid)
+            self._due_at = self._started_at + (time.thread_time() - before_s) / CPU_SHARE_MAX
+            self._is_measuring = False
