@@ -104,8 +104,10 @@ class Stream:
     ) -> None:
         request.extra = {**request.extra, **BEGIN_STREAM} if request.extra else BEGIN_STREAM
         self._pool, self._connection = pool, connection
-        self._call = connection.submit(request, is_burst=True)
-        self._id = self._call.id
+        first = connection.submit(request, is_burst=True)
+        self._id = first.id
+        self._call: AsyncCall | None = first
+        """The call for the next reply; None if the pool was closed before it could be sent."""
         self._timeouts_s = request.timeout_s, request.try_timeout_s
         self._chunks = 0
         self._is_over = False
@@ -114,13 +116,14 @@ class Stream:
 
     async def next_reply(self) -> Reply:
         """Return the next chunk, the whole result, the end or an error."""
+        if self._call is None:
+            return explained(DRAINING, self._chunks)
         await self._call.owner
         reply = self._call.reply()
         self._is_over = reply.status in (ONE, END)
         if reply.status == CHUNK:
             self._chunks += 1
-            self._call.answer = DRAINING  # it stays the current call if the pool is closed
-            self._call = self._send("next") or self._call
+            self._call = self._send("next")
             if self._timer is None:
                 self._keep_open(self._delivered_bytes())
         return reply if reply.status < 300 else explained(self._pool.checked(reply), self._chunks)
@@ -129,7 +132,7 @@ class Stream:
         """End the stream in the cluster, too. After an error it may still be open there."""
         if self._timer is not None:
             self._timer.cancel()
-        if not self._is_over:
+        if self._call is not None and not self._is_over:
             self._connection.forget(self._call)
             self._send("close")
         self._pool.give_back(self._connection)
