@@ -91,6 +91,8 @@ class Request:
     extra: Mapping[str, Any] | None = None
     """Further header fields, such as those of a stream."""
     wants_types: ClassVar[bool] = True
+    waits_for_next_cluster: ClassVar[bool] = True
+    """If a stopping cluster refuses the request, the client reconnects and sends it again."""
     cancel_field: ClassVar[str] = "cancel"
     """The header field of the message that ends the request early."""
 
@@ -219,7 +221,7 @@ class Call(Generic[Owner]):
         """Return True if ``answer`` says that the cluster is stopping, and the request may be sent
         again. In that case, also mark the call as unsent."""
         reply = read_drain_refusal(answer)
-        if reply is None:
+        if reply is None or not self.request.waits_for_next_cluster:
             return False
         if reply.may_have_run and (self.request.once or self.losses >= self.request.losses_max):
             return False

@@ -28,6 +28,7 @@ LAST_REQUEST_S = 1.0
 IDLE_BEFORE_EVICTION_S = 0.5
 """A connection that has waited for its client for less than this is not closed for a newer one."""
 ACCEPTED_PER_TURN = 64
+STOPPING = "the cluster is about to stop"
 _RETRY = {"retry-after": "1"}
 
 
@@ -190,6 +191,8 @@ class LimitedProtocol(HttpProtocol):
         return is_writing or self._check_reader(monotonic())
 
     def shutdown(self) -> None:
+        if self._is_in_request() and not self._parser.is_done:
+            self._refuse(503, STOPPING, _RETRY)
         is_idle = not self._unanswered and not self.is_downloading()
         super().shutdown()
         if is_idle:

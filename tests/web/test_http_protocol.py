@@ -11,11 +11,12 @@ from unittest.mock import Mock
 import pytest
 from starlette.responses import Response
 
+from balancer.web import connection_limits
 from balancer.web.gateway.http_connection import GatewayProtocol
 from balancer.web.guards import require_known_host, require_token
 from balancer.web.http_exchange import ResponseAborted
 from balancer.web.request_parser import HEAD_BYTES_MAX
-from tests.support.waiting import PATIENCE_S, wait_until, wait_until_async
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until, wait_until_async
 from tests.web.conftest import write_files
 from tests.web.served import Served, answer, begin, head, read_all, responding
 
@@ -427,7 +428,8 @@ def test_half_of_a_request_gets_a_400(server):
 # --- a server that stops ------------------------------------------------------------------------
 
 
-def test_an_idle_connection_does_not_hold_up_a_stop(server, caplog):
+def test_an_idle_connection_does_not_hold_up_a_stop(server, caplog, monkeypatch):
+    monkeypatch.setattr(connection_limits, "LAST_REQUEST_S", NEVER_S)
     client = server.connect(head())
     answer(client)
     [connection] = server.connections
@@ -435,6 +437,15 @@ def test_an_idle_connection_does_not_hold_up_a_stop(server, caplog):
     server.stop()
     assert caplog.messages == []
     assert client.recv(1) == b""
+
+
+def test_a_stop_refuses_an_upload_that_has_begun(server):
+    client = server.connect(head("Content-Length: 2") + b"x")
+    wait_until(lambda: server.counter.scopes)
+    server.stop()
+    status, text = answer(client)
+    assert status == 503
+    assert b'"reason": "draining"' in text
 
 
 @without_tls

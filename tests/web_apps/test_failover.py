@@ -219,6 +219,27 @@ def test_a_stop_waits_for_a_download_unless_it_is_hurried(app, is_hurried):
         assert server.cluster.launcher.wait(PATIENCE_S / 2) == 0
 
 
+def test_a_request_that_a_stop_refuses_does_not_end_a_stream(app, file):
+    with (
+        cluster(app, *LONG_TIMEOUTS) as server,
+        opened(server, f"/endless?{file}") as stream,
+        server.connect() as upload,
+        http.client.HTTPResponse(upload) as refusal,
+    ):
+        upload.sendall(
+            b"POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n"
+        )
+        assert upload.recv(100).startswith(b"HTTP/1.1 100 ")
+        server.cluster.launcher.terminate()
+        wait_until(lambda: server.get("/").status == 503)
+        server.cluster.look()  # the balancer answers this after it has begun to drain
+        upload.sendall(b"1")
+        assert len(stream.read(20_000_000)) == 20_000_000
+        refusal.begin()
+        assert (refusal.status, refusal.headers["Retry-After"]) == (503, "1")
+        assert len(stream.read(20_000_000)) == 20_000_000
+
+
 def test_more_requests_may_be_open_than_one_client_may_have(app, file):
     with (
         cluster(app, "--client-limit", "2", *LONG_TIMEOUTS) as server,

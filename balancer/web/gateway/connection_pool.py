@@ -25,6 +25,7 @@ class GatewayRequest(Request):
 
     __slots__ = ()
     wants_types = False
+    waits_for_next_cluster = False  # reconnecting would end the streams of other requests
     cancel_field = "withdraw"
 
 
@@ -69,9 +70,10 @@ class ConnectionPool:
             connection.close()
 
     def checked(self, reply: Reply) -> Reply:
-        """Return the reply, or a 503 ``draining`` if the cluster has stopped without running it."""
-        is_unrun = self.is_closed and reply.reason == "connection_lost" and not reply.may_have_run
-        return DRAINING if is_unrun else reply
+        """Return the reply, or the gateway's 503 ``draining`` if a stop kept it from running."""
+        is_lost = self.is_closed and reply.reason == "connection_lost"
+        is_stopped = is_lost or reply.reason == "draining"
+        return DRAINING if is_stopped and not reply.may_have_run else reply
 
     def give_back(self, connection: LoopConnection) -> None:
         """Note that a request on this connection has ended."""

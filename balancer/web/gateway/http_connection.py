@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from balancer.web.connection_limits import LimitedProtocol
-from balancer.web.gateway.http_response import Refusal, Response
+from balancer.web.connection_limits import STOPPING, LimitedProtocol
+from balancer.web.gateway.http_response import Refusal, Response, draining
 
 
 def refuse(status: int, error: str, headers: Mapping[str, str] | None) -> Response:
@@ -22,4 +22,4 @@ class GatewayProtocol(LimitedProtocol):
     than what most clients keep one for."""
 
     def refusal(self, status: int, error: str, headers: Mapping[str, str] | None) -> Response:
-        return refuse(status, error, headers)
+        return draining().response() if error == STOPPING else refuse(status, error, headers)

@@ -10,13 +10,14 @@ from typing import Any
 
 from starlette.types import Message, Receive, Scope, Send
 
+from balancer.web.connection_limits import STOPPING
 from balancer.wire.reply import Reply
 from balancer.wire.value_paths import find_problem
 
 NOT_JSON = (TypeError, ValueError, RecursionError)
 """What ``encode_json`` raises if the value has something that JSON lacks."""
 USE_AN_APP = "for forms, queries or several files, serve a web application with --app"
-DRAINING = Reply(503, error="the cluster is about to stop", reason="draining", retry_after_ms=1000)
+DRAINING = Reply(503, error=STOPPING, reason="draining", retry_after_ms=1000)
 
 
 @dataclass(slots=True)
