@@ -119,7 +119,8 @@ class Manager(threading.Thread):
             except Exception as error:
                 self._on_failed_start(worker, f"{type(error).__name__}: {error}", False)
             except BaseException:  # Ctrl-C is no fault of the worker
-                self._lock.run(self._pool.workers.remove, worker)
+                if worker not in self.processes:
+                    self._lock.run(self._pool.workers.remove, worker)
                 raise
             finally:
                 self.wake()
