@@ -28,7 +28,7 @@ import zmq
 from balancer.process import parent_death
 from balancer.process.memory_allocator import keep_freed_memory
 from balancer.text.printable_text import quoted, short_message
-from balancer.text.units import parse_size_bytes
+from balancer.text.units import parse_duration_s, parse_size_bytes
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
 from balancer.worker.handler import Handler, build, current_request, load, set_alarm
@@ -334,7 +334,10 @@ def _parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
         "--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="SIZE", help=help
     )
     parser.add_argument("--balancer-can-kill", action="store_true", help=argparse.SUPPRESS)
-    parser.add_argument("--stop-grace", type=float, default=3.0, help=argparse.SUPPRESS)
+    help = "with --app: time for background tasks and the shutdown at a stop (default: %(default)s)"
+    parser.add_argument(
+        "--stop-grace", type=_duration_s, default="25s", metavar="DURATION", help=help
+    )
     parser.add_argument("--describe", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
     parser.add_argument("--max-requests", type=int, metavar="N", help=argparse.SUPPRESS)
@@ -365,6 +368,13 @@ def _address_problem(text: str, key: str | None) -> str:
         "add --key with a copy of the cluster's key file (if it has none yet, run "
         f"'{KEY_COMMAND}')"
     )
+
+
+def _duration_s(text: str) -> float:
+    try:
+        return parse_duration_s(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def _size_bytes(text: str) -> int:

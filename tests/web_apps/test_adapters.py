@@ -19,7 +19,7 @@ from balancer.worker.app.loading import import_app, load_app
 from balancer.worker.async_handlers import process_loop
 from balancer.worker.handler import Current, current_request
 from balancer.worker.loading.handler_import import UnknownHandler, import_handler
-from tests.support.waiting import NEVER_S
+from tests.support.waiting import NEVER_S, PATIENCE_S
 
 TEXT = [("Content-Type", "text/plain")]
 START = {"type": "http.response.start", "status": 200}
@@ -241,6 +241,7 @@ def test_the_head_of_another_response_waits_for_the_body(monkeypatch):
 def test_background_tasks_keep_their_requests_and_end_before_the_shutdown(
     task_s, stop_grace_s, monkeypatch, capsys
 ):
+    monkeypatch.setattr(asgi, "CLEANUP_SHARE_OF_GRACE", PATIENCE_S / stop_grace_s)
     steps = []
 
     async def app(scope, receive, send):
@@ -253,6 +254,7 @@ def test_background_tasks_keep_their_requests_and_end_before_the_shutdown(
         await asgi_of(START, body_message(b"ok"))(scope, receive, send)
         with suppress(asyncio.CancelledError):
             await asyncio.sleep(task_s)
+        await asyncio.sleep(0.01)  # a cancelled task may clean up
         steps.append((current().id, scope["state"]["owner"]))
 
     handler = handler_of(app, stop_grace_s)

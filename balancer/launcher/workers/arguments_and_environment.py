@@ -36,7 +36,7 @@ def common_arguments(config: Config) -> list[str]:
     """Return the command line arguments that local workers and workers on Dask have in common."""
     arguments = ["--max-body", str(config.limits.max_body_bytes)]
     if config.app is not None:
-        arguments += ["--app", "--stop-grace", str(config.stop_grace_s)]
+        arguments += ["--app", "--stop-grace", f"{config.stop_grace_s:f}"]
     elif config.http is not None:
         arguments.append("--describe")
     if config.max_requests is not None:

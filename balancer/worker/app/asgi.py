@@ -22,8 +22,9 @@ from balancer.worker.handler import current_request, own_request
 SILENCE_MAX_S = 0.5
 """A response that has begun gets an empty chunk after this time. So a quiet stream of events does
 not time out, and its application learns soon that the client has left."""
-TASKS_SHARE_OF_GRACE = 0.8
-"""The rest of ``stop_grace`` is for the application's shutdown."""
+TASKS_SHARE_OF_GRACE, CLEANUP_SHARE_OF_GRACE = 0.8, 0.1
+"""The shares of ``stop_grace`` for background tasks, and for the ``finally`` blocks of those that
+are then cancelled. The rest is for the application's shutdown."""
 
 Message = Mapping[str, Any]
 AsgiApp = Callable[..., Awaitable[None]]
@@ -35,7 +36,7 @@ class AsgiServer:
     def __init__(self, app: AsgiApp, stop_grace_s: float) -> None:
         """Run the application's startup. Raise RuntimeError if that fails."""
         self._app = app
-        self._tasks_timeout_s = stop_grace_s * TASKS_SHARE_OF_GRACE
+        self._stop_grace_s = stop_grace_s
         self._state: dict[str, Any] = {}
         self._calls: set[asyncio.Task[None]] = set()
         self._events, self._results = asyncio.Queue[Message](), asyncio.Queue[Message]()
@@ -52,14 +53,20 @@ class AsgiServer:
 
     def close(self) -> None:
         """Wait for the background tasks of requests, then run the application's shutdown."""
-        if self._calls:
-            _, left = process_loop().run(asyncio.wait(self._calls, timeout=self._tasks_timeout_s))
+        if left := self._wait_for_calls(TASKS_SHARE_OF_GRACE):
+            fix = "raise --stop-grace to let them finish"
+            print(f"background tasks are cancelled ({len(left)}): {fix}", file=sys.stderr)
             for call in left:
                 call.cancel()
-            if left:
-                fix = "raise --stop-grace to let them finish"
-                print(f"background tasks are cancelled ({len(left)}): {fix}", file=sys.stderr)
+            self._wait_for_calls(CLEANUP_SHARE_OF_GRACE)
         process_loop().run(self._announce("shutdown"))
+
+    def _wait_for_calls(self, share_of_grace: float) -> set[asyncio.Task[None]]:
+        """Return the calls that have not ended within this share of ``stop_grace``."""
+        if self._calls:
+            timeout_s = self._stop_grace_s * share_of_grace
+            process_loop().run(asyncio.wait(self._calls, timeout=timeout_s))
+        return {call for call in self._calls if not call.done()}
 
     def _scope_of(self, request: HttpRequest) -> dict[str, Any]:
         client, server = request["client"], request["server"]
