@@ -225,8 +225,6 @@ def test_what_an_import_has_started_ends_with_the_launcher(tmp_path):
         restart(cluster)
         wait_until((tmp_path / "loading").exists)
         processes = cluster.processes()
-        # While a third thread measures memory for a status, it shares the launcher's sockets.
-        wait_until(lambda: len(os.listdir(f"/proc/{cluster.launcher.pid}/task")) <= 2)
         cluster.launcher.kill()
         wait_until(lambda: not any(map(is_alive, processes)))
 
