@@ -9,6 +9,7 @@ from balancer.config.cluster import Config
 from balancer.config.cpus_and_thread_limits import THREAD_VARIABLES, thread_limits
 from balancer.config.options import OPTIONS
 from balancer.config.pools import Pool
+from balancer.text.units import format_duration_s
 
 STOP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
 """Signal that tells a worker to stop. It is not SIGTERM, because a service manager sends that to
@@ -36,7 +37,7 @@ def common_arguments(config: Config) -> list[str]:
     """Return the command line arguments that local workers and workers on Dask have in common."""
     arguments = ["--max-body", str(config.limits.max_body_bytes)]
     if config.app is not None:
-        arguments += ["--app", "--stop-grace", f"{config.stop_grace_s:f}"]
+        arguments += ["--app", "--stop-grace", format_duration_s(config.stop_grace_s)]
     elif config.http is not None:
         arguments.append("--describe")
     if config.max_requests is not None:
