@@ -56,7 +56,7 @@ class ConnectionPool:
             raise
         finally:
             self.give_back(connection)
-        return self.checked(call.reply())
+        return self.draining_if_stopped(call.reply())
 
     def stream(self, request: Request, delivered_bytes: Callable[[], int]) -> "Stream":
         """Send a request whose result may come in chunks. The caller must close the stream.
@@ -69,7 +69,7 @@ class ConnectionPool:
         for connection in self._open_requests:
             connection.close()
 
-    def checked(self, reply: Reply) -> Reply:
+    def draining_if_stopped(self, reply: Reply) -> Reply:
         """Return the reply, or the gateway's 503 ``draining`` if a stop kept it from running."""
         is_lost = self.is_closed and reply.reason == "connection_lost"
         is_stopped = is_lost or reply.reason == "draining"
@@ -128,7 +128,9 @@ class Stream:
             self._call = self._send("next")
             if self._timer is None:
                 self._keep_open(self._delivered_bytes())
-        return reply if reply.status < 300 else explained(self._pool.checked(reply), self._chunks)
+        if reply.status < 300:
+            return reply
+        return explained(self._pool.draining_if_stopped(reply), self._chunks)
 
     def close(self) -> None:
         """End the stream in the cluster, too. After an error it may still be open there."""
