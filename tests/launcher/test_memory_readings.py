@@ -9,8 +9,8 @@ from contextlib import closing
 
 import pytest
 
-from balancer.launcher.commands import status
-from balancer.launcher.commands.status import MemoryReadings
+from balancer.launcher.commands import memory_readings
+from balancer.launcher.commands.memory_readings import MemoryReadings
 from balancer.process.event_loop import Loop
 from balancer.process.memory_use import MemoryUse
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -32,9 +32,9 @@ else:
 @pytest.fixture
 def loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[Loop]:
     """While it exists, each refresh measures again and waits for the end."""
-    monkeypatch.setattr(status, "WAIT_S", PATIENCE_S)
-    monkeypatch.setattr(status, "CPU_SHARE_MAX", math.inf)
-    monkeypatch.setattr(status, "OUTDATED_AFTER_S", math.inf)
+    monkeypatch.setattr(memory_readings, "WAIT_S", PATIENCE_S)
+    monkeypatch.setattr(memory_readings, "CPU_SHARE_MAX", math.inf)
+    monkeypatch.setattr(memory_readings, "OUTDATED_AFTER_S", math.inf)
     with closing(Loop()) as loop:
         yield loop
 
@@ -72,8 +72,8 @@ def test_values_are_reused_until_their_cost_is_made_up(
     loop: Loop, readings: MemoryReadings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     measured: list[int] = []
-    monkeypatch.setattr(status, "memory_use", measured.append)
-    monkeypatch.setattr(status, "CPU_SHARE_MAX", 1e-12)
+    monkeypatch.setattr(memory_readings, "memory_use", measured.append)
+    monkeypatch.setattr(memory_readings, "CPU_SHARE_MAX", 1e-12)
     for _ in range(3):
         refreshed(loop, readings, 1, 2)
     assert measured == [1, 2]
@@ -88,11 +88,11 @@ def test_a_slow_measurement_is_not_waited_for(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     may_go_on = threading.Event()
-    monkeypatch.setattr(status, "memory_use", lambda _: USE)
+    monkeypatch.setattr(memory_readings, "memory_use", lambda _: USE)
     assert refreshed(loop, readings, 1) == {1: USE}
-    monkeypatch.setattr(status, "memory_use", lambda _: may_go_on.wait(PATIENCE_S) and USE)
-    monkeypatch.setattr(status, "WAIT_S", 0.01)
-    monkeypatch.setattr(status, "OUTDATED_AFTER_S", outdated_after_s)
+    monkeypatch.setattr(memory_readings, "memory_use", lambda _: may_go_on.wait(PATIENCE_S) and USE)
+    monkeypatch.setattr(memory_readings, "WAIT_S", 0.01)
+    monkeypatch.setattr(memory_readings, "OUTDATED_AFTER_S", outdated_after_s)
     assert refreshed(loop, readings, 1, 2) == {1: shown, 2: None}
     may_go_on.set()
     wait_until(lambda: readings.by_pid == {1: USE, 2: USE})

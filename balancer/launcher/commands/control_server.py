@@ -12,7 +12,7 @@ from typing import Any
 from balancer.control.channel import Channel, Message, listen
 from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands import status
-from balancer.launcher.commands.status import MemoryReadings
+from balancer.launcher.commands.memory_readings import MemoryReadings
 from balancer.launcher.commands.worker_commands import CommandRefused, CommandResult, Operations
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.log import EVENTS_MAX, Record

@@ -1,0 +1,62 @@
+"""Measure the memory of the workers for the status, without delaying the launcher."""
+
+import time
+from collections.abc import Callable, Iterable
+from queue import SimpleQueue
+
+from balancer.process.event_loop import Loop
+from balancer.process.memory_use import MemoryUse, memory_use
+from balancer.process.parent_death import start_launcher_thread
+
+CPU_SHARE_MAX = 0.02
+"""The share of one core that measuring may take, however often the status is asked for."""
+WAIT_S = 0.2
+"""Longest time that a status waits for a measurement. After that it shows the values so far."""
+POLL_INTERVAL_S = 0.002
+OUTDATED_AFTER_S = 60.0
+"""Values are discarded if their next measurement has been due for this long."""
+
+
+class MemoryReadings:
+    """A cache of the memory of processes, which a thread fills on demand.
+
+    One large process can take a tenth of a second to measure, and so can many small ones. The more
+    CPU time a measurement took, the longer its values are reused.
+    """
+
+    def __init__(self, loop: Loop) -> None:
+        self.by_pid: dict[int, MemoryUse | None] = {}
+        self._loop = loop
+        self._started_at = self._due_at = 0.0
+        self._is_measuring = False
+        self._wanted: SimpleQueue[list[int] | None] = SimpleQueue()
+        self._thread = start_launcher_thread(self._run, "memory")
+
+    def refresh(self, pids: Iterable[int], then: Callable[[], None]) -> None:
+        """Measure the processes if that is due. Call ``then`` on the event loop when ``by_pid`` has
+        their values, or after WAIT_S at the latest."""
+        now = time.monotonic()
+        if not self._is_measuring and now >= self._due_at:
+            known = self.by_pid if now < self._due_at + OUTDATED_AFTER_S else {}
+            self.by_pid = {pid: known.get(pid) for pid in pids}
+            self._started_at, self._is_measuring = now, True
+            self._wanted.put(list(self.by_pid))
+        self._wait(then)
+
+    def close(self) -> None:
+        self._wanted.put(None)
+        self._thread.join(WAIT_S)
+
+    def _wait(self, then: Callable[[], None]) -> None:
+        if self._is_measuring and time.monotonic() < self._started_at + WAIT_S:
+            self._loop.after(POLL_INTERVAL_S, lambda: self._wait(then))
+        else:
+            then()
+
+    def _run(self) -> None:
+        while (pids := self._wanted.get()) is not None:
+            before_s = time.thread_time()
+            for pid in pids:
+                self.by_pid[pid] = memory_use(pid)
+            self._due_at = self._started_at + (time.thread_time() - before_s) / CPU_SHARE_MAX
+            self._is_measuring = False
