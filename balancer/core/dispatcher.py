@@ -12,6 +12,7 @@ from balancer.core.events import Action, Event, Reason
 from balancer.core.limits import Limits
 from balancer.core.outcomes.cancellation import Cancellation
 from balancer.core.outcomes.failover_and_retry import Failover
+from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
 from balancer.core.outcomes.streams import Streams
 from balancer.core.outcomes.timeouts import Timeouts
 from balancer.core.outcomes.workers import Workers
@@ -23,6 +24,7 @@ from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.hedging import Hedging
 from balancer.core.scheduling.overflow import Overflow
+from balancer.core.scheduling.overload import record_missed_deadline
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.timers import Alarm
 
@@ -45,10 +47,11 @@ class Dispatcher:
         self._drain_alarm: Alarm | None = None
         self._requests = requests = Requests(limits, self.pools)
         self._actions, self._deadlines = requests.actions, requests.deadlines
-        self._attempts = attempts = Attempts(requests)
-        scheduler = Scheduler(requests, attempts)
+        self._spoilt = spoilt = SpoiltWorkers(requests)
+        self._attempts = attempts = Attempts(requests, spoilt)
+        scheduler = Scheduler(requests, attempts, spoilt)
         failover = Failover(requests, scheduler)
-        workers = Workers(requests, scheduler, failover)
+        workers = Workers(requests, scheduler, failover, spoilt)
         timeouts = Timeouts(requests, scheduler, failover, workers)
         self._hedging = Hedging(requests, scheduler, attempts)
         self._overflow = Overflow(self.pools, requests.queue, attempts)
@@ -118,6 +121,8 @@ class Dispatcher:
     def step(self, event: Event, now: float) -> list[Action]:
         """Handle an event, such as a worker's reply, and return what the balancer must do."""
         self._handlers[type(event)](event, now)
+        if self._spoilt.has_readmitted:
+            self._reschedule(now)
         actions = self._actions.copy()
         self._actions.clear()
         return actions
@@ -134,11 +139,17 @@ class Dispatcher:
             if event is not None:
                 actions += self.step(event, now)
             else:
-                scheduler.reschedule_all(now)
-                self._overflow.serve(now)
+                self._reschedule(now)
                 actions += self._actions
                 self._actions.clear()
         return actions
+
+    def _reschedule(self, now: float) -> None:
+        """Schedule the waiting requests again. Each that begins may end the pause of a worker."""
+        while self._spoilt.has_readmitted or self._scheduler.must_reschedule:
+            self._spoilt.has_readmitted = False
+            self._scheduler.reschedule_all(now)
+            self._overflow.serve(now)
 
     def next_deadline(self) -> float | None:
         """Return when the next timer is due and ``expire`` must be called, or None."""
@@ -194,7 +205,7 @@ class Dispatcher:
 
     def _on_deadline_passed(self, event: ev.DeadlinePassed, now: float) -> None:
         request = self._requests[event.request]
-        self._workers.overload.on_deadline(request, now)
+        record_missed_deadline(request, self.pools, now)
         self._requests.refuse(request, Reason.DEADLINE, now)
 
     def _on_queue_timed_out(self, event: ev.QueueTimedOut, now: float) -> None:

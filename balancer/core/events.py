@@ -604,6 +604,8 @@ class Spoilt:
     errors: int
     """How many in a row."""
     is_ours: bool
+    is_repeat: bool = False
+    """True if the worker is such a replacement and has never succeeded. It is not replaced."""
 
 
 @record

@@ -9,7 +9,6 @@ from bisect import insort
 from collections import deque
 from collections.abc import Container
 from heapq import heapify, heappop, heappush
-from math import inf
 
 from balancer.core.events import DeadlinePassed, RequestId, Timer
 
@@ -91,10 +90,6 @@ class Deadlines:
         if requests and (not alarms or requests[0][0] <= alarms[0][0]):
             return requests[0][0]
         return alarms[0][0] if alarms else None
-
-    def first_of_requests(self) -> float:
-        """Return a lower bound for the earliest deadline of all open requests."""
-        return self._requests[0][0] if self._requests else inf
 
     def _tidy(self) -> None:
         """Remove the timers of ended requests, which pile up while an older one is still open."""

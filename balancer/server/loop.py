@@ -197,7 +197,7 @@ class Server:
         )
 
     def _report_spoilt(self, action: Spoilt) -> None:
-        if action.is_ours:
+        if action.is_ours and not action.is_repeat:
             why = f"its handler failed {action.errors} requests in a row while others succeeded"
             self._send_worker_event("recycle", action.worker, why=why)
 

@@ -43,27 +43,23 @@ def test_a_spoilt_worker_is_replaced_and_bad_requests_cost_none(tmp_path):
         wait_until(lambda: cluster.worker(slot)["pid"] != pid, what="a new process")
 
 
-def test_a_request_that_cannot_finish_is_refused_early(tmp_path):
+def test_a_pool_that_is_behind_refuses_requests_early():
     with (
         Cluster("tests.cluster.jobs:work", "-w", "1", *LONG_TIMEOUTS) as cluster,
         asker(cluster.address) as client,
     ):
 
         def gives_way():
-            """The short timeout passes if the machine stalls."""
-            first = client.send({"sleep_s": 1})
-            hopeless, patient = (
-                client.send({"sleep_s": 1}, timeout_ms=1950),
-                client.send({"sleep_s": 1}),
-            )
-            assert (client.reply(first).status, client.reply(patient).status) == (200, 200)
-            reply = client.reply(hopeless)
-            assert reply.status != 200
-            return reply if reply.status == 503 else None
+            """The short timeouts pass if the machine stalls."""
+            numbers = [
+                client.send({"sleep_s": 1}, timeout_ms=timeout_ms)
+                for timeout_ms in (1500, 1500, 2900, 2900)
+            ]
+            replies = [client.reply(number) for number in numbers]
+            return replies[2] if [one.status for one in replies[:3]] == [200, 504, 503] else None
 
         cluster.wait_for_workers(1)
-        client.ask_at_once(2, {"sleep_s": 1})
-        reply = wait_until(gives_way, what="a refusal")
+        reply = wait_until(lambda: client.ask({}) and gives_way(), what="a refusal")
         assert (reply.reason, reply.fields["may_have_run"]) == ("queue_full", False)
         assert reply.fields["retry_after_ms"] > 0
         cluster.wait_for_log("the workers are overloaded")

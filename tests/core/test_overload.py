@@ -42,17 +42,42 @@ def test_workers_do_useful_work_and_recover(factor, lengths_s):
     assert all(job.refusal.retry_after_s and not job.refusal.may_have_run for job in refused)
 
 
-def test_a_request_that_cannot_finish_gives_way_to_one_that_can():
+def behind(*waiting):
+    """Return the story of a worker that wastes its time on request 1 until 2 s after the start."""
     story = Story("a")
-    for number in range(3):
-        story.at(START + number, request(number))
-        story.at(START + number + 0.5, answer("a"))
-    story.at(START + 3, request(3), request(4, timeout_s=0.7), request(5))
-    said = story.at(START + 3.5, answer("a"))
-    assert said == ["3 <- 200 from a", "4 <- 503 queue_full", "5 -> a (attempt 1)"]
-    assert story.refusal().reason is Reason.QUEUE_FULL
-    story.at(START + 3.5, request(6, timeout_s=0.7))
-    assert story.at(START + 4, answer("a")) == ["5 <- 200 from a", "6 -> a (attempt 1)"]
+    story.at(START, request(0), request(1, timeout_s=2))
+    story.at(START + 0.5, *waiting)
+    story.at(START + 1.1, answer("a"))
+    assert story.at(START + 2)[0].startswith("1 <- 504")
+    return story
+
+
+def test_a_pool_that_is_behind_passes_over_requests_that_have_waited_half_their_time():
+    story = behind(request(2, timeout_s=3), request(3, timeout_s=4))
+    said = story.at(START + 2.1, answer("a"))
+    assert said[1:] == ["2 <- 503 queue_full", "3 -> a (attempt 1)"]
+    refusal = story.refusal()
+    assert (refusal.reason, refusal.may_have_run) == (Reason.QUEUE_FULL, False)
+    assert refusal.retry_after_s == 1.5
+
+
+def test_the_last_request_of_a_priority_is_tried():
+    story = behind(request(2, timeout_s=3), request(3, timeout_s=4, priority=2))
+    assert story.at(START + 2.1, answer("a"))[1:] == ["2 -> a (attempt 1)"]
+
+
+@pytest.mark.parametrize("waiting", [(), (request(2, timeout_s=30),)], ids=["idle", "patient"])
+def test_a_pool_has_caught_up_when_a_worker_finds_no_similar_request(waiting):
+    story = behind(*waiting)
+    story.at(START + 2.1, answer("a"))
+    story.at(START + 2.1, *[request(number, timeout_s=2) for number in (2, 3, 4)[len(waiting) :]])
+    assert story.at(START + 3.5, answer("a")) == ["2 <- 200 from a", "3 -> a (attempt 1)"]
+
+
+def test_a_deadline_that_passes_in_the_queue_wastes_no_work():
+    story = Story("a")
+    story.at(START, request(0), request(1, timeout_s=2), request(2, timeout_s=3), request(3))
+    assert story.at(START + 2.5, answer("a"))[-1] == "2 -> a (attempt 1)"
 
 
 @pytest.mark.parametrize("lengths_s", [[1.0] * 8 + [0.01] * 200, [0.01] * 200 + [1.0] * 8])
@@ -64,8 +89,9 @@ def test_a_burst_that_fits_is_answered_whole(lengths_s):
     assert statuses(burst) == {200}
 
 
-def test_a_burst_that_fits_is_answered_whole_after_an_overload():
-    burst = jobs_at([20.0] * 44, [0.25])
+@pytest.mark.parametrize("at", [13.5, 20.0])
+def test_a_burst_that_fits_is_answered_whole_after_an_overload(at):
+    burst = jobs_at([at] * 44, [0.25])
     Traffic(WORKERS, jobs_at(overload(3, [0.25], seconds=10), [0.25]) + burst)
     assert statuses(burst) == {200}
 
@@ -78,23 +104,30 @@ def test_a_miss_while_the_workers_load_is_no_overload():
         assert story.at(START + 100 + second, answer("a"))[0] == f"{second} <- 200 from a"
 
 
-def test_slow_first_requests_are_no_estimate():
-    first = jobs_at([0.0] * WORKERS, [2.0])
-    steady = jobs_at(arrivals(Random(1), 50, 0.01, 5), [0.01])
-    Traffic(WORKERS, first + steady)
-    assert statuses(steady) == {200}
+def test_a_slow_first_request_costs_only_the_first_bursts():
+    jobs = jobs_at([second for second in range(20) for _ in range(20)], [0.05], timeout_s=2)
+    Traffic(2, jobs, warm_up_s=1.65)
+    assert statuses(jobs[:20]) != {200}
+    assert statuses(jobs[20:]) == {200}
 
 
-def test_a_slow_route_is_no_estimate_for_another():
-    slow = jobs_at([n / 2 for n in range(20)] + [10.0] * 8, [2.0], timeout_s=30, route="slow")
-    quick = jobs_at([10.5], [0.01], timeout_s=1.75, client="other", route="quick")
-    Traffic(WORKERS, slow + quick)
-    assert statuses(slow + quick) == {200}
+@pytest.mark.parametrize("priority", [0, 1])
+def test_quick_calls_are_answered_beside_long_jobs(priority):
+    long = jobs_at([0, 0.5, 1, 1.5] + [2.0] * 56, [2.0], timeout_s=300)
+    quick = jobs_at([3.1 + n for n in range(20)], [0.005], 1.5, "other", priority=priority)
+    Traffic(WORKERS, long + quick)
+    assert statuses(long + quick) == {200}
 
 
-def test_a_long_job_is_not_starved_by_an_estimate_from_short_ones():
+def test_urgent_calls_are_answered_in_a_flood():
+    urgent = jobs_at(arrivals(Random(4), 3, 0, 60), [0.01], priority=0)
+    Traffic(WORKERS, jobs_at(overload(3, [0.25]), [0.25], priority=2) + urgent)
+    assert statuses(urgent) == {200}
+
+
+def test_long_and_patient_jobs_are_not_starved_by_short_ones():
     short = jobs_at(overload(2, [0.05]), [0.05])
-    long = [Job(at, 1.2, wishes={"timeout_s": 3.0}) for at in range(10, 60)]
+    long = jobs_at(arrivals(Random(5), 1, 10, 60), [1.2])
     patient = jobs_at([20, 40], [8.0], timeout_s=30)
     Traffic(WORKERS, short + long + patient)
     ends = Counter(job.status for job in long)

@@ -13,6 +13,7 @@ from balancer.core.events import (
     StreamArrived,
     StreamClosed,
 )
+from balancer.core.pool_settings import Policy
 from tests.core.story import POOL, START, Story, answer, comes_up, empty, request, worker_id
 from tests.core.traffic import Job, Traffic, arrivals
 
@@ -21,16 +22,39 @@ def spoilt_from(since, *slots):
     return lambda worker, now: now > since and worker.slot in slots and worker.incarnation == 1
 
 
-@pytest.mark.parametrize("clients", [1, 1000])
+@pytest.mark.parametrize("policy", Policy)
 @pytest.mark.parametrize(("per_s", "takes_s"), [(20, 0.001), (100, 0.02), (195, 0.02), (1.5, 2.0)])
-def test_few_requests_fail_before_a_spoilt_worker_is_replaced(per_s, takes_s, clients):
-    dice = Random(1)
-    times = arrivals(dice, per_s, 0, 2000 / per_s)
-    jobs = [Job(at, takes_s, f"client {dice.randrange(clients)}") for at in times]
+def test_few_requests_fail_before_a_spoilt_worker_is_replaced(per_s, takes_s, policy):
+    jobs = [Job(at, takes_s) for at in arrivals(Random(1), per_s, 0, 500 / per_s)]
     spoilt = "w0"  # it is asked first
-    traffic = Traffic(4, jobs, spoilt_from(100 / per_s, spoilt), deadline_s=300)
+    traffic = Traffic(4, jobs, spoilt_from(100 / per_s, spoilt), policy=policy, deadline_s=300)
     assert traffic.spoilt == [worker_id(spoilt)]
-    assert 7 <= sum(job.status != 200 for job in jobs) <= 10
+    assert sum(job.status != 200 for job in jobs) == 9
+
+
+@pytest.mark.parametrize("sessions", [20, 1000])
+def test_a_spoilt_worker_is_found_among_sessions(sessions):
+    dice = Random(1)
+    times = arrivals(dice, 100, 0, 10)
+    jobs = [Job(at, 0.02, wishes={"key": str(dice.randrange(sessions))}) for at in times]
+    assert Traffic(4, jobs, spoilt_from(1, "w0")).spoilt == [worker_id("w0")]
+    assert sum(job.status != 200 for job in jobs) <= 10
+
+
+def test_replacing_stops_if_the_replacement_fails_in_the_same_way():
+    jobs = [Job(at, 0.02) for at in arrivals(Random(1), 20, 0, 120)]
+    traffic = Traffic(4, jobs, lambda worker, now: worker.slot == "w0")
+    assert traffic.spoilt == [worker_id("w0")]
+    assert sum(job.status != 200 for job in jobs) <= 25
+
+
+def test_a_replacement_that_has_succeeded_is_replaced_when_it_spoils():
+    def fails(worker, now):
+        return worker.slot == "w0" and now > 30 * worker.incarnation
+
+    jobs = [Job(at, 0.02) for at in arrivals(Random(1), 20, 0, 70)]
+    traffic = Traffic(4, jobs, fails, policy=Policy.ROUND_ROBIN)
+    assert traffic.spoilt == [worker_id("w0"), worker_id("w0#2")]
 
 
 @pytest.mark.parametrize("slots", [("w0", "w1"), ("w0", "w1", "w2")])
@@ -39,6 +63,12 @@ def test_several_spoilt_workers_are_replaced(slots):
     traffic = Traffic(4, jobs, spoilt_from(1, *slots))
     assert sorted(worker.slot for worker in traffic.spoilt) == [*slots]
     assert {job.status for job in jobs[-1000:]} == {200}
+
+
+def test_two_spoilt_workers_do_not_take_all_that_waits():
+    jobs = [Job(0, 0.02) for _ in range(500)]
+    assert len(Traffic(4, jobs, spoilt_from(0.1, "w0", "w1")).spoilt) == 2
+    assert sum(job.status != 200 for job in jobs) <= 40
 
 
 def test_a_spoilt_worker_is_found_among_bad_requests():
@@ -66,22 +96,31 @@ def test_bad_requests_among_good_ones_cost_no_worker(share):
     assert not Traffic(4, jobs).spoilt
 
 
-@pytest.mark.parametrize("takes_s", [0.001, 0.05])
-@pytest.mark.parametrize("apart_s", [0.0, 0.0001, 1 / 60])
-@pytest.mark.parametrize("good", [1, 2, 3, 4, 5, 6, 20])
-def test_bad_requests_in_a_steady_rhythm_cost_no_worker(good, apart_s, takes_s):
-    starts = [round * (good + 1) / 60 for round in range(80)]
-    steps = range(good + 1)
-    jobs = [Job(at + n * apart_s, takes_s, is_bad=n == 0) for at in starts for n in steps]
-    assert not Traffic(4, jobs).spoilt
+@pytest.mark.parametrize("policy", Policy)
+@pytest.mark.parametrize("workers", [2, 3, 4, 8])
+def test_bad_requests_in_a_steady_rhythm_cost_no_worker(workers, policy):
+    dice = Random(f"{workers} {policy}")
+    rhythms = ["-" * bad + "+" * good for bad in (1, 2, 3, 7) for good in (1, workers - 1, 6)]
+    rhythms += ["".join(dice.choices("+-", k=length)) for length in (5, 8, 13)]
+    for rhythm in rhythms:
+        apart_s, takes_s = dice.choice((0, 0.0001, 0.02)), dice.choice((0.001, 0.05))
+        jobs = [
+            Job(round * len(rhythm) * 0.02 + place * apart_s, takes_s, is_bad=sign == "-")
+            for round in range(300 // len(rhythm))
+            for place, sign in enumerate(rhythm)
+        ]
+        assert not Traffic(workers, jobs, policy=policy).spoilt, rhythm
 
 
-@pytest.mark.parametrize("takes_s", [0.001, 0.02])
-@pytest.mark.parametrize("bad", [2, 3, 4, 7])
-@pytest.mark.parametrize("good", [1, 2, 4])
-def test_runs_of_bad_requests_cost_no_worker(bad, good, takes_s):
-    jobs = [Job(n / 100, takes_s, is_bad=n % (bad + good) < bad) for n in range(600)]
-    assert not Traffic(4, jobs).spoilt
+@pytest.mark.parametrize("workers", [4, 16])
+@pytest.mark.parametrize("good", [1, 8, 20])
+def test_a_bad_session_beside_a_busy_one_costs_no_worker(workers, good):
+    are_bad = [number % (good + 1) == 0 for number in range(500)]
+    jobs = [
+        Job(number / 100, 0.05, is_bad=is_bad, wishes={"key": str(is_bad)})
+        for number, is_bad in enumerate(are_bad)
+    ]
+    assert not Traffic(workers, jobs).spoilt
 
 
 @pytest.mark.parametrize("workers", [2, 4])
@@ -102,9 +141,27 @@ def fail(story, worker, numbers, status=500):
 def test_errors_beside_a_long_job_wait_only_once():
     story = Story("a", "b")
     story.at(START, request(0))
-    assert fail(story, "b", range(1, 4))[0] == "b ejected for 1 s"
-    assert story.at(START + 1) == ["b readmitted"]
+    assert fail(story, "b", range(1, 4))[0] == "b ejected for 5 s"
+    assert story.at(START + 5) == ["b readmitted"]
     assert fail(story, "b", range(4, 30)) == ["29 <- 500 from b"]
+
+
+def test_a_pause_takes_at_most_half_of_the_time_of_a_request():
+    story = Story("a", "b")
+    story.at(START, request(0))
+    fail(story, "b", range(1, 4))
+    assert story.at(START, request(4, timeout_s=1)) == []
+    assert story.at(START + 0.5) == ["b readmitted", "4 -> b (attempt 1)"]
+
+
+@pytest.mark.parametrize(("successes", "errors"), [(1, 6), (49, 6), (50, 3)])
+def test_a_needless_pause_makes_the_next_one_take_more_errors(successes, errors):
+    story = Story("a", "b")
+    story.at(START, request(0))
+    fail(story, "b", range(1, 4))
+    story.at(START + 5)
+    fail(story, "b", range(100, 100 + successes), status=200)
+    assert fail(story, "b", range(4, 4 + errors))[0] == "b ejected for 5 s"
 
 
 @pytest.mark.parametrize(("status", "limits"), [(400, {}), (500, {"ejection_s": None})])
@@ -118,14 +175,11 @@ def test_a_spoilt_worker_that_is_not_ours_is_ejected_for_longer_each_time():
         story.at(START, SlotAdded(slot, POOL, is_ours=False), *comes_up(slot))
     for number in range(200):
         story.at(START + number / 4)
-        [sent] = story.at(story.now, request(number))
-        slot = sent.split()[2]
+        slot = story.at(story.now, request(number))[-1].split()[2]
         said = story.at(story.now, answer(slot, 500 if slot == "a" else 200))
         ejections += [line for line in said if "ejected" in line or "spoilt" in line]
-        if slot == "b" and number % 2:  # as under load, where the other one is busy
-            story.core.pools.put_in_line(story.core.pools.current("b"), is_first=False)
-    assert ejections[5:9] == [
-        "a spoilt after 8 errors",
+    assert ejections[6:10] == [
+        "a spoilt after 9 errors",
         "a ejected for 5 s",
         "a ejected for 10 s",
         "a ejected for 20 s",
@@ -140,11 +194,12 @@ def test_a_stream_that_its_client_closes_is_a_success():
     assert fail(story, "a", range(3, 5)) == ["4 <- 500 from a"]
 
 
-def test_a_doubted_worker_that_cannot_be_ejected_is_asked_last():
+def test_a_worker_on_probation_is_asked_last_after_its_pause():
     story = Story("a", "b")
-    story.core.pools.current("a").pool.trusts_until = START + 1
-    assert fail(story, "a", range(3)) == ["2 <- 500 from a"]
-    assert story.at(START, request(3)) == ["3 -> b (attempt 1)"]
+    fail(story, "a", range(3))
+    assert story.at(START + 5) == ["a readmitted"]
+    assert story.at(story.now, request(3)) == ["3 -> b (attempt 1)"]
+    assert story.at(story.now, answer("b"), request(4))[-1] == "4 -> a (attempt 1)"
 
 
 def test_an_error_behind_a_declined_request_of_a_batch_counts():

@@ -7,7 +7,10 @@ from itertools import count
 from random import Random
 
 from balancer.core import events as ev
-from tests.core.story import START, Story, answer, connects, ready, request
+from balancer.core.dispatcher import Dispatcher
+from balancer.core.limits import Limits
+from balancer.core.pool_settings import Policy, PoolSettings
+from tests.core.story import POOL, START, answer, comes_up, connects, ready, request
 
 
 @dataclass
@@ -18,6 +21,7 @@ class Job:
     takes_s: float
     client: str = "client"
     is_bad: bool = False
+    fails_after_s: float = 0.0002
     wishes: dict = field(default_factory=dict)
     status: int = 0
     ended_at: float = 0.0
@@ -30,19 +34,34 @@ def arrivals(dice: Random, per_s: float, begin: float, end: float) -> Iterator[f
 
 
 class Traffic:
-    """Plays the jobs. A worker fails every job at once while ``fails`` says so."""
+    """Plays the jobs. A worker fails every job while ``fails`` says so, and its first job takes
+    ``warm_up_s`` longer."""
 
     def __init__(
         self,
         workers: int,
         jobs: Iterable[Job],
         fails: Callable[[ev.WorkerId, float], bool] = lambda worker, now: False,
+        *,
+        policy: Policy = Policy.RECENT,
+        warm_up_s: float = 0.0,
+        core: type[Dispatcher] = Dispatcher,
         **limits,
     ) -> None:
         self.jobs = sorted(jobs, key=lambda job: job.sent_at)
         self.spoilt: list[ev.WorkerId] = []
+        """The workers that were replaced."""
+        self.longest_queue = self.upsets = 0
+        """An upset is a time without an idle worker in which a deadline was missed."""
+        self._is_upset = False
         self._fails = fails
-        self._core = Story(*[f"w{n}" for n in range(workers)], overtime=True, **limits).core
+        self._warm_up_s = warm_up_s
+        self._warm: set[ev.WorkerId] = set()
+        settings = {POOL: PoolSettings(policy=policy)}
+        self._core = core(Limits(overtime=True, **limits), [POOL], settings)
+        for slot in (f"w{number}" for number in range(workers)):
+            for event in (ev.SlotAdded(slot, POOL), *comes_up(slot)):
+                self._core.step(event, START)
         self._events: list[tuple[float, int, ev.Event]] = []
         self._order = count()
         for number, job in enumerate(self.jobs):
@@ -62,20 +81,26 @@ class Traffic:
             actions = self._core.step(event, START + now)
         for action in actions:
             self._perform(action, now)
+        self._is_upset &= self._core.has_no_idle_worker
+        self.longest_queue = max(self.longest_queue, len(self._core.queue))
 
     def _perform(self, action: ev.Action, now: float) -> None:
         match action:
             case ev.Forward(worker, number):
                 job, name = self.jobs[number], f"{worker.slot}#{worker.incarnation}"
                 is_error = job.is_bad or self._fails(worker, now)
-                takes_s = 0.0002 if is_error else job.takes_s
+                takes_s = job.fails_after_s if is_error else job.takes_s
+                takes_s += 0.0 if worker in self._warm else self._warm_up_s
+                self._warm.add(worker)
                 self._at(now + takes_s, answer(name, 500 if is_error else 200))
             case ev.Answer(number, _, reply):
                 self.jobs[number].status, self.jobs[number].ended_at = reply.status, now
             case ev.Refuse(number, reason):
                 job = self.jobs[number]
                 job.status, job.ended_at, job.refusal = ev.STATUS[reason], now, action
-            case ev.Spoilt(worker):
+                if reason is ev.Reason.DEADLINE and not self._is_upset:
+                    self._is_upset, self.upsets = True, self.upsets + 1
+            case ev.Spoilt(worker, is_repeat=False):
                 self.spoilt.append(worker)
                 successor = f"{worker.slot}#{worker.incarnation + 1}"
                 self._at(now + 10, connects(successor, beside_older=True))

@@ -31,8 +31,8 @@ OVERFLOW: dict[str, Slips] = {
             "            if self._scheduler.must_reschedule:",
         ),
         "nothing overflows after a timeout": (
-            "                self._overflow.serve(now)\n                actions +=",
-            "                actions +=",
+            "            self._overflow.serve(now)\n\n    def next_deadline",
+            "\n    def next_deadline",
         ),
     },
     "scheduling/scheduler.py": {

@@ -4,33 +4,32 @@ from tests.mutants.table_of_requests import Slips
 
 OVERLOAD: dict[str, Slips] = {
     "scheduling/overload.py": {
-        "a request that cannot finish is tried first": (
-            "        if len(hopeless) < len(line):\n",
-            "        if len(hopeless) < 0:\n",
+        "a pool that is behind begins late requests": (
+            "return _is_late(request, now) and any(",
+            "return _is_late(request, 0.0) and any(",
         ),
-        "an overloaded pool refuses all that wait": (
-            "if 0 < len(late) < len(line):",
-            "if 0 < len(late):",
+        "the last request of a priority gives way": (
+            "any(one.priority == request.priority for one in others)",
+            "any(others)",
         ),
-        "a request that may have run gives way": (
-            "< needs_s and not request.may_have_run",
-            "< needs_s",
-        ),
-        "an impatient request causes the refusal of patient ones": (
-            " or timeout_s > SIMILAR * missed_s:",
+        "a request that may have run gives way": (" / 2 and not request.may_have_run", " / 2"),
+        "a job that is too long puts its pool behind": (
+            " or not _is_late(request, request.tried_at):",
             ":",
         ),
-        "an overloaded pool cuts a short queue": (
-            "if (len(line) - len(late) - 1) * each_s > missed_s / 2:",
-            "if each_s:",
+        "a pool stays behind beside an idle worker": (
+            "    if pool.idle:\n",
+            "    if not pool.members:\n",
         ),
-        "a request gives way after its deadline": (" and one.deadline > now]", "]"),
+        "a pool that is behind refuses a short queue": (
+            "ahead > pool.serving and backlog.has_begun_fewer(",
+            "ahead > 0 or backlog.has_begun_fewer(1 + ",
+        ),
     },
-    "pools/pool_load.py": {
-        "the longest duration decides what cannot finish": (
-            "route: min(times_s)",
-            "route: max(times_s)",
+    "pools/backlog.py": {
+        "an impatient request causes the refusal of patient ones": (
+            "return timeout_s <= SIMILAR * self.missed_timeout_s",
+            "return True",
         ),
-        "one sample is an estimate": ("2 * workers + 1)", "1)"),
     },
 }

@@ -4,30 +4,40 @@ from tests.mutants.table_of_requests import Slips
 
 SPOILT_WORKERS: dict[str, Slips] = {
     "outcomes/spoilt_workers.py": {
-        "a success does not end the doubt": (
+        "a success does not end the probation": (
             "streaks.pop(member, None)",
             "streaks.get(member)",
         ),
-        "a spoilt worker is never reported": ("and streak.is_proof():", "and not streak.length:"),
-        "a worker is ejected although no other succeeds": (
-            "streak.successes_since_ejection and now",
-            "now",
+        "a spoilt worker is never reported": ("and not was_spoilt:", "and was_spoilt:"),
+        "a replacement that fails in the same way is replaced": (
+            "is_repeat = member.slot in pool.replaced_slots",
+            "is_repeat = False",
         ),
-        "errors eject the last worker": ("if not may_eject(member) or not (", "if not ("),
-        "a doubted worker gets no further request": (
-            "(streak.is_probe_due or is_news):",
-            "is_news:",
+        "a worker is paused again although no request has passed it": (
+            "streak.may_pause and streak.lone_errors >= pause_from",
+            "streak.lone_errors >= pause_from",
         ),
+        "errors eject the last worker": (" and pool.serving > 1:", ":"),
+        "a pause outlasts its round": (
+            "if not streak.passes_left and _is_paused(member):",
+            "if streak.passes_left < 0:",
+        ),
+        "a request waits for a pause until its deadline": (
+            "and ends_at < member.alarm.when:",
+            "and ends_at < now:",
+        ),
+        "two spoilt workers excuse each other": ("if not streak.is_on_probation:", "if streak:"),
     },
     "pools/error_streak.py": {
-        "errors of other workers count as successes": (
-            "            self._others_errors += 1\n            return\n",
-            "            self._others_errors += 0\n",
+        "a round counts although another worker has failed": (
+            "self.is_test_due and self.is_round_clean and",
+            "self.is_test_due and",
         ),
-        "one client's errors prove a worker spoilt": (
-            "self._errors += is_new or is_early",
-            "self._errors += 1",
-        ),
+        "all rounds are equally long": ("= self.rounds + 1, True", "= 1, True"),
+    },
+    "pools/policies.py": {
+        "a worker on probation is not asked last": ("is_test_due else 1", "is_test_due else 0"),
+        "a worker on probation gets no test": ("return -1 if streak", "return 1 if streak"),
     },
     "requests/request_lifecycle.py": {
         "a lost host is a strike": (

@@ -98,7 +98,6 @@ class Checkers:
         ledger.note_event(now, event)
         if ledger.roster.replies:
             self._spoilt.on_replies(event.worker, actions)
-            self._overload.on_replies(now, event.worker, actions)
         for action in actions:
             _CHECKS[type(action)](ledger, now, action)
             self._spoilt.on_action(action)
@@ -117,6 +116,8 @@ class Checkers:
         state_checks.check_holders(ledger, now)
         state_checks.check_dates(ledger, now, next_deadline)
         self._hedges.check(now)
+        self._overload.on_end_of_step()
+        self._spoilt.on_end_of_step(now, next_deadline)
         self._check_counts(open_requests, is_drained)
 
     def _goes_on(self, action: Action) -> bool:

@@ -8,7 +8,7 @@ from balancer.core.pool_settings import Policy
 from tests.simulation import sessions
 from tests.simulation.batch_rules import fill_until, up_for, waits_in
 from tests.simulation.ledger import Ledger, arrivals_of
-from tests.simulation.records import AT_ONCE, DOUBTED_FROM, TINY_S, Case, State, Violation, Worker
+from tests.simulation.records import AT_ONCE, PROBATION_FROM, TINY_S, Case, State, Violation, Worker
 from tests.simulation.sessions import could_take
 from tests.simulation.turns import Rank, rank_of
 
@@ -49,7 +49,7 @@ def is_preferred(ledger: Ledger, case: Case, other: Worker, chosen: Worker) -> b
         return sessions.is_before(case.arrived.key, slots, other, chosen)
     if (other.host in case.lost_hosts) != (chosen.host in case.lost_hosts):
         return chosen.host in case.lost_hosts
-    if max(other.errors, chosen.errors) >= DOUBTED_FROM:
+    if max(other.errors, chosen.errors) >= PROBATION_FROM:
         return False  # see ``spoilt_checks``
     match ledger.policy_of(chosen.pool):
         case Policy.RECENT:

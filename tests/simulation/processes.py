@@ -54,8 +54,9 @@ class Process:
         self._scenario = scenario
         self._lane = world.lane(worker.slot)
         self._is_static = is_static
-        is_first = worker.incarnation == 1 and worker.slot.endswith(("1", "4"))
-        self._is_spoilt = Fault.SPOILT in scenario.faults and is_first
+        # In some slots the replacement fails, too.
+        last_spoilt = {"1": 1, "4": 2}.get(worker.slot[-1], 0)
+        self._is_spoilt = Fault.SPOILT in scenario.faults and worker.incarnation <= last_spoilt
         self._on_death = on_death
         self._task: Task | None = None
         self._thaws_at = world.now

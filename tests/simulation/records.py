@@ -9,8 +9,8 @@ from balancer.core.limits import Limits
 TINY_S = 1e-6
 """What two ways to add up the same durations may differ by."""
 NEVER = float("inf")
-DOUBTED_FROM = 3
-"""After so many errors of its handler in a row, other workers go first."""
+PROBATION_FROM = 3
+"""After so many errors of its handler in a row, a worker is on probation."""
 _UNSEEN_GRACE_S = 1.0
 
 

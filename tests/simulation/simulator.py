@@ -234,7 +234,9 @@ class Simulation:
                 self._links.forward(action.forward)
             elif isinstance(action, Kill):
                 self._launcher.kill(action)
-            elif isinstance(action, Replace) or (isinstance(action, Spoilt) and action.is_ours):
+            elif isinstance(action, Replace) or (
+                isinstance(action, Spoilt) and action.is_ours and not action.is_repeat
+            ):
                 self._launcher.replace(action)
             elif isinstance(action, Released):
                 self._launcher.release(action.worker)

@@ -2,151 +2,154 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, field
-from math import comb
+from dataclasses import dataclass
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome
-from balancer.core.pool_settings import Policy
 from tests.simulation.ledger import Ledger
-from tests.simulation.records import DOUBTED_FROM, Case, State, Violation, Worker
+from tests.simulation.records import PROBATION_FROM, TINY_S, State, Violation, Worker
 
 _PROMISE = "P12 spoilt worker"
+_ROUNDS = 6
 
 
 @dataclass
-class Streak:
+class Probation:
     """What happened since the first of a worker's errors in a row."""
 
-    own: list[bool] = field(default_factory=list)
-    """For each error, whether its source had no unanswered error here before."""
-    others: list[bool] = field(default_factory=list)
-    """For each reply of another worker, whether it was a success."""
-    failed: set[object] = field(default_factory=set)
-    successes: int = 0
-    """Of others, since its latest error."""
-    may_wait: bool = True
-    """Another worker has succeeded since its latest ejection."""
+    rounds: int = 0
+    passed: int = 0
+    """Requests that others took since its latest error, while it was free."""
+    has_company: bool = False
+    """Another worker has failed since its latest error."""
+    is_cut_short: bool = False
+    """That one was not on probation."""
+    may_pause: bool = True
     is_reported: bool = False
 
     @property
-    def is_proof(self) -> bool:
-        own = len(self.own[:DOUBTED_FROM]) + sum(self.own[DOUBTED_FROM:])
-        ways = comb(len(self.others) + own, own) / comb(self.others.count(False) + own, own)
-        return own >= 7 and ways >= 1_000_000
+    def is_due(self) -> bool:
+        return self.is_cut_short or self.passed > self.rounds
 
 
 class SpoiltWatch:
-    """Counts the errors of each worker's handler, and judges what follows from them."""
+    """Counts the errors of each worker's handler, and judges what follows from them. Where requests
+    have keys, it cannot tell which of them pass a worker, and checks less."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
-        self._streaks: defaultdict[ev.WorkerId, Streak] = defaultdict(Streak)
-        self._trusting: set[str] = set()
-        """The pools in which a doubt has proved wrong. They need not eject a doubted worker."""
+        self._probations: defaultdict[ev.WorkerId, Probation] = defaultdict(Probation)
+        self._replaced: set[str] = set()
+        """The slots without a success since their worker was reported."""
         self._failed: Worker | None = None
         """The worker whose handler has failed in the latest reply."""
+        self._has_doubts = False
+        """A worker was paused or others have failed, so the next pause may take more errors."""
 
     def on_replies(self, id: ev.WorkerId, actions: Sequence[ev.Action]) -> None:
         """Call it before the ledger takes note of the actions."""
         roster, self._failed = self._ledger.roster, None
         worker = roster.find(id)
         ends = {(one.outcome, one.status) for one in roster.replies.values()}
-        is_success = bool(ends & {(Outcome.ANSWER, 200), (Outcome.DONE, 200)})
-        is_judged = is_success or (Outcome.ANSWER, 500) in ends
-        if worker is None or self._ledger.limits.ejection_s is None or not is_judged:
+        if worker is None or self._ledger.limits.ejection_s is None:
             return
-        if is_success and not self._streaks:
-            return
-        source = _source_of(self._ledger.cases.get(roster.released.requests[0]))
-        if is_success:
-            if worker.errors >= DOUBTED_FROM:
-                self._trusting.add(worker.pool)
+        if ends & {(Outcome.ANSWER, 200), (Outcome.DONE, 200)}:
             worker.errors = 0
-            self._streaks.pop(id, None)
-        else:
-            self._note_error(worker, source, actions)
-        for other in roster.all():
-            if other.errors and other.pool == worker.pool and other is not worker:
-                self._note_other(other, source, is_success, actions)
+            self._probations.pop(id, None)
+            self._replaced.discard(id.slot)
+        elif (Outcome.ANSWER, 500) in ends:
+            self._note_error(worker, actions)
 
-    def _note_error(self, worker: Worker, source: object, actions: Sequence[ev.Action]) -> None:
-        streak, self._failed = self._streaks[worker.id], worker
+    def _note_error(self, worker: Worker, actions: Sequence[ev.Action]) -> None:
+        own, self._failed, is_test = self._probations[worker.id], worker, self._is_tested(worker)
+        for other in () if is_test else self._others_with_errors(worker):
+            self._probations[other.id].has_company = self._has_doubts = True
+            self._probations[other.id].is_cut_short |= worker.errors < PROBATION_FROM
+        own.rounds += is_test and not own.has_company and own.rounds < _ROUNDS
+        own.passed, own.has_company, own.is_cut_short = 0, False, False
         worker.errors += 1
-        streak.own.append(source not in streak.failed)
-        streak.failed.add(source)
-        streak.successes = 0
-        is_due = streak.is_proof and not streak.is_reported
         is_reported = any(isinstance(action, ev.Spoilt) for action in actions)
-        # If others fail too, only some of its errors count.
-        if is_due != is_reported and (is_reported or all(streak.others)):
-            raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_due}, by {streak}")
-        streak.is_reported |= is_reported
+        is_spoilt = own.rounds >= _ROUNDS and not own.is_reported
+        if is_reported != is_spoilt and not self._ledger.has_keys:
+            raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_spoilt}, by {own}")
+        own.is_reported |= is_reported
+        is_first_pause = worker.errors >= PROBATION_FROM and not self._has_doubts
         is_ejected = any(isinstance(action, ev.Ejected) for action in actions)
-        is_doubted = worker.errors >= DOUBTED_FROM and self._ledger.roster.is_spare(worker)
-        is_worth_it = streak.may_wait and worker.pool not in self._trusting
-        if is_doubted and (is_worth_it or streak.is_reported) and not is_ejected:
-            raise Violation(_PROMISE, f"{worker.id} stays in rotation after {streak}")
-
-    def _note_other(
-        self, worker: Worker, source: object, is_success: bool, actions: Sequence[ev.Action]
-    ) -> None:
-        streak = self._streaks[worker.id]
-        streak.others.append(is_success)
-        if not is_success:
-            return
-        streak.failed.discard(source)
-        streak.successes += 1
-        streak.may_wait = True
-        is_out = worker.state is State.EJECTED and not worker.bad_tries and not streak.is_reported
-        is_due = (
-            is_out and worker.errors >= DOUBTED_FROM and streak.successes >= 3 + worker.errors % 3
-        )
-        is_back = ev.Readmitted(worker.id, after_errors=True) in actions
-        if is_due != is_back and (all(streak.others) or not is_out):
-            raise Violation(_PROMISE, f"{worker.id} is due for a request: {is_due}, by {streak}")
+        if (is_first_pause or own.is_reported) and self._has_peer(worker) and not is_ejected:
+            raise Violation(_PROMISE, f"{worker.id} stays in rotation after {own}")
 
     def on_action(self, action: ev.Action) -> None:
         """Call it before the ledger takes note of the action."""
-        if isinstance(action, ev.Forward) and self._streaks:
-            self._check_others_go_first(action)
-        elif isinstance(action, ev.Ejected) and action.after_errors:
-            self._check_ejection(action)
-        elif isinstance(action, ev.Readmitted) and action.worker in self._streaks:
-            self._streaks[action.worker].may_wait |= self._ledger.event is not None
-        elif isinstance(action, ev.Spoilt) and self._failed is None:
-            raise Violation(_PROMISE, f"{action} without an error")
+        match action:
+            case ev.Forward() | ev.ForwardBatch() if self._probations:
+                self._note_attempt(self._ledger.roster.find(action.worker), action)
+            case ev.Hedge() if self._probations:
+                self._note_attempt(self._ledger.roster.find(action.forward.worker), action)
+            case ev.Ejected(after_errors=True):
+                self._check_ejection(action)
+            case ev.Spoilt():
+                self._check_report(action)
+
+    def on_end_of_step(self, now: float, next_deadline: float | None) -> None:
+        """A pause ends with its round, and before a request that waits has lost half its time."""
+        ledger = self._ledger
+        for id, own in self._probations.items():
+            worker = ledger.roster.find(id)
+            if worker is None or worker.state is not State.EJECTED or worker.bad_tries:
+                continue
+            if own.is_due and not own.is_reported and not ledger.has_keys:
+                raise Violation(_PROMISE, f"{id} is still paused after {own}")
+            is_plain = not own.is_reported and len(ledger.roster.slots) == 1
+            for case in ledger.queued.values() if is_plain else ():
+                if not case.attempts and next_deadline > (now + case.deadline) / 2 + TINY_S:
+                    raise Violation(_PROMISE, f"{case} waits too long for the pause of {id}")
+
+    def _note_attempt(self, chosen: Worker, action: ev.Action) -> None:
+        if isinstance(action, ev.Forward):
+            self._check_order(chosen, action)
+        for other in self._others_with_errors(chosen):
+            if other.attempt is None and (self._ledger.has_keys or not self._is_tested(chosen)):
+                self._probations[other.id].passed += 1
+                self._probations[other.id].may_pause = True
+
+    def _check_order(self, chosen: Worker, action: ev.Forward) -> None:
+        """A new request goes to a worker whose test is due, and last to others on probation."""
+        ledger = self._ledger
+        is_new = ledger.event is ledger.cases[action.request].arrived
+        if is_new and not ledger.has_keys and not ledger.limits.batch_wait_s:
+            for other in ledger.roster.workers.values():
+                is_idle = other.pool == chosen.pool and other.state is State.IDLE
+                if is_idle and self._rank(other) < self._rank(chosen):
+                    raise Violation(_PROMISE, f"{chosen.id} goes before {other.id}")
 
     def _check_ejection(self, action: ev.Ejected) -> None:
-        worker, streak = self._failed, self._streaks[action.worker]
-        is_doubted = worker is not None and worker.errors >= DOUBTED_FROM
-        if not is_doubted or not self._ledger.roster.is_spare(worker):
+        worker, own = self._failed, self._probations[action.worker]
+        if worker is None or worker.errors < PROBATION_FROM or not self._has_peer(worker):
             raise Violation(_PROMISE, f"{action} of {worker}")
-        if not streak.may_wait and not streak.is_reported:
-            raise Violation(_PROMISE, f"{action} again, and no other worker has succeeded")
-        streak.may_wait = False
+        if not own.may_pause and not own.is_reported:
+            raise Violation(_PROMISE, f"{action} again, and no request has passed it")
+        own.may_pause, self._has_doubts = False, True
 
-    def _check_others_go_first(self, action: ev.Forward) -> None:
-        """Right after its error, a doubted worker gets no new request that an idle peer could."""
-        ledger, worker = self._ledger, self._failed
-        if worker is None or worker.id != action.worker or worker.errors < DOUBTED_FROM:
-            return
-        case = ledger.cases[action.request]
-        is_new = not case.attempts and case.arrived.key is None and not ledger.limits.batch_wait_s
-        if (
-            is_new
-            and ledger.policy_of(worker.pool) is Policy.RECENT
-            and not ledger.roster.replies
-            and all(self._streaks[worker.id].others)
-        ):
-            for other in ledger.roster.workers.values():
-                is_known = other.idle_order > 0 and not other.errors
-                if other.pool == worker.pool and other.state is State.IDLE and is_known:
-                    raise Violation(_PROMISE, f"{worker.id} goes before {other.id}")
+    def _check_report(self, action: ev.Spoilt) -> None:
+        if self._failed is None or self._failed.errors < PROBATION_FROM + _ROUNDS:
+            raise Violation(_PROMISE, f"{action} of {self._failed}")
+        if action.is_repeat != (action.worker.slot in self._replaced):
+            raise Violation(_PROMISE, f"{action}, and {self._replaced} were replaced in vain")
+        if action.is_ours:
+            self._replaced.add(action.worker.slot)
 
+    def _is_tested(self, worker: Worker) -> bool:
+        return worker.errors >= PROBATION_FROM and self._probations[worker.id].is_due
 
-def _source_of(case: Case | None) -> object:
-    if case is None:
-        return None
-    arrived = case.arrived
-    return arrived.key if arrived.key is not None else arrived.client
+    def _rank(self, worker: Worker) -> int:
+        return -1 if self._is_tested(worker) else worker.errors >= PROBATION_FROM
+
+    def _others(self, worker: Worker) -> list[Worker]:
+        workers = self._ledger.roster.workers.values()
+        return [one for one in workers if one.pool == worker.pool and one is not worker]
+
+    def _others_with_errors(self, worker: Worker) -> list[Worker]:
+        return [one for one in self._others(worker) if one.errors]
+
+    def _has_peer(self, worker: Worker) -> bool:
+        return any(one.state in (State.IDLE, State.BUSY) for one in self._others(worker))

@@ -170,8 +170,8 @@ def check_ejected(ledger: Ledger, now: float, action: ev.Ejected) -> None:
 def check_readmitted(ledger: Ledger, now: float, action: ev.Readmitted) -> None:
     worker = ledger.roster.find(action.worker)
     is_early = worker is not None and worker.ejected_until > now
-    is_probe = action.after_errors and bool(ledger.roster.replies)
-    if worker is None or worker.state is not State.EJECTED or (is_early and not is_probe):
+    is_pause = action.after_errors and worker is not None and not worker.bad_tries
+    if worker is None or worker.state is not State.EJECTED or (is_early and not is_pause):
         raise Violation("ejection", f"{action}, but it was not to be")
 
 

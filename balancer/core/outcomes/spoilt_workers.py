@@ -1,129 +1,138 @@
 """Find the workers whose handlers keep failing where others succeed, and have them replaced.
 
-Errors in a row may also come from bad requests. So the other workers go first, and the doubted
-worker gets one request after every few of their successes. Its first success ends the doubt.
+Errors in a row may also come from bad requests. So a worker on probation lets one request pass and
+gets the next as a test, then lets two pass, and so on. Its first success ends the probation.
 """
 
 from collections.abc import Sequence
 
-from balancer.core.events import Action, Outcome, Readmitted, Spoilt, WorkerReply
-from balancer.core.limits import Limits
-from balancer.core.pools.error_streak import ErrorStreak
-from balancer.core.pools.pool import Member, Pool, Pools
-from balancer.core.pools.worker_ejection import doubled_ejection_s, eject, may_eject
+from balancer.core.events import EjectionEnded, Outcome, Readmitted, Spoilt, WorkerReply
+from balancer.core.pools.error_streak import PROBATION_FROM, ErrorStreak
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.session_affinity import prefers
+from balancer.core.pools.worker_ejection import doubled_ejection_s, eject
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.request_lifecycle import Request
-from balancer.core.timers import Deadlines
+from balancer.core.requests.requests import Requests
 
-PROBE_WAIT_MIN_S = 1.0
-PROBE_WAIT_FACTOR = 4
-"""A doubted worker waits for the others at most this many times their longest recent request."""
+CALM_SUCCESSES = 50
+"""After so many successes in a row, a pool forgets its needless pauses."""
 
 
 class SpoiltWorkers:
-    """Detects workers whose handlers raise more than their peers, and pauses or replaces them."""
+    """Keeps the probation of workers whose handlers raise, and pauses or replaces them."""
 
-    def __init__(self, pools: Pools, deadlines: Deadlines, actions: list[Action]) -> None:
-        self._pools = pools
-        self._deadlines = deadlines
-        self._actions = actions
+    def __init__(self, requests: Requests) -> None:
+        self._requests = requests
+        self._pools = requests.pools
+        self._deadlines = requests.deadlines
+        self._actions = requests.actions
+        self.has_readmitted = False
+        """True if a pause has ended early, so that waiting requests may belong elsewhere."""
 
-    def judge(
-        self,
-        member: Member,
-        request: Request | None,
-        replies: Sequence[WorkerReply],
-        limits: Limits,
-        now: float,
-    ) -> bool:
-        """Update the workers' counts of consecutive errors with one worker's replies. Return True
-        if a worker that was paused for its errors gets requests again."""
-        is_success = any(map(_is_success, replies))
-        is_error = not is_success and any(map(_is_error, replies))
-        if limits.ejection_s is None or member.state is State.DOWN or not (is_success or is_error):
-            return False
-        source, streaks = _source_of(request), member.pool.streaks
-        if is_success:
-            ended = streaks.pop(member, None)
-            if ended is not None and ended.is_doubted:
-                member.pool.trusts_until = now + 2 * _probe_wait_s(member.pool)
-        else:
-            streak = streaks.setdefault(member, ErrorStreak())
-            streak.record_error(source)
-            if streak.is_doubted:
-                self._doubt(member, streak, limits, now)
-        is_news = is_error and not streaks[member].is_doubted  # the requests may be bad after all
-        has_readmitted = False
-        for other, streak in streaks.items():
-            if other is not member:
-                streak.record_other(source, is_error=is_error)
-                if streak.is_doubted and not streak.is_spoilt and (streak.is_probe_due or is_news):
-                    has_readmitted |= self._probe(other, streak)
-        return has_readmitted
+    def judge(self, member: Member, replies: Sequence[WorkerReply], now: float) -> None:
+        """Count a worker's replies as one success, as one error, or not at all."""
+        if self._requests.limits.ejection_s is None or member.state is State.DOWN:
+            return
+        if any(map(_is_success, replies)):
+            _record_success(member)
+        elif any(one.outcome is Outcome.ANSWER and one.status >= 500 for one in replies):
+            self._record_error(member, now)
 
-    def _doubt(self, member: Member, streak: ErrorStreak, limits: Limits, now: float) -> None:
-        """Avoid a worker that has had errors in a row, and have it replaced once the evidence is
-        enough."""
+    def record_attempt(self, request: Request, chosen: Member) -> None:
+        """Count a request that passes the workers on probation. Another one's test does not. After
+        an error in one of a worker's own sessions, the sessions of other workers do not either."""
+        streaks, affinity = chosen.pool.streaks, request.affinity
+        homes = [member for member in streaks if affinity and prefers(affinity, member)]
+        for member, streak in streaks.items():
+            is_foreign = affinity and streak.has_own_session and member not in homes
+            if member is chosen:
+                streak.has_own_session = member in homes
+            elif streak.passes_left and not (member.held or is_foreign or _is_tested(chosen)):
+                streak.passes_left -= 1
+                streak.may_pause = True
+                if not streak.passes_left and _is_paused(member):
+                    self._readmit(member)
+
+    def shorten_pauses(self, pool: Pool, waiting: Sequence[Request], now: float) -> None:
+        """End the pool's pauses before these requests have used half of their remaining time."""
+        ends_at = (now + min([request.deadline for request in waiting])) / 2
+        for member in filter(_is_paused, pool.streaks):
+            if member.alarm is not None and ends_at < member.alarm.when:
+                self._deadlines.cancel(member.alarm)
+                member.alarm = self._deadlines.set(ends_at, EjectionEnded(member.worker, True))
+
+    def _record_error(self, member: Member, now: float) -> None:
+        pool = member.pool
+        pool.successes_in_row = 0
+        streak = pool.streaks.setdefault(member, ErrorStreak())
+        for other, its_streak in pool.streaks.items():
+            # Two spoilt workers must not excuse each other.
+            if other is not member and not streak.is_test_due:
+                its_streak.is_round_clean = False
+                if not streak.is_on_probation:
+                    its_streak.lone_errors = its_streak.passes_left = 0
+                    if _is_paused(other):
+                        pool.needless_pauses += 1
+                        self._readmit(other)
+        was_spoilt = streak.is_spoilt
+        streak.record_error()
+        if streak.is_spoilt and not was_spoilt:
+            is_repeat = member.slot in pool.replaced_slots
+            self._actions.append(Spoilt(member.worker, streak.length, member.is_ours, is_repeat))
+            if member.is_ours and not is_repeat:
+                pool.replaced_slots.add(member.slot)
+                streak.is_replaced = True
+        if member.state is State.IDLE and pool.serving > 1:
+            self._eject(member, streak, now)
+
+    def _eject(self, member: Member, streak: ErrorStreak, now: float) -> None:
+        """Keep a failing worker from taking the requests that wait for the others."""
+        limits, pause_from = (
+            self._requests.limits,
+            PROBATION_FROM * (1 + member.pool.needless_pauses),
+        )
         assert limits.ejection_s is not None
-        if not streak.is_spoilt and streak.is_proof():
-            streak.is_spoilt = True
-            self._actions.append(Spoilt(member.worker, streak.length, member.is_ours))
-        if member.state is not State.IDLE:
-            return
-        self._pools.put_in_line(member, is_first=streak.goes_first)
-        is_worth_it = streak.successes_since_ejection and now >= member.pool.trusts_until
-        if not may_eject(member) or not (is_worth_it or streak.is_spoilt):
-            return
-        if not streak.is_spoilt:
-            duration_s = min(_probe_wait_s(member.pool), limits.ejection_s)
-        elif member.is_ours:
+        if streak.is_replaced:
             duration_s = limits.ejection_max_s  # its successor ends that
-        else:
+        elif streak.is_spoilt:
             duration_s = doubled_ejection_s(streak.ejections, limits)
             streak.ejections += 1
-        streak.successes_since_ejection = 0
+        elif streak.may_pause and streak.lone_errors >= pause_from:
+            duration_s = limits.ejection_s * streak.passes_left
+            streak.may_pause, streak.was_paused = False, True
+        else:
+            return
         self._actions.append(eject(member, duration_s, self._pools, self._deadlines, now, True))
 
-    def _probe(self, member: Member, streak: ErrorStreak) -> bool:
-        """Let a worker with consecutive errors take one request as a test. Return True if that ends
-        a pause in which it got no requests."""
-        was_ejected = member.state is State.EJECTED and not member.bad_tries
-        if was_ejected:
-            streak.successes_since_ejection += 1
-            self._deadlines.cancel(member.alarm)
-            member.alarm = None
-            self._pools.move(member, Signal.READMITTED)
-            self._actions.append(Readmitted(member.worker, after_errors=True))
-        if member.state is State.IDLE and streak.goes_first:
-            self._pools.put_in_line(member, is_first=True)
-        return was_ejected
+    def _readmit(self, member: Member) -> None:
+        self._deadlines.cancel(member.alarm)
+        member.alarm = None
+        self._pools.move(member, Signal.READMITTED)
+        self._actions.append(Readmitted(member.worker, after_errors=True))
+        self.has_readmitted = True
 
 
-def record_attempt(chosen: Member, pools: Pools) -> None:
-    """Note which worker got a request, to time the next test of each worker that keeps failing."""
-    for member, streak in chosen.pool.streaks.items():
-        if member.state is not State.EJECTED:
-            streak.record_attempt(is_own=member is chosen)
-        if member.state is State.IDLE and streak.goes_first:
-            pools.put_in_line(member, is_first=True)
-
-
-def _probe_wait_s(pool: Pool) -> float:
-    return max(PROBE_WAIT_MIN_S, PROBE_WAIT_FACTOR * pool.load.longest_s)
+def _record_success(member: Member) -> None:
+    pool = member.pool
+    streak = pool.streaks.pop(member, None)
+    pool.needless_pauses += streak is not None and streak.was_paused
+    pool.replaced_slots.discard(member.slot)
+    pool.successes_in_row += 1
+    if pool.successes_in_row >= CALM_SUCCESSES:
+        pool.needless_pauses = 0
 
 
 def _is_success(reply: WorkerReply) -> bool:
     return reply.outcome is Outcome.DONE or (reply.outcome is Outcome.ANSWER and reply.status < 400)
 
 
-def _is_error(reply: WorkerReply) -> bool:
-    return reply.outcome is Outcome.ANSWER and reply.status >= 500
+def _is_tested(member: Member) -> bool:
+    streak = member.pool.streaks.get(member)
+    return streak is not None and streak.is_test_due
 
 
-def _source_of(request: Request | None) -> object:
-    """Return what identifies a request's sender: its session key, else its connection."""
-    if request is None:
-        return None
-    if request.affinity is not None:
-        return request.affinity.key_hash
-    return request.client
+def _is_paused(member: Member) -> bool:
+    """Return True if a worker with errors is ejected only to let requests pass."""
+    is_ejected = member.state is State.EJECTED and not member.bad_tries
+    return is_ejected and not member.pool.streaks[member].is_spoilt

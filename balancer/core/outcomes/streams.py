@@ -170,8 +170,6 @@ class Streams:
             self._on_ended(member, request, event, now)
         else:
             enters_rotation = member.state in (State.OVERDUE, State.LAST_RESORT)
-            if request is None or request.pools:  # the first chunk, which a request waits for
-                member.pool.load.record(now - held.started_at, member.route)
             self._keep_worker(member, held, now)
             if request is None or stream is None:
                 self._close(member, now)

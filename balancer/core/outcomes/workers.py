@@ -32,7 +32,6 @@ from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_ejection import eject, ejection_s, update_record
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.requests import Requests
-from balancer.core.scheduling.overload import Overload
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.worker_choice import pools_with_same_work
 
@@ -55,7 +54,9 @@ _FASTEST = Policy.FASTEST
 class Workers:
     """Updates the balancer's state when a worker connects, replies, dies or ends a pause."""
 
-    def __init__(self, requests: Requests, scheduler: Scheduler, failover: Failover) -> None:
+    def __init__(
+        self, requests: Requests, scheduler: Scheduler, failover: Failover, spoilt: SpoiltWorkers
+    ) -> None:
         self.limits = requests.limits
         self._pools = requests.pools
         self._requests = requests
@@ -63,8 +64,7 @@ class Workers:
         self._failover = failover
         self._deadlines = requests.deadlines
         self._actions = requests.actions
-        self.overload = Overload(requests)
-        self._spoilt = SpoiltWorkers(requests.pools, requests.deadlines, requests.actions)
+        self._spoilt = spoilt
 
     # --- new processes ----------------------------------------------------------------------------
 
@@ -201,8 +201,8 @@ class Workers:
         assert member.held is not None
         held = member.held
         is_late = self._end_try(member, held, None, now)
-        has_readmitted = self._spoilt.judge(member, None, (_SUCCESS,), self.limits, now)
-        self._serve_next(member, held, is_late or has_readmitted, now)
+        self._spoilt.judge(member, (_SUCCESS,), now)
+        self._serve_next(member, held, is_late, now)
 
     def on_batch_reply(self, event: BatchReplied, now: float) -> None:
         member, replies = self._pools.find(event.worker), event.replies
@@ -226,12 +226,14 @@ class Workers:
         now: float,
     ) -> None:
         """Send a worker's replies to the clients, count its errors, and give it new work."""
-        has_readmitted = False
-        if replies[0].status != 200 or replies[0].outcome is not _ANSWER or member.pool.streaks:
-            first = self._requests.find(held.requests[0])
-            has_readmitted = self._spoilt.judge(member, first, replies, self.limits, now)
+        pool, has_succeeded = (
+            member.pool,
+            replies[0].status == 200 and replies[0].outcome is _ANSWER,
+        )
+        if not has_succeeded or pool.streaks or pool.needless_pauses or pool.replaced_slots:
+            self._spoilt.judge(member, replies, now)
         self._apply_replies(member, held, replies, now)
-        self._serve_next(member, held, is_late or has_readmitted, now)
+        self._serve_next(member, held, is_late, now)
 
     def _end_try(self, member: Member, held: Assignment, took_s: float | None, now: float) -> bool:
         """Mark the worker as idle, and record how long it took. Return True if the attempt had
@@ -246,7 +248,6 @@ class Workers:
             # A worker that is not our own program may report a wrong time.
             needed_s = elapsed_s if took_s is None or took_s > elapsed_s else took_s
         member.pool.service.record(needed_s, len(held.requests), elapsed_s)
-        member.pool.load.record(elapsed_s, member.route)
         if elapsed_s > held.limits.try_timeout_s:
             member.pool.learned_timeout.record(elapsed_s, now)
         if member.pool.hedge_rules is not None and len(held.requests) == 1:
@@ -256,10 +257,6 @@ class Workers:
     def _serve_next(self, member: Member, held: Assignment, has_changed: bool, now: float) -> None:
         """Send waiting requests to the worker. Reschedule all if the set of usable workers has
         changed."""
-        load = member.pool.load
-        may_shed = self._deadlines.first_of_requests() - now < load.longest_s
-        if (may_shed or load.missed_timeout_s) and member.state is _IDLE:
-            self.overload.shed(member, now)
         if member.state is _IDLE and not has_changed and not held.is_last_resort:
             self._scheduler.serve(member, now)
             return

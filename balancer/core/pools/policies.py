@@ -10,7 +10,20 @@ from balancer.core.pools.worker_states import State
 
 
 def by_preference(pool: Pool) -> Iterable[Member]:
-    """Return the idle workers of the pool in the order in which its policy asks them."""
+    """Return the idle workers of the pool in the order in which its policy asks them. A worker on
+    probation comes first when its test is due, and otherwise last."""
+    idle = _by_policy(pool)
+    return sorted(idle, key=_probation_rank) if pool.streaks else idle
+
+
+def _probation_rank(member: Member) -> int:
+    streak = member.pool.streaks.get(member)
+    if streak is None or not streak.is_on_probation:
+        return 0
+    return -1 if streak.is_test_due else 1
+
+
+def _by_policy(pool: Pool) -> Iterable[Member]:
     match pool.settings.policy:
         case Policy.RECENT:
             return reversed(pool.idle.values())

@@ -7,10 +7,10 @@ from typing import NamedTuple
 from balancer.core.events import Batching, WorkerId
 from balancer.core.pool_settings import NO_SETTINGS, Policy, PoolSettings
 from balancer.core.pools.assignment import Assignment
+from balancer.core.pools.backlog import Backlog
 from balancer.core.pools.batch_budget import ServiceTime
 from balancer.core.pools.error_streak import ErrorStreak
 from balancer.core.pools.hedge_rules import HedgeRules
-from balancer.core.pools.pool_load import PoolLoad
 from balancer.core.pools.worker_states import WORKER_TRANSITIONS, Signal, State
 from balancer.core.timers import Alarm
 
@@ -132,10 +132,12 @@ class Pool:
         self.ejected = 0
         self.streaks: dict[Member, ErrorStreak] = {}
         """The workers whose latest answers were errors of the handler."""
-        self.trusts_until = 0.0
-        """Until then errors eject no worker, because a doubt has proved wrong lately."""
+        self.needless_pauses = self.successes_in_row = 0
+        self.replaced_slots: set[str] = set()
+        """The slots that have had no success since their worker was replaced as spoilt."""
         self.service = ServiceTime()
-        self.load = PoolLoad()
+        self.backlog: Backlog | None = None
+        """Set while the pool is behind."""
         self.learned_timeout = LearnedTimeout()
         self.hedge_rules: HedgeRules | None = None
         """None while hedging is off."""
@@ -164,6 +166,7 @@ class Pool:
 
 
 _SERVING = {State.IDLE, State.BUSY}
+_LEAVING = {State.DRAINING, State.DOWN}
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _DOWN, _IDLE, _BUSY, _REPLIED = State.DOWN, State.IDLE, State.BUSY, Signal.REPLIED
@@ -246,6 +249,7 @@ class Pools:
         if member is None:
             return []
         del member.pool.members[slot]
+        member.pool.replaced_slots.discard(slot)
         member.pool.invalidate_unavailable()
         self._newest.pop(slot, None)
         successors = list(self.successors(slot))
@@ -326,15 +330,6 @@ class Pools:
                 member.pool.idle = {member.slot: member, **idle}
         self._update_counts(member, before, state)
 
-    def put_in_line(self, member: Member, *, is_first: bool) -> None:
-        """Move an idle worker to the front or the back of the idle list, unless the policy is round
-        robin."""
-        pool = member.pool
-        if pool.settings.policy is not Policy.ROUND_ROBIN:
-            others = {slot: one for slot, one in pool.idle.items() if one is not member}
-            own = {member.slot: member}
-            pool.idle = others | own if is_first else own | others
-
     def _update_counts(self, member: Member, before: State, state: State) -> None:
         """Update the pool's counts of usable and paused workers after a worker changed state. A
         change between idle and busy does not need this."""
@@ -347,4 +342,5 @@ class Pools:
         elif state is _DOWN:
             del self._up[member.worker]
             self._aside.pop(member.worker, None)
+        if state in _LEAVING:
             pool.streaks.pop(member, None)

@@ -65,6 +65,13 @@ def idle_by_key(affinity: Affinity, pool: Pool) -> list[Member]:
     return [member for member in members if member.state is State.IDLE]
 
 
+def prefers(affinity: Affinity, member: Member) -> bool:
+    """Return True if the session key prefers this worker to all others that are in rotation."""
+    order = own_order(affinity.key_hash, tuple(member.pool.members))
+    before = order[: order.index(member.slot)]
+    return not any(member.pool.members[slot].state in _IN_ROTATION for slot in before)
+
+
 def await_preferred(affinity: Affinity, pool: Pool) -> None:
     """Reserve a queued request for the usual worker of its session key, if it may still wait."""
     if affinity.may_wait:

@@ -97,6 +97,13 @@ class RoundRobin:
         own = chain((first,), self._further.get((first.client, first.sender), ()))
         return own if slot is None else _allowed(own, slot)
 
+    def count_ahead(self, request: Request) -> int:
+        """Return how many requests would have their turn before a new one, at least."""
+        senders = self.clients.get(request.client, {})
+        turns = len(senders) + len(self._further.get((request.client, request.sender), ()))
+        others = [one for one in self.clients.values() if one is not senders]
+        return turns + sum([min(len(one), turns + 1) for one in others])
+
     def add(self, request: Request) -> None:
         """Queue a request behind the other waiting requests of the same sender."""
         senders = self.clients.get(request.client)

@@ -1,7 +1,7 @@
 """Queue the waiting requests by pool and priority, and check the queue's limits.
 
 A retry waits ahead of the untried requests of its priority, but a deferred suspect waits behind
-all. The limits are checked when a request joins. Only ``overload`` removes one for another.
+all. The limits are checked when a request joins.
 """
 
 from collections import defaultdict, deque
@@ -146,6 +146,11 @@ class Queue:
         back."""
         queue = self._queues.get(pool.name if pool is not None else None)
         return queue.length if queue is not None else 0
+
+    def count_ahead(self, request: Request, pool: Pool) -> int:
+        """Return how many requests of its priority would go before a new one, at least."""
+        queue = self._queues.get(pool.name)
+        return queue.by_urgency[urgency(request)].count_ahead(request) if queue is not None else 0
 
     def take_all(self) -> list[Request]:
         """Empty the queue, and return its requests in the order in which to schedule them again."""

@@ -217,6 +217,10 @@ class Request:
         self.grace_alarm: Alarm | None = None
 
     @property
+    def timeout_s(self) -> float:
+        return self.deadline - self.arrived_at
+
+    @property
     def is_suspect(self) -> bool:
         """Return True if the request may be the cause of its workers' failures. One timeout or two
         deaths are enough for that."""

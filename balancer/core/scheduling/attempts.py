@@ -19,7 +19,7 @@ from balancer.core.events import (
     TryTimedOut,
     Why,
 )
-from balancer.core.outcomes.spoilt_workers import record_attempt
+from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import Signal, State
@@ -34,8 +34,9 @@ _WITHOUT_WORK = {Why.UNDELIVERED, Why.EMPTY, Why.RETRY}
 class Attempts:
     """Starts attempts: creates the action that sends requests to a worker, and sets their timer."""
 
-    def __init__(self, requests: Requests) -> None:
+    def __init__(self, requests: Requests, spoilt: SpoiltWorkers) -> None:
         self.limits = requests.limits
+        self._spoilt = spoilt
         self._pools = requests.pools
         self._requests = requests
         self._suspects = requests.suspects
@@ -55,8 +56,8 @@ class Attempts:
             self._budget.record_first_tries(now, 1)
         counts_as_sample = wants_time or not may_batch
         own_s = request.own_try_timeout_s
-        self._assign((request.id,), member, now, forward.expires_at, own_s, counts_as_sample)
         self._actions.append(forward)
+        self._assign((request.id,), member, now, forward.expires_at, own_s, counts_as_sample)
         if member.pool.hedge_rules is not None:
             member.pool.hedge_rules.begin_try(member.pool.name, now, self._deadlines)
 
@@ -67,8 +68,8 @@ class Attempts:
         [forward] = self._begin_tries((request,), member, now)
         request.select_try(slow.worker)  # if both fail, it is listed first
         own_s = request.own_try_timeout_s
-        self._assign((request.id,), member, now, forward.expires_at, own_s, counts_as_sample=False)
         self._actions.append(Hedge(forward, slow.worker, slow_s, request.arrived_at))
+        self._assign((request.id,), member, now, forward.expires_at, own_s, counts_as_sample=False)
 
     def ask_next(self, request: Request, member: Member, now: float) -> None:
         """Ask the worker for the next chunk of its stream."""
@@ -95,8 +96,8 @@ class Attempts:
         # A request that has less time than the others is refused by its own deadline.
         expires_at = max([one.expires_at for one in tries])
         own_s = requests[0].own_try_timeout_s
-        self._assign(tuple([one.request for one in tries]), member, now, expires_at, own_s)
         self._actions.append(ForwardBatch(member.worker, tries))
+        self._assign(tuple([one.request for one in tries]), member, now, expires_at, own_s)
 
     def _begin_tries(
         self, requests: Sequence[Request], member: Member, now: float, wants_time: bool = False
@@ -175,8 +176,11 @@ class Attempts:
             self._deadlines.cancel(member.try_alarm)
             member.try_alarm = self._deadlines.set(due_at, TryTimedOut(member.worker))
         self._pools.move(member, _FORWARDED)
-        if member.pool.streaks:
-            record_attempt(member, self._pools)
+        pool = member.pool
+        if pool.streaks:
+            self._spoilt.record_attempt(self._requests[requests[0]], member)
+        if pool.backlog is not None:
+            pool.backlog.starts.extend([now] * len(requests))
 
 
 def _count_declined(request: Request, pool: Pool) -> int:

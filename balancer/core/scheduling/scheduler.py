@@ -4,7 +4,7 @@ Requests that were read in the same loop turn are scheduled as a group, so that 
 batch. Otherwise the first one would be sent alone and the others would wait.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter
 
@@ -19,6 +19,7 @@ from balancer.core.events import (
     StickyWaitEnded,
 )
 from balancer.core.limits import Limits
+from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import Affinity, await_preferred
@@ -34,6 +35,7 @@ from balancer.core.scheduling.batches import (
     should_wait_for_batch,
 )
 from balancer.core.scheduling.overflow import idle_elsewhere
+from balancer.core.scheduling.overload import end_backlog_if_idle, gives_way, is_too_far_back, shed
 from balancer.core.scheduling.worker_choice import Choice, GiveUp, choose, has_unasked_pool
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
@@ -43,7 +45,7 @@ _IDLE = State.IDLE
 class Scheduler:
     """Decide where each request goes, when it arrives and whenever a worker may be free for it."""
 
-    def __init__(self, requests: Requests, attempts: Attempts) -> None:
+    def __init__(self, requests: Requests, attempts: Attempts, spoilt: SpoiltWorkers) -> None:
         self.limits = requests.limits
         self._pools = requests.pools
         self._requests = requests
@@ -51,6 +53,7 @@ class Scheduler:
         self._suspects = requests.suspects
         self._alarms = WaitAlarms(requests)
         self._attempts = attempts
+        self._spoilt = spoilt
         self.must_reschedule = False
         """True if waiting requests may belong elsewhere. This is checked after all due timers."""
 
@@ -103,7 +106,7 @@ class Scheduler:
         """Return the pool in whose queue these new requests can all wait, or None if the first
         request must be scheduled separately."""
         if isinstance(choice, Pool):
-            return choice
+            return choice if choice.backlog is None else None
         if isinstance(choice, Member) and choice.state is _IDLE:
             return choice.pool if may_share(requests, choice.pool, self.limits) else None
         return None
@@ -117,13 +120,23 @@ class Scheduler:
             request = next(iter(requests))
             choice = choose(request, request.pools)
             if request.killed_at and isinstance(choice, Member) and choice.pool.serving == 1:
-                rivals = [one for one in requests if self._goes_to(one, choice)]
+                rivals = list(_going_to(choice, requests))
                 request = first_for_last_worker(rivals, choice.pool, now) or request
                 choice = choose(request, request.pools)
             del requests[request]
+            if isinstance(choice, Member) and gives_way(
+                request, choice.pool, _going_to(choice, requests), now
+            ):
+                shed(request, self._requests, now)
+                continue
             self.apply_choice(choice, request, now, is_joining=False)
             if isinstance(choice, Member) and request.worker is not None:
                 self._queue.pass_turn(choice.pool)
+            if self._spoilt.has_readmitted:  # the requests that were just queued have their turn
+                self._spoilt.has_readmitted = False
+                requests = dict.fromkeys([*self._queue.take_all(), *requests])
+        for pool in self._pools:
+            end_backlog_if_idle(pool)
 
     def serve(self, member: Member, now: float, *, skip_deferred: bool = False) -> None:
         """Send waiting requests to this idle worker. A request without enough time left is refused
@@ -132,7 +145,7 @@ class Scheduler:
         Unless ``skip_deferred`` is set, also check the queue behind deferred suspects, because the
         end of an attempt may allow them to run.
         """
-        limits, queue = self.limits, self._queue
+        limits, queue, pool = self.limits, self._queue, member.pool
         while queue.places and member.state is _IDLE:
             if limits.batch_wait_s:
                 request = self._first_ready_to_batch(member, now)
@@ -143,6 +156,9 @@ class Scheduler:
                     request = first_for_last_worker(waiting, member.pool, now) or request
             if request is None or request.is_deferred:
                 break
+            if pool.backlog is not None and gives_way(request, pool, queue.all_for(member), now):
+                shed(request, self._requests, now)
+                continue
             others = None
             if limits.batch_max > 1:
                 others = rest_of_batch(request, member, queue, limits, now)
@@ -154,7 +170,9 @@ class Scheduler:
                 queue.take(request, member.pool)
                 self._attempts.start(request, member, now)
         if self._suspects.waiting and not skip_deferred:
-            self._serve_behind_deferred(member.pool, now)
+            self._serve_behind_deferred(pool, now)
+        if pool.backlog is not None and member.state is _IDLE:
+            end_backlog_if_idle(pool)
 
     def serve_all(self, pool: Pool, now: float) -> None:
         """Send waiting requests to the idle workers of the pool, as long as there are both."""
@@ -232,7 +250,10 @@ class Scheduler:
         ):
             self._move_or_refuse(choice, request, now)
         elif isinstance(choice, Pool):
-            self.enqueue(choice, (request,), now)
+            if is_joining and is_too_far_back(request, choice, self._queue, now):
+                shed(request, self._requests, now)
+            else:
+                self.enqueue(choice, (request,), now)
         else:
             self._queue.add(request, None)
             is_patient = choice.is_starting and self.limits.revive_grace_s is None
@@ -299,6 +320,8 @@ class Scheduler:
     def enqueue(self, pool: Pool, requests: Sequence[Request], now: float) -> None:
         """Queue the requests for a pool whose workers are busy, and set their timers."""
         self._queue.add_all(requests, pool)
+        if pool.ejected:
+            self._spoilt.shorten_pauses(pool, requests, now)
         has_timeout = self.limits.queue_timeout_s is not None
         if len(requests) > 1 and not has_timeout:
             return  # only new requests without keys come together, and they need no other timer
@@ -309,8 +332,9 @@ class Scheduler:
             elif has_timeout or request.grace_alarm is not None:
                 self._alarms.set(request, now, is_alive=True)
 
-    def _goes_to(self, request: Request, member: Member) -> bool:
-        return choose(request, request.pools) is member
+
+def _going_to(member: Member, requests: Iterable[Request]) -> Iterator[Request]:
+    return (request for request in requests if choose(request, request.pools) is member)
 
 
 class WaitAlarms:

@@ -57,7 +57,7 @@ def choose(request: Request, pools: Iterable[Pool]) -> Choice:
             # After a failed attempt any worker will do: that of the key may die again and again.
             if request.affinity is not None and not request.attempts:
                 idle: Iterable[Member] = idle_by_key(request.affinity, pool)
-            elif pool.has_default_policy:
+            elif pool.has_default_policy and not pool.streaks:
                 idle = reversed(pool.idle.values())
             else:
                 idle = by_preference(pool)

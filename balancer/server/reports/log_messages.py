@@ -180,7 +180,7 @@ def overtime(slot: str, request: str) -> LogMessage:
 
 def overloaded() -> LogMessage:
     text = (
-        "the workers are overloaded: requests that cannot end within their timeouts get 503; "
+        "the workers are overloaded: requests that would wait for half of their timeouts get 503; "
         "send fewer requests, or add workers"
     )
     return LogMessage("warning", text, {"event": "overloaded"})
@@ -189,7 +189,10 @@ def overloaded() -> LogMessage:
 def spoilt(action: Spoilt) -> LogMessage:
     slot = action.worker.slot
     text = f"worker {slot} failed {action.errors} requests in a row while others succeeded: "
-    text += "a new process replaces it" if action.is_ours else "restart it on its machine"
+    if action.is_repeat:
+        text += "so did the process that it replaced, so it stays; look at its requests and errors"
+    else:
+        text += "a new process replaces it" if action.is_ours else "restart it on its machine"
     return LogMessage("warning", text, {"event": "spoilt", "worker": slot})
 
 
