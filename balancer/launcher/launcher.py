@@ -17,11 +17,7 @@ from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands.control_server import ControlServer
 from balancer.launcher.commands.worker_commands import CommandRefused, Operations
-from balancer.launcher.context import (
-    BAD_CONFIGURATION,
-    CANNOT_BIND,
-    LauncherContext,
-)
+from balancer.launcher.context import BAD_CONFIGURATION, LauncherContext
 from balancer.launcher.log import Console, as_json
 from balancer.launcher.reload.config_reload import Reload, missing_package
 from balancer.launcher.services.balancer_process import BalancerProcess
@@ -185,8 +181,6 @@ class Launcher:
 
     def _on_balancer_message(self, message: Message) -> None:
         match message:
-            case {"op": "cannot_bind", "error": error}:
-                self._fail(str(error), CANNOT_BIND)
             case {"op": "bound"}:
                 self._announcements.on_ready("balancer")
             case {"op": "in_use"} | {"address": _}:

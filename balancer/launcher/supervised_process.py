@@ -75,8 +75,7 @@ class SupervisedProcess:
         try:
             process = self.process = self._spawn()
         except NoProcess as error:
-            # A shortage of the system may pass, so it is no reason to give up.
-            self._restart_later(str(error), self._next_delay_s())
+            self._restart_later(str(error))
             return
 
         def on_closed() -> None:
@@ -121,10 +120,8 @@ class SupervisedProcess:
         self.process = self._channel = self.ping_s = None
         self._heartbeat_timer.cancel()
         self._on_ended(process)
-        if self.is_wanted and (delay_s := self._next_delay_s()) is None:
-            self._on_failing(str(process.exit_cause))
         if self.is_wanted:
-            self._restart_later(f"{process.exit_cause} (pid {process.pid})", delay_s)
+            self._restart_later(str(process.exit_cause), process.pid)
 
     # --- for subclasses ---------------------------------------------------------------------------
 
@@ -147,8 +144,8 @@ class SupervisedProcess:
         """Hook for subclasses: the child process has ended, whether or not it will be restarted."""
 
     def _on_failing(self, cause: str) -> None:
-        """Handle a process that has failed to start too often. Clear ``is_wanted`` to give it
-        up."""
+        """Hook for subclasses: many starts in a row have failed. Clear ``is_wanted`` to start no
+        other process."""
 
     def _fail_cluster(self, error: str, exit_code: int) -> None:
         """Start no further process, and end the cluster with this error."""
@@ -163,17 +160,24 @@ class SupervisedProcess:
 
     # --- backoff ----------------------------------------------------------------------------------
 
-    def _next_delay_s(self) -> float | None:
-        now = time.monotonic()
-        ready_for_s = None if self._ready_at is None else now - self._ready_at
-        return self._policy.delay_s(now, ready_for_s)
-
-    def _restart_later(self, cause: str, delay_s: float | None) -> None:
-        delay_s = self.backoff_max_s if delay_s is None else delay_s
+    def _restart_later(self, cause: str, pid: int | None = None) -> None:
+        now, policy = time.monotonic(), self._policy
+        delay_s = policy.delay_s(now, None if self._ready_at is None else now - self._ready_at)
+        if policy.is_failing:
+            self._on_failing(cause)
+        if not self.is_wanted:
+            return
         self.restarts += 1
-        when = describe_delay(delay_s)
-        self._log(f"{cause}; restarting {when}, {self.effect_of_restart}", "warning")
         self._restart_timer.set(delay_s, self.start)
+        if policy.must_log:
+            what = cause if pid is None else f"{cause} (pid {pid})"
+            next_step = f"restarting {describe_delay(delay_s)}, {self.effect_of_restart}"
+            self._log(f"{what}; {next_step}{policy.log_note}", "warning")
+
+    def _log_trouble(self, text: str) -> None:
+        """Log why a start fails, unless the log leaves out the failed starts by now."""
+        if self._ready_at is not None or self._policy.must_log:
+            self._log(text, "warning")
 
     # --- heartbeat --------------------------------------------------------------------------------
 

@@ -1,22 +1,25 @@
-"""The backoff before a dead process is restarted, when to give up, and the causes of restarts."""
+"""The backoff before a dead process is restarted, and the causes of restarts."""
 
+import math
 import random
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import StrEnum
 
 READY_LONG_ENOUGH_S = 1.0
 FIRST_DELAY_S = 0.1
-DELAY_MAX_S = 30.0
+DELAY_MAX_S = 5.0
 REMOTE_DELAY_MAX_S = 5.0
 """The limit for a worker on another machine."""
 JITTER = 0.2
 FAILED_STARTS_MAX = 5
-FAILED_STARTS_WINDOW_S = 60.0
+"""Code that has never been ready counts as broken after this many failed starts in a row."""
+FAILED_STARTS_LOGGED = 3
+LOG_INTERVAL_S = 60.0
 
 
 @dataclass(slots=True)
 class RestartPolicy:
-    """The backoff between restarts of one process, and the limit of its failed starts.
+    """The backoff between restarts of one process, and which of its failed starts are logged.
 
     The death of a process that held a request counts against the request, any other death against
     the slot.
@@ -24,28 +27,43 @@ class RestartPolicy:
 
     delay_max_s: float = DELAY_MAX_S
     quick_deaths: int = 0
-    failed_starts: list[float] = field(default_factory=list)
+    failed_starts: int = 0
+    """Number of starts in a row that have failed."""
+    must_log: bool = True
+    """False if the latest death is a failed start that the log leaves out. It has the first few in
+    a row, and then one a minute."""
+    _logged_at: float = -math.inf
 
     def delay_s(
         self, now: float, ready_for_s: float | None, *, held_request: bool = False
-    ) -> float | None:
-        """Record a death, and return the backoff before the next start. Return None after too many
-        failed starts.
+    ) -> float:
+        """Record a death, and return the backoff before the next start.
 
         ``ready_for_s`` is None if the process never became ready. Delays vary at random, so that
         slots which failed together do not restart together.
         """
-        if ready_for_s is None:
-            recent = [at for at in self.failed_starts if at > now - FAILED_STARTS_WINDOW_S]
-            self.failed_starts = [*recent, now]
-            if len(self.failed_starts) >= FAILED_STARTS_MAX:
-                return None
-        elif held_request or ready_for_s >= READY_LONG_ENOUGH_S:
+        self.failed_starts = self.failed_starts + 1 if ready_for_s is None else 0
+        is_due = now >= self._logged_at + LOG_INTERVAL_S
+        self.must_log = self.failed_starts <= FAILED_STARTS_LOGGED or is_due
+        if self.must_log:
+            self._logged_at = now
+        if ready_for_s is not None and (held_request or ready_for_s >= READY_LONG_ENOUGH_S):
             self.quick_deaths = 0
             return 0.0
         delay_s: float = FIRST_DELAY_S * 2 ** min(self.quick_deaths, 10)
         self.quick_deaths += 1
         return min(self.delay_max_s, delay_s) * (1 + random.uniform(-JITTER, JITTER))
+
+    @property
+    def is_failing(self) -> bool:
+        return self.failed_starts >= FAILED_STARTS_MAX
+
+    @property
+    def log_note(self) -> str:
+        """The end of a log line after which failed starts are left out; else an empty text."""
+        if self.failed_starts < FAILED_STARTS_LOGGED:
+            return ""
+        return f" ({self.failed_starts} failed starts in a row; the log has one a minute)"
 
 
 def describe_delay(delay_s: float | None) -> str:

@@ -1,4 +1,4 @@
-"""Every worker is dead at once: they come back, or are not to come back, or cannot come back."""
+"""Every worker is dead at once: they come back, or are not to come back."""
 
 import os
 import signal
@@ -8,28 +8,9 @@ import pytest
 from tests.cluster.steps import WORK, balancer_pid, wait_until_all, worker_pids
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.support.waiting import NEVER_S, wait_until
 
 pytestmark = pytest.mark.system
-
-FRAGILE = """\
-from pathlib import Path
-
-if Path(__file__).with_name("broken").exists():
-    raise RuntimeError("this machine has lost its model")
-
-def answer(request):
-    return request
-"""
-POOLS = """
-[[pool]]
-handler = "fragile:answer"
-workers = 2
-
-[[pool]]
-handler = "workers.demo:echo"
-workers = 1
-"""
 
 
 def kill_all(cluster):
@@ -73,20 +54,3 @@ def test_without_restarts_each_balancer_says_that_there_are_no_workers_and_does_
         os.kill(old_pid, signal.SIGKILL)
         wait_until(lambda: balancer_pid(cluster) != old_pid)
         assert_refused()
-
-
-def test_a_broken_slot_is_given_up_and_the_last_one_of_a_pool_ends_the_cluster(tmp_path):
-    (tmp_path / "fragile.py").write_text(FRAGILE)
-    (tmp_path / "pools.toml").write_text(POOLS)
-    with Cluster("--config", "pools.toml", cwd=tmp_path) as cluster:
-        cluster.wait_for_workers(3)
-        (tmp_path / "broken").touch()
-        cluster.kill("answer-1")
-        wait_until(lambda: cluster.worker("answer-1")["state"] == "failed")
-        with asker(cluster.address) as client:
-            assert client.ask("hello").worker == "answer-2"
-        cluster.kill("answer-2")
-        assert cluster.launcher.wait(PATIENCE_S) == 1
-        log = cluster.log()
-    assert log.count("this machine has lost its model") <= 3  # not for each of ten starts
-    assert "every worker of pool 'answer' failed" in log

@@ -28,7 +28,7 @@ def process(**fields: Any) -> WorkerProcess:
     return cast(WorkerProcess, SimpleNamespace(**usual | fields))
 
 
-def ended(record: DeathRecord, **fields: Any) -> float | None:
+def ended(record: DeathRecord, **fields: Any) -> float:
     record.record_death(process(**fields))
     return record.delay_s()
 
@@ -61,11 +61,11 @@ def test_one_that_had_asked_for_its_successor_waits_for_nothing() -> None:
     assert ended(record, recycle_reason="served 1 requests", booted_at=NOW - 0.1) == 0.0
 
 
-def test_a_slot_that_cannot_start_is_given_up_and_its_last_death_is_no_restart() -> None:
+def test_a_slot_is_down_since_the_death_of_its_last_ready_process() -> None:
     record = DeathRecord()
-    delays_s = [ended(record, booted_at=None) for _ in range(FAILED_STARTS_MAX)]
-    assert [delay_s is None for delay_s in delays_s] == [False] * (FAILED_STARTS_MAX - 1) + [True]
-    assert record.restarts == FAILED_STARTS_MAX - 1
+    ended(record)
+    ended(record, booted_at=None, died_at=NOW + 5)
+    assert (record.down_since, record.restarts) == (NOW, 2)
 
 
 def test_a_system_that_has_no_process_is_a_failed_start_whoever_died_before() -> None:
@@ -76,13 +76,13 @@ def test_a_system_that_has_no_process_is_a_failed_start_whoever_died_before() ->
         record.record_start_error("no process for it (Cannot allocate memory)")
         delays_s.append(record.delay_s())
     assert delays_s[0] == OF_A_QUICK_DEATH_S
-    assert delays_s[-1] is None
+    assert record.policy.failed_starts == FAILED_STARTS_MAX
     assert record.last_death == "no process for it (Cannot allocate memory)"
     assert record.restart_cause is RestartCause.STARTUP
 
 
 def test_slots_that_died_together_do_not_come_back_together() -> None:
-    delays_s = [ended(DeathRecord(), booted_at=None) or 0.0 for _ in range(20)]
+    delays_s = [ended(DeathRecord(), booted_at=None) for _ in range(20)]
     assert min(delays_s) < 0.1 < max(delays_s)
 
 

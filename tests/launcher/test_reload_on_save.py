@@ -165,7 +165,7 @@ def test_a_save_during_a_reload_counts_too(project: Path) -> None:
         assert client.reply(held).body == "old"
 
 
-def test_a_broken_save_changes_nothing_and_a_good_one_brings_back_a_given_up_worker(
+def test_a_broken_save_changes_nothing_and_a_good_one_brings_back_a_dead_worker(
     cluster: Cluster, project: Path
 ) -> None:
     save(project, "1 / 0\n")
@@ -174,7 +174,7 @@ def test_a_broken_save_changes_nothing_and_a_good_one_brings_back_a_given_up_wor
     wait_for_answer(cluster, "old")
     assert cluster.log().count("    1 / 0") == 1
     cluster.kill("answer-1")
-    cluster.wait_for_log("given up after too many failed starts")
+    cluster.wait_for_log("failed starts in a row")
     save(project, ANSWER.format("new"))
     wait_for_answer(cluster, "new")
 

@@ -1,11 +1,11 @@
-"""When a dead process is started again, and when nobody tries any more."""
+"""When a dead process is started again, and which of its failed starts are logged."""
 
 import pytest
 
 from balancer.process import restart_policy
 from balancer.process.restart_policy import (
     DELAY_MAX_S,
-    FAILED_STARTS_WINDOW_S,
+    FAILED_STARTS_MAX,
     FIRST_DELAY_S,
     READY_LONG_ENOUGH_S,
     RestartPolicy,
@@ -27,7 +27,7 @@ def died(
     *,
     at: float = NOW,
     held_request: bool = False,
-) -> float | None:
+) -> float:
     return policy.delay_s(at, ready_for_s=ready_for_s, held_request=held_request)
 
 
@@ -53,7 +53,7 @@ def test_quick_deaths_double_the_delay_up_to_a_cap() -> None:
     delays_s = [died(policy, SHORT) for _ in range(20)]
     assert delays_s[:4] == pytest.approx([0.1, 0.2, 0.4, 0.8])
     assert delays_s[-1] == DELAY_MAX_S
-    assert sorted(delays_s, key=lambda delay_s: delay_s or 0) == delays_s
+    assert sorted(delays_s) == delays_s
 
 
 def test_a_long_life_makes_a_fresh_start() -> None:
@@ -81,18 +81,28 @@ def test_the_longest_delay_can_be_lowered() -> None:
     assert [died(policy, SHORT) for _ in range(4)] == pytest.approx([0.1, 0.2, 0.3, 0.3])
 
 
-def test_after_the_fifth_failed_start_within_a_minute_nobody_tries_any_more() -> None:
+@pytest.mark.parametrize("start_s", [0.1, 3600.0])
+def test_failed_starts_in_a_row_count_however_slow_they_are(start_s: float) -> None:
     policy = RestartPolicy()
-    delays_s = [died(policy, None, at=at) for at in (NOW, NOW + 15, NOW + 30, NOW + 45, NOW + 59)]
-    assert [delay_s is None for delay_s in delays_s] == [False, False, False, False, True]
+    for number in range(FAILED_STARTS_MAX):
+        assert not policy.is_failing
+        died(policy, None, at=NOW + number * start_s)
+    assert policy.is_failing
+    died(policy, SHORT)
+    assert not policy.is_failing
 
 
-def test_failed_starts_that_are_long_ago_do_not_count() -> None:
+def test_there_is_a_next_start_after_any_number_of_failed_ones() -> None:
     policy = RestartPolicy()
-    for n in range(20):
-        assert died(policy, None, at=NOW + n * FAILED_STARTS_WINDOW_S / 4) is not None
+    assert [died(policy, None) for _ in range(2000)][-1] == DELAY_MAX_S
 
 
-def test_deaths_after_a_start_are_no_failed_starts() -> None:
-    policy = RestartPolicy()
-    assert None not in [died(policy, SHORT, at=NOW + n) for n in range(20)]
+def test_the_log_has_the_first_failed_starts_and_then_one_a_minute() -> None:
+    policy, logged = RestartPolicy(), []
+    for second in range(150):
+        died(policy, None, at=NOW + second)
+        logged += [second] * policy.must_log
+    assert logged == [0, 1, 2, 62, 122]
+    assert "150 failed starts in a row" in policy.log_note
+    died(policy, LONG, at=NOW + 150)
+    assert (policy.must_log, policy.log_note) == (True, "")

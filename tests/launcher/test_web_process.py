@@ -5,24 +5,25 @@ from unittest.mock import Mock
 from balancer.config.cluster import Config
 from balancer.launcher import supervised_process
 from balancer.launcher.services.gateway_processes import WebProcess
+from balancer.process import restart_policy
 from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import Timer
-from balancer.process.restart_policy import DELAY_MAX_S, FAILED_STARTS_MAX
+from balancer.process.restart_policy import DELAY_MAX_S
 
 
 def test_a_web_server_is_never_given_up(monkeypatch):
     monkeypatch.setattr(supervised_process, "Process", Mock(side_effect=NoProcess("no memory")))
     monkeypatch.setattr(supervised_process, "time", Mock(monotonic=lambda: 0.0))
+    monkeypatch.setattr(restart_policy, "JITTER", 0.0)
     context = Mock(config=Config())
     context.loop.after.side_effect = lambda delay_s, callback: Timer(0.0, None)  # over at once
     server = WebProcess(context, "127.0.0.1:0")
-    for _ in range(FAILED_STARTS_MAX):
+    for _ in range(20):
         server.start()
     server.stop()
-    assert server.restarts == FAILED_STARTS_MAX
     delays_s = [call.args[0] for call in context.loop.after.call_args_list]
-    assert (len(delays_s), delays_s[-1]) == (FAILED_STARTS_MAX, DELAY_MAX_S)
-    first, *_, last = (call.args[1] for call in context.console.write.call_args_list)
+    assert (len(delays_s), delays_s[-1]) == (20, DELAY_MAX_S)
+    first, _, last = (call.args[1] for call in context.console.write.call_args_list)
     assert first == "no memory; restarting in 0.1 s, the cluster goes on"
-    assert last == "no memory; restarting in 30.0 s, the cluster goes on"
+    assert last.endswith("(3 failed starts in a row; the log has one a minute)")
     context.fail.assert_not_called()

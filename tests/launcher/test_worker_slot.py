@@ -55,7 +55,8 @@ def new_slot(loop: Loop, log: Log, config: Config) -> WorkerSlot:
     observer = SimpleNamespace(
         on_restart=lambda restart_cause: None,
         templates=None,
-        on_failed=lambda slot: None,
+        on_failing=lambda slot, error: None,
+        keeps_trying=lambda slot: True,
         on_not_replaced=lambda slot, trouble: None,
         on_settled=lambda slot: None,
     )
@@ -111,14 +112,21 @@ def test_no_process_is_started_after_everything_was_killed(loop: Loop, log: Log)
     assert slot.restart_at is None
 
 
-def test_the_log_names_the_command_that_starts_a_slot_that_was_given_up(
+def test_a_slot_is_never_given_up_and_does_not_flood_the_log(loop: Loop, log: Log) -> None:
+    slot = new_slot(loop, log, Config())
+    for _ in range(4 * FAILED_STARTS_MAX):
+        slot.start()
+    assert slot.restart_at is not None
+    assert len(log.lines) == 3
+
+
+def test_a_replacement_cancels_the_restart_that_would_start_a_second_process(
     loop: Loop, log: Log
 ) -> None:
     slot = new_slot(loop, log, Config())
-    for _ in range(FAILED_STARTS_MAX):
-        slot.start()
-    assert slot.has_failed
-    assert log.lines[-1].endswith("given up after too many failed starts: 'ready a-1' tries again")
+    slot.start()
+    slot.replace("m:a", "reload")
+    assert slot.restart_at is None
 
 
 def test_the_log_names_the_option_that_forbids_a_restart(loop: Loop, log: Log) -> None:

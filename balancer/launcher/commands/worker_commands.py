@@ -60,7 +60,7 @@ class Operations:
         return CommandResult(f"{worker} finishes its current request, then stops")
 
     def ready(self, worker: str) -> CommandResult:
-        """Start a worker that was drained, or was given up after failed starts."""
+        """Start a worker that was drained, or that is not restarted by itself."""
         slot = self._slot(worker)
         if slot.processes.successor is not None:
             return CommandResult(f"{worker} is starting already", False)

@@ -51,8 +51,9 @@ class SourceWatcher(SupervisedProcess):
         self._on_saved = on_saved
 
     def _on_failing(self, cause: str) -> None:
-        self.is_wanted = False
-        self._log(f"saved files are not noticed: the watcher {cause} again and again", "error")
+        if not self.was_ever_ready:
+            self.is_wanted = False
+            self._log(f"saved files are not noticed: the watcher {cause} again and again", "error")
 
     def _on_message(self, message: Message) -> None:
         match message:

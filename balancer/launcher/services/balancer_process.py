@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from balancer.config.cluster import Config, to_json
 from balancer.control.channel import Message
-from balancer.launcher.context import POOL_FAILED, LauncherContext
+from balancer.launcher.context import CANNOT_BIND, POOL_FAILED, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.process.child_process import Process
 
@@ -70,7 +70,8 @@ class BalancerProcess(SupervisedProcess):
             self._fail_cluster(f"the balancer {process.exit_cause}: {loss}", POOL_FAILED)
 
     def _on_failing(self, cause: str) -> None:
-        self._fail_cluster(f"the balancer {cause} again and again", POOL_FAILED)
+        if not self.was_ever_ready:
+            self._fail_cluster(f"the balancer cannot start: {cause} again and again", POOL_FAILED)
 
     def _on_message(self, message: Message) -> None:
         console = self._context.console
@@ -83,6 +84,10 @@ class BalancerProcess(SupervisedProcess):
                 console.publish("balancer", text, level, **fields)
             case {"op": "once", "name": once_id}:
                 self._keep_once_id(once_id)
+            case {"op": "cannot_bind", "error": error} if self.was_ever_ready:
+                self._log_trouble(error)
+            case {"op": "cannot_bind", "error": error}:
+                self._fail_cluster(error, CANNOT_BIND)
             case _:
                 self._pass_on(message)
 

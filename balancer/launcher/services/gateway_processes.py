@@ -89,7 +89,7 @@ class WebProcess(SupervisedProcess):
             case {"op": "cannot_serve", "error": error} if not self.was_ever_ready:
                 self._fail_cluster(str(error), CANNOT_BIND)
             case {"error": text} | {"text": text}:
-                self._log(text, "warning")
+                self._log_trouble(text)
 
 
 class HttpProcess(WebProcess):
@@ -227,4 +227,4 @@ class CurveProcess(SupervisedProcess):
             case {"op": "cannot_serve", "error": error} if not self.was_ever_ready:
                 self._fail_cluster(error, CANNOT_BIND)
             case {"error": text} | {"text": text}:
-                self._log(text, "warning")
+                self._log_trouble(text)

@@ -5,12 +5,7 @@ from typing import Any
 
 from balancer.launcher.log import Console
 from balancer.launcher.workers.worker_process import WorkerProcess
-from balancer.process.restart_policy import (
-    DELAY_MAX_S,
-    READY_LONG_ENOUGH_S,
-    RestartCause,
-    RestartPolicy,
-)
+from balancer.process.restart_policy import READY_LONG_ENOUGH_S, RestartCause, RestartPolicy
 
 
 class DeathRecord:
@@ -20,12 +15,14 @@ class DeathRecord:
         self.restarts = 0
         self.last_death = ""
         self.died_at = 0.0
+        self.down_since = time.monotonic()
+        """When the last process ended that had been ready, or when the worker was added."""
         self.restart_cause = RestartCause.STARTUP
         """Cause of the last death. Restarts are counted by cause."""
         self.stack = ""
         """Stack of the last process if it hung; kept until another process is in rotation."""
-        self._policy = RestartPolicy()
-        self._successor_policy = RestartPolicy()
+        self.policy = RestartPolicy()
+        self.successor_policy = RestartPolicy()
         """Kept separately, because a replacement that cannot start is no failure of the slot: its
         current process keeps running."""
         self._ready_for_s: float | None = None
@@ -39,35 +36,28 @@ class DeathRecord:
         self.stack = "\n".join(process.stack)
         self._ready_for_s = None if booted_at is None else process.died_at - booted_at
         self._held_request = process.held_request is not None
+        if booted_at is not None:
+            self.down_since = process.died_at
         if process.restart_cause is RestartCause.BY_HAND or process.recycle_reason:
             # A process that was killed by hand, or that had asked to be replaced, is no sign that
             # the worker cannot start or keep running. So the next one starts without a delay.
             self._ready_for_s = READY_LONG_ENOUGH_S
 
     def record_start_error(self, trouble: str) -> None:
-        """Record that the system could not start a process."""
+        """Record a failed start that is known only by this text."""
         self.last_death, self.restart_cause = trouble, RestartCause.STARTUP
         self.died_at = time.monotonic()
         self._ready_for_s, self._held_request = None, False
 
-    def delay_s(self) -> float | None:
-        """Return the delay before a dead worker is started again, and count that restart. Return
-        None if the worker has failed to start too often."""
-        delay_s = self._policy.delay_s(
-            self.died_at, self._ready_for_s, held_request=self._held_request
-        )
-        self.restarts += delay_s is not None
-        return delay_s
-
-    def successor_delay_s(self) -> float:
-        """Return the delay before the next attempt after a replacement has failed."""
-        delay_s = self._successor_policy.delay_s(time.monotonic(), None)
-        return DELAY_MAX_S if delay_s is None else delay_s
+    def delay_s(self) -> float:
+        """Return the delay before a dead worker is started again, and count that restart."""
+        self.restarts += 1
+        return self.policy.delay_s(self.died_at, self._ready_for_s, held_request=self._held_request)
 
     def forget_failures(self) -> None:
         """Forget the worker's earlier failures, because a new process has taken over."""
-        self._policy = RestartPolicy()
-        self._successor_policy = RestartPolicy()
+        self.policy = RestartPolicy()
+        self.successor_policy = RestartPolicy()
 
 
 class WorkerLog:
@@ -129,8 +119,8 @@ def _describe_end(process: WorkerProcess) -> str:
     text = f"{process.cause} after {lived_s:.1f} s"
     if process.pid is not None:
         text += f" (pid {process.pid})"
-    if process.kill_reason:
-        return f"{text}: {process.kill_reason}"
+    if why := process.kill_reason or process.boot_error:
+        return f"{text}: {why}"
     if process.held_request:
         return f"{text} while it held request {process.held_request}"
     return text

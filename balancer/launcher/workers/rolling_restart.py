@@ -2,6 +2,7 @@
 configuration."""
 
 from collections.abc import Callable, Iterable, Iterator
+from time import monotonic
 
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.templates import Templates
@@ -123,9 +124,13 @@ class RollingRestart:
             self._requested.clear()
             slot.log.write(describe_failed_restart(trouble), "error")
             return
-        delay_s = slot.death_record.successor_delay_s()
-        again = f"next attempt in {delay_s:.1f} s"
-        slot.log.write(f"its replacement cannot start ({trouble}); {again}", "error")
+        if slot.processes.current is None:
+            return  # the slot itself tries again
+        policy = slot.death_record.successor_policy
+        delay_s = policy.delay_s(monotonic(), None)
+        if policy.must_log:
+            again = f"next attempt in {delay_s:.1f} s{policy.log_note}"
+            slot.log.write(f"its replacement cannot start ({trouble}); {again}", "error")
         self._context.loop.after(delay_s, lambda: self.on_recycle_requested(slot))
 
     def on_taken_over(self, slot: WorkerSlot) -> None:

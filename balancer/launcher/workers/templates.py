@@ -37,6 +37,7 @@ class TemplateProcess(SupervisedProcess):
         self.why_unusable = ""
         self.created_at = time.monotonic()
         self.is_loaded = False
+        self._was_ever_loaded = False
         self.waiting: list[ForkedProcess] = []
         if why := why_not_preloaded(context.config, pool):
             self._give_up(why)
@@ -50,6 +51,12 @@ class TemplateProcess(SupervisedProcess):
             worker.fork(self._request_fork)
         else:
             self.waiting = [*(one for one in self.waiting if one.exit_code is None), worker]
+
+    def try_again(self) -> None:
+        """Start a template again that was usable once and then failed, as in an outage."""
+        if self.why_unusable and self._was_ever_loaded:
+            self.is_wanted, self.why_unusable = True, ""
+            self.start()
 
     def hand_over(self, newer: "TemplateProcess | None") -> None:
         """End this process after the forks that it was asked for. Workers that wait for it go to
@@ -94,7 +101,7 @@ class TemplateProcess(SupervisedProcess):
             case {"op": "unusable", "why": why} if self.is_wanted:
                 self._give_up(why)
             case {"op": "loaded", "left_out": left_out} if self.is_wanted:
-                self.is_loaded = True
+                self.is_loaded = self._was_ever_loaded = True
                 loaded = f"has loaded {self.handler} (pid {self.pid})"
                 level = "warning" if "connection" in left_out else "info"
                 self._log(f"{loaded}; {left_out}" if left_out else loaded, level)
@@ -108,7 +115,7 @@ class TemplateProcess(SupervisedProcess):
         self.is_loaded = False
 
     def _on_failing(self, cause: str) -> None:
-        self._give_up(f"its template was {cause} again and again")
+        self._give_up(f"its template failed again and again: {cause}")
 
     def _give_up(self, why: str) -> None:
         self.is_wanted, self.why_unusable = False, why
@@ -168,6 +175,8 @@ class Templates:
 
     def on_worker_started(self, template: TemplateProcess, *, is_ready: bool) -> None:
         """Put a candidate into use after its first worker is ready, or end it after a failure."""
+        if is_ready and self._in_use.get(template.pool) is template:
+            template.try_again()  # the handler can be loaded
         if self._candidates.get(template.pool) is not template:
             return
         if is_ready:

@@ -22,7 +22,8 @@ class SlotObserver(Protocol):
     templates: Templates
 
     def on_boot_error(self, slot: "WorkerSlot", process: WorkerProcess, report: Report) -> None: ...
-    def on_failed(self, slot: "WorkerSlot") -> None: ...
+    def on_failing(self, slot: "WorkerSlot", error: str) -> None: ...
+    def keeps_trying(self, slot: "WorkerSlot") -> bool: ...
     def on_booted(self, pool: str, process: WorkerProcess) -> None: ...
     def on_restart(self, restart_cause: RestartCause) -> None: ...
 
@@ -73,6 +74,8 @@ class WorkerSlot:
         self._replacements = replacements
         self._replacement_reason, self._replacement_at = "", 0.0
         self._is_stopping = False
+        self._is_out = False
+        """True if the slot is removed from the balancer until one of its starts succeeds."""
         self._restart_timer = ResettableTimer(context.loop)
 
     @property
@@ -90,31 +93,43 @@ class WorkerSlot:
         try:
             self.processes.current = self.processes.start(self.handler, self._observer.templates)
         except NoProcess as error:
-            self.death_record.record_start_error(str(error))
-            self.log.write(f"{error}; {self._restart()}", "warning", event="died")
+            self._on_start_error(str(error))
+
+    def _on_start_error(self, trouble: str) -> None:
+        self.death_record.record_start_error(trouble)
+        next_step = self._restart()
+        if self.death_record.policy.must_log:
+            self.log.write(f"{trouble}; {next_step}", "warning", event="died")
 
     def _restart(self, *, is_asked_for: bool = False) -> str:
-        """Restart a dead worker now or after a delay, or give up. Return the text for the log."""
+        """Restart a dead worker now or after a delay. Return the text for the log."""
         cause = self.death_record.last_death
         if self.processes.successor is not None:
             self.why = cause
             return "its successor is on its way"
         if not self._context.config.restart and not is_asked_for:
             self._give_up(f"{cause}; restart is off")
+            self._context.loop.after(0, lambda: self._observer.on_failing(self, cause))
             return f"not restarted (--no-restart): 'ready {self.name}' starts a new process"
-        delay_s = self.death_record.delay_s()
-        if delay_s is None:
-            self.has_failed = True
-            self._give_up(f"{cause}; failed to start again and again")
-            self._context.loop.after(0, lambda: self._observer.on_failed(self))
-            return f"given up after too many failed starts: 'ready {self.name}' tries again"
+        delay_s, policy = self.death_record.delay_s(), self.death_record.policy
+        if policy.failed_starts:
+            self._take_out_if_down_for_long()
+        if policy.is_failing:
+            self._context.loop.after(0, lambda: self._observer.on_failing(self, cause))
         self.why = cause
         self._observer.on_restart(self.death_record.restart_cause)
         if delay_s == 0:
             self.start()
         else:
             self._restart_timer.set(delay_s, self.start)
-        return f"restarting {describe_delay(delay_s)}"
+        return f"restarting {describe_delay(delay_s)}{policy.log_note}"
+
+    def _take_out_if_down_for_long(self) -> None:
+        """Let no request wait for a worker that cannot start. A short failure costs no request."""
+        down_s = monotonic() - self.death_record.down_since
+        if not self._is_out and down_s >= self._context.config.limits.grace_s:
+            self._is_out = True
+            self._context.send_to_balancer({"op": "removed", "slot": self.name})
 
     def _give_up(self, why: str) -> None:
         self.why = why
@@ -122,18 +137,24 @@ class WorkerSlot:
         self._context.send_to_balancer({"op": "removed", "slot": self.name})
 
     def on_balancer_started(self) -> None:
-        """Tell a new balancer process about this worker's processes, or that it failed for good."""
-        if self.is_given_up and self.processes.successor is None:
+        """Tell a new balancer process about this worker's processes, or that none is expected."""
+        if self._is_out or (self.is_given_up and self.processes.successor is None):
             self._context.send_to_balancer({"op": "removed", "slot": self.name})
         self.processes.connect_new_balancer()
 
     def on_booted(self, process: WorkerProcess) -> None:
         """Handle a new worker process that now listens, so that the balancer can connect to it."""
+        if self._is_out:
+            self._add_to_balancer()
         if process is self.processes.current:
             self.was_ever_ready = True
             self.why = "connecting"
         self._observer.on_booted(self.pool, process)
         self.processes.connect(process)
+
+    def _add_to_balancer(self) -> None:
+        self._is_out = False
+        self._context.send_to_balancer({"op": "add", "slot": self.name, "pool": self.pool})
 
     def on_ready(self, process: WorkerProcess) -> None:
         """Handle the balancer's report that a worker process is ready for requests. A balancer that
@@ -163,8 +184,10 @@ class WorkerSlot:
         comes first.
         """
         assert self.processes.successor is None, "a successor is starting already"
+        self._restart_timer.cancel()  # the successor takes over, or its failure starts a process
         if self.is_given_up:
-            self._context.send_to_balancer({"op": "add", "slot": self.name, "pool": self.pool})
+            self.handler = handler
+            self._add_to_balancer()
         self._replacement_reason, self._replacement_at = why, monotonic()
         try:
             templates = self._observer.templates
@@ -203,11 +226,15 @@ class WorkerSlot:
             return
         if self.processes.current is not None:
             self.processes.connect(self.processes.current)
-        elif self.is_given_up:
+        elif not self.is_given_up:
+            self.start()
+        elif not self.is_drained and self._observer.keeps_trying(self):
+            self.is_given_up = self.has_failed = False
+            self._on_start_error(trouble)
+        else:
             self.has_failed = True
             self._give_up(trouble)
-        else:
-            self.start()
+            self._observer.on_failing(self, trouble)
         self.failed_replacement = self._replacement_at, trouble
         self._replacements.on_not_replaced(self, trouble)
         self._report_if_settled()
@@ -302,7 +329,8 @@ class WorkerSlot:
             self.log.publish_stack(self.death_record.stack, process.held_request)
         # The error of a handler that cannot start is in the log already. How its first process
         # ended adds nothing.
-        if self.was_ever_ready or not process.boot_error or self.death_record.restarts > 1:
+        is_news = self.was_ever_ready or not process.boot_error or self.death_record.restarts > 1
+        if is_news and self.death_record.policy.must_log:
             self.log.write_death(process, next_step)
 
     def _on_left(self, process: WorkerProcess) -> None:

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import count
+from time import monotonic
 
 from balancer.config.cluster import Config, to_json
 from balancer.config.pools import (
@@ -21,6 +22,7 @@ from balancer.launcher.workers.rolling_restart import RollingRestart
 from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.launcher.workers.worker_slot import WorkerSlot
+from balancer.net.log_throttle import LogThrottle
 from balancer.process.restart_policy import RestartCause
 from balancer.process.worker_reports import Report
 
@@ -37,8 +39,9 @@ class WorkerSupervisor:
         self._slot_numbers = count()
         self.templates = Templates(context)
         self.rolling_restart = RollingRestart(context, self._slots, self._add, self.templates)
-        self._tracebacks: set[str] = set()
-        self._boot_failed: set[str] = set()
+        self._tracebacks = LogThrottle()
+        self._failing: set[str] = set()
+        """The workers that could not start while their pool had no ready one yet."""
         self._routes: dict[str, tuple[str, ...]] = {}
         """By pool: the routes that its workers' methods serve."""
         self.descriptions: dict[str, str] = {}
@@ -46,7 +49,11 @@ class WorkerSupervisor:
         self._former_pools: dict[str, Pool] = {}
         """Pools of earlier configurations, without their workers. Some may still have workers, if a
         reload goes on or has stopped."""
-        self._first_pools = {pool for _, pool, _ in context.config.worker_slots()}
+        self._starting_pools = {pool for _, pool, _ in context.config.worker_slots()}
+        """The pools of the first configuration that have had no ready worker yet."""
+        self._trusted = {(pool, handler) for _, pool, handler in context.config.worker_slots()}
+        """Pools with the handlers that have been ready in them. Those of the first configuration
+        count, too, because the cluster ends unless they get ready."""
         self.restarts: Counter[str] = Counter()
         """Number of restarts by cause."""
         context.endpoints.configure(context.config)
@@ -130,6 +137,8 @@ class WorkerSupervisor:
 
     def on_booted(self, pool: str, process: WorkerProcess) -> None:
         """Handle a worker process that has loaded its handler and bound its socket."""
+        self._starting_pools.discard(pool)
+        self._trusted.add((pool, process.handler))
         if process.template is not None:
             self.templates.on_worker_started(process.template, is_ready=True)
         elif pool not in self._routes:
@@ -231,54 +240,41 @@ class WorkerSupervisor:
     # --- events of the slots ----------------------------------------------------------------------
 
     def on_boot_error(self, slot: WorkerSlot, process: WorkerProcess, report: Report) -> None:
-        """Handle a handler that could not be set up. Log the worker's own error, each one once."""
-        is_successor = process is slot.processes.successor
+        """Handle a handler that could not be set up, and log the worker's own error."""
         # A slot that was added during the start may report the error before the first ones do.
-        is_first = not is_successor or (
-            slot.processes.current is None and self._is_starting(slot.pool)
-        )
-        if report["event"] == "unknown_handler" and not slot.was_ever_ready and is_first:
+        is_first = slot.pool in self._starting_pools and slot.processes.current in (None, process)
+        if report["event"] == "unknown_handler" and is_first:
             self._context.fail(report["error"], BAD_CONFIGURATION)
             return
         trace = report.get("traceback", report["error"])
         if self.is_new_error(trace):
             slot.log.write(f"cannot start:\n{trace.rstrip()}", "error", event="failed")
-        if not slot.was_ever_ready:  # the first process of a slot that was added is a successor
-            self._boot_failed.add(slot.name)
-            self._judge_boot_failure(slot.pool, report["error"])
+        self.on_failing(slot, report["error"])
 
     def is_new_error(self, traceback: str) -> bool:
-        """Return True if this traceback has not been logged since the last reload, and remember
-        it."""
-        is_new = traceback not in self._tracebacks
-        self._tracebacks.add(traceback)
-        return is_new
+        """Return True if no error from the same lines of code was logged in the last minute, and
+        count this one as logged. Its text may differ each time, as with an address in it."""
+        places = re.findall(r'File ".*", line [0-9]+', traceback)
+        return self._tracebacks.allows("".join(places) or traceback, monotonic())
 
     def forget_errors(self) -> None:
         """Forget which tracebacks were logged, so that each is logged once more."""
-        self._tracebacks.clear()
+        self._tracebacks = LogThrottle()
 
-    def _is_starting(self, pool: str) -> bool:
-        """Return True for a pool of the first configuration that has had no ready worker yet."""
-        was_ever_ready = any(slot.was_ever_ready for slot in self if slot.pool == pool)
-        return pool in self._first_pools and not was_ever_ready
+    def keeps_trying(self, slot: WorkerSlot) -> bool:
+        """Return True if a worker that was added is started again after its start has failed."""
+        return self._context.config.restart and (slot.pool, slot.handler) in self._trusted
 
-    def _judge_boot_failure(self, pool: str, error: str) -> None:
-        """End the cluster if every worker of the pool has failed to start and none ever did. A pool
-        that a reload has added only stops that reload."""
-        names = {slot.name for slot in self if slot.pool == pool}
-        if self._is_starting(pool) and self._boot_failed >= names:
+    def on_failing(self, slot: WorkerSlot, error: str) -> None:
+        """Handle a worker that cannot start. End the cluster if that is true of all workers of a
+        pool that has never had a ready one. A pool that a reload has added only stops that
+        reload."""
+        if slot.pool not in self._starting_pools:
+            return
+        self._failing.add(slot.name)
+        if all(other.name in self._failing for other in self if other.pool == slot.pool):
             self._context.console.release()
-            self._context.fail(f"no worker of pool '{pool}' could start: {error}", POOL_FAILED)
-
-    def on_failed(self, failed: WorkerSlot) -> None:
-        """Handle a worker that failed to start too often: end the cluster if its whole pool has.
-        With the option ``reload`` the cluster waits for the next saved file instead."""
-        of_pool = [slot for slot in self if slot.pool == failed.pool]
-        if all(slot.has_failed for slot in of_pool) and not self._context.config.reload:
-            self._context.fail(
-                f"every worker of pool '{failed.pool}' failed: {failed.why}", POOL_FAILED
-            )
+            self._context.fail(f"no worker of pool '{slot.pool}' could start: {error}", POOL_FAILED)
 
     def on_restart(self, restart_cause: RestartCause) -> None:
         self.restarts[restart_cause] += 1
