@@ -134,10 +134,15 @@ def listen(name: str, runtime_dir: str | None = None) -> socket.socket:
     """Create and return the launcher's control socket, to which commands connect."""
     path = control_path(name, runtime_dir)
     unready = path.with_suffix(".new")
+    unready.unlink(missing_ok=True)
     listener = socket.socket(socket.AF_UNIX)
-    listener.bind(str(unready))
-    listener.listen(128)
-    # Rename it only now: between bind and listen, connections would be refused.
-    unready.rename(path)
+    try:
+        listener.bind(str(unready))
+        listener.listen(128)
+        # Rename it only now: between bind and listen, connections would be refused.
+        unready.rename(path)
+    except OSError:
+        listener.close()
+        raise
     listener.setblocking(False)
     return listener

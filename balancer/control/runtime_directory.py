@@ -50,32 +50,65 @@ class RuntimeDirectory:
         """Create and lock the directory. Raise NameTaken or PermissionError if that is
         impossible."""
         self.path = path_of(name, runtime_dir)
+        self._runtime_dir = runtime_dir
         self._usual: RuntimeDirectory | None = None
+        self._files = {_OWNER: f"{os.getpid()}\n"}
+        """The text of each plain file, by its name."""
         _check_length(self.path)
-        if runtime_dir is not None:
-            with contextlib.suppress(OSError):  # the next step reports it
-                os.makedirs(runtime_dir, 0o755)
-        _make_private(self.path.parent)
-        self._lock = self._take_lock(name)
-        self._sweep()
+        self._lock = self._create()
         try:
-            (self.path / _OWNER).write_text(f"{os.getpid()}\n")
-        except OSError as error:  # a full disk
-            self.close()
-            raise _cannot_write(self.path, error) from error
-        if runtime_dir is not None and os.path.realpath(path_of(name)) != str(self.path.resolve()):
-            self._link_from_usual_place(name)
-
-    def _link_from_usual_place(self, name: str) -> None:
-        """Reserve the cluster's name in the default directory, too, and link the control socket
-        there, so that commands find a cluster with its own ``runtime_dir``."""
-        try:
-            with contextlib.suppress(OSError):
-                self._usual = RuntimeDirectory(name)
-                (self._usual.path / CONTROL).symlink_to(self.path / CONTROL)
-        except NameTaken:
+            self._write_missing_files()
+            if runtime_dir and os.path.realpath(path_of(name)) != str(self.path.resolve()):
+                # Commands find a cluster with its own ``runtime_dir`` by a link in the usual place.
+                with contextlib.suppress(OSError):
+                    self._usual = RuntimeDirectory(name)
+                self._restore_link()
+        except (NameTaken, OSError):
             self.close()
             raise
+
+    def restore(self) -> bool:
+        """Create the directory and its plain files again if they were removed. Return True if the
+        directory was. Raise NameTaken or OSError if that is impossible."""
+        was_removed = not _is_at(self._lock, self.path)
+        if was_removed:
+            old_lock, self._lock = self._lock, self._create()
+            os.close(old_lock)
+        self._write_missing_files()
+        self._restore_link()
+        return was_removed
+
+    def _create(self) -> int:
+        """Create the directory or empty it, and return the descriptor that holds its lock."""
+        if self._runtime_dir is not None:
+            with contextlib.suppress(OSError):  # the next step reports it
+                os.makedirs(self._runtime_dir, 0o755)
+        _make_private(self.path.parent)
+        lock = self._take_lock(self.path.name)
+        try:
+            self._sweep()
+        except OSError:
+            os.close(lock)
+            raise
+        return lock
+
+    def _write_missing_files(self) -> None:
+        for name, text in self._files.items():
+            path = self.path / name
+            if path.exists():
+                continue
+            try:
+                with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
+                    file.write(text)
+            except OSError as error:  # a full disk
+                path.unlink(missing_ok=True)
+                raise _cannot_write(self.path, error) from error
+
+    def _restore_link(self) -> None:
+        if self._usual is not None:
+            with contextlib.suppress(NameTaken, OSError):  # it may be there already
+                self._usual.restore()
+                (self._usual.path / CONTROL).symlink_to(self.path / CONTROL)
 
     def _take_lock(self, name: str) -> int:
         """Lock the directory itself. A lock file could be lost when /tmp is cleaned up, but
@@ -110,25 +143,33 @@ class RuntimeDirectory:
         """Return the path of the plain Unix socket that a worker has beside its ZeroMQ address."""
         return endpoint.removeprefix("ipc://") + ".stream"
 
+    def has(self, address: str) -> bool:
+        """Return True if the socket with this path or ipc address is still in our directory."""
+        return _is_at(self._lock, self.path) and os.path.exists(address.removeprefix("ipc://"))
+
     def write_secret(self, name: str, text: str) -> Path:
-        """Write the text to a file that only our user can read. It is removed with the
-        directory."""
-        path = self.path / name
-        path.unlink(missing_ok=True)
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with open(descriptor, "w") as file:
-            file.write(f"{text}\n")
-        return path
+        """Keep the text in a file that only our user can read. It is removed with the directory."""
+        self._files[name] = f"{text}\n"
+        self._unlink(name)
+        with contextlib.suppress(NameTaken, OSError):  # the next ``restore`` reports it
+            self.restore()
+        return self.path / name
 
     def discard(self, endpoint: str) -> None:
         """Remove the socket files of a dead worker."""
-        for path in (endpoint.removeprefix("ipc://"), self.stream_path(endpoint)):
-            Path(path).unlink(missing_ok=True)
+        for path in (endpoint, self.stream_path(endpoint)):
+            self._unlink(os.path.basename(path))
+
+    def _unlink(self, name: str) -> None:
+        """Remove a file from the directory that we have locked. Its path may be another's now."""
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(name, dir_fd=self._lock)
 
     def close(self) -> None:
-        with contextlib.suppress(FileNotFoundError):  # a logout removes XDG_RUNTIME_DIR
-            self._sweep()
-            self.path.rmdir()
+        if _is_at(self._lock, self.path):
+            with contextlib.suppress(FileNotFoundError):  # it is being removed
+                self._sweep()
+                self.path.rmdir()
         os.close(self._lock)
         if self._usual is not None:
             self._usual.close()
@@ -148,7 +189,7 @@ def _owner_of(path: Path) -> str:
 def _is_at(descriptor: int, path: Path) -> bool:
     try:
         return os.path.samestat(os.fstat(descriptor), path.stat())
-    except FileNotFoundError:
+    except OSError:
         return False
 
 

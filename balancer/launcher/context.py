@@ -5,11 +5,13 @@ from dataclasses import dataclass, field
 
 from balancer.config.cluster import Config
 from balancer.control.channel import Message
-from balancer.control.runtime_directory import RuntimeDirectory
+from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.log import Console
 from balancer.launcher.services.endpoint_lists import EndpointLists
+from balancer.process.child_process import NoProcess
 from balancer.process.deploy_symlink import DeploySymlink, Release
 from balancer.process.event_loop import Loop
+from balancer.process.working_directory import WorkingDirectory
 
 POOL_FAILED, BAD_CONFIGURATION, CANNOT_BIND = 1, 2, 3
 """Exit codes of a cluster that has failed."""
@@ -30,6 +32,7 @@ class LauncherContext:
     import_path: Sequence[str] = ()
     """Where workers look for modules first. Empty: in the current directory."""
     deploy_symlink: DeploySymlink = field(default_factory=DeploySymlink)
+    working_directory: WorkingDirectory = field(default_factory=WorkingDirectory)
     endpoints: EndpointLists = field(default_factory=EndpointLists)
 
     @property
@@ -55,3 +58,30 @@ class LauncherContext:
         program.
         """
         return None if self.import_path else self.deploy_symlink.target()
+
+    @property
+    def project_path(self) -> str:
+        """The directory in which a new worker starts."""
+        release = self.release()
+        return release.directory if release else self.working_directory.current_path
+
+    @property
+    def worker_import_path(self) -> Sequence[str]:
+        """Where a new worker looks for modules first. It cannot ask for the path of its working
+        directory while that is deleted."""
+        return self.import_path or [self.project_path]
+
+    def follow_project(self) -> None:
+        """Enter the project's directory again if it was replaced. New processes inherit it."""
+        if self.working_directory.follow():
+            self.log(f"{self.working_directory.path} was replaced: new processes start there")
+
+    def restore_directories(self) -> None:
+        """Restore the directories that a new process needs. Raise NoProcess if that fails."""
+        self.follow_project()
+        try:
+            was_removed = self.directory.restore()
+        except (NameTaken, OSError) as error:
+            raise NoProcess(f"the runtime directory cannot be restored: {error}") from error
+        if was_removed:
+            self.log(f"{self.directory.path} was removed, and is created again", "warning")

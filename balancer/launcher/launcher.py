@@ -8,6 +8,7 @@ import selectors
 import signal
 import socket
 import sys
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
@@ -26,9 +27,13 @@ from balancer.launcher.services.dns_process import DnsProcess
 from balancer.launcher.services.gateway_processes import CurveProcess, DashboardProcess, HttpProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.net.log_throttle import LogThrottle
+from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import Loop
 from balancer.text.printable_text import printable_line
 from balancer.text.run_and_install_commands import PROGRAM
+
+DIRECTORY_CHECK_INTERVAL_S = 0.5
 
 
 def run(
@@ -88,6 +93,7 @@ class Launcher:
     ) -> None:
         self._loop = Loop()
         self._console = Console(config.log_format)
+        self._throttle = LogThrottle()
         self._had_terminal = _has_terminal()
         # nohup(1) starts a program with SIGHUP ignored.
         self._must_outlive_terminal = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
@@ -143,6 +149,7 @@ class Launcher:
         self._loop.on_signal(signal.SIGTTIN, lambda: self._scale_by(1))
         self._loop.on_signal(signal.SIGTTOU, lambda: self._scale_by(-1))
         self._announcements.start()
+        self._keep_directories()
         self._balancer.start()
         self._supervisor.start()
         for process in self._auxiliary:
@@ -173,6 +180,16 @@ class Launcher:
 
         self._announcements.notify_address = ""  # the owner is the service
         self._loop.selector.register(owner, selectors.EVENT_READ, on_closed)
+
+    def _keep_directories(self) -> None:
+        """Restore the directories and the control socket, now and at intervals."""
+        self._loop.after(DIRECTORY_CHECK_INTERVAL_S, self._keep_directories)
+        try:
+            self._context.restore_directories()
+            self._control_server.restore()
+        except (NoProcess, OSError) as error:
+            if self._throttle.allows("directories", time.monotonic()):
+                self._context.log(f"commands cannot reach the cluster: {error}", "error")
 
     # --- the balancer -----------------------------------------------------------------------------
 

@@ -73,6 +73,7 @@ class SupervisedProcess:
             return
         self._ready_at, self._ping_sent_at, self._missed_pings = None, None, 0
         try:
+            self._context.restore_directories()
             process = self.process = self._spawn()
         except NoProcess as error:
             self._restart_later(str(error))

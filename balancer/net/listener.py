@@ -13,6 +13,7 @@ from balancer.net.log_throttle import LogThrottle
 
 ACCEPTED_PER_TURN = 16
 NO_DESCRIPTORS_PAUSE_S = 0.1
+PATH_CHECK_INTERVAL_S = 0.5
 _BACKLOG = 4096
 _KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
 """With these settings the kernel detects a vanished host within half a minute (tcp(7)).
@@ -40,7 +41,7 @@ class Acceptor:
 
     The listener is registered in ``selector``; ``after`` schedules a delayed call. While ``room()``
     is 0 or less, new connections wait in the kernel's accept backlog. ``on_full`` is then called,
-    at most once a minute.
+    at most once a minute. A Unix socket whose file was removed is bound again.
     """
 
     def __init__(
@@ -61,6 +62,19 @@ class Acceptor:
         self._throttle = LogThrottle()
         self._listener = listener
         self._listen()
+        if listener.path:
+            after(PATH_CHECK_INTERVAL_S, self._keep_path)
+
+    def _keep_path(self) -> None:
+        listener = self._listener
+        if listener.fileno() < 0:
+            return  # closed
+        self._after(PATH_CHECK_INTERVAL_S, self._keep_path)
+        if listener.fileno() in self._selector.get_map() and not os.path.lexists(listener.path):
+            self._selector.unregister(listener)
+            with suppress(OSError, CannotBind):  # its directory may come back later
+                listener.bind_again()
+            self._listen()
 
     def _listen(self) -> None:
         self._selector.register(self._listener, selectors.EVENT_READ, self._accept)
@@ -90,7 +104,9 @@ class Listener:
     def __init__(self, address: str, ipc_mode: int = 0o600) -> None:
         """Bind the address. Raise CannotBind if it is taken or invalid. ``ipc_mode`` has the
         permissions of a Unix socket."""
-        self._path = ""
+        self.path = ""
+        """The file of a Unix socket; empty if it has none."""
+        self._ipc_mode = ipc_mode
         scheme, _, place = address.partition("://")
         try:
             self._socket = self._bind_ipc(place, ipc_mode) if scheme == "ipc" else _bind_tcp(place)
@@ -113,13 +129,21 @@ class Listener:
                     os.unlink(path)
             listener.bind("\0" + path[1:] if is_abstract else path)
             listener.listen(_BACKLOG)
+            if not is_abstract:
+                self.path, self._file = os.path.abspath(path), os.lstat(path)
         except BaseException:
             listener.close()
             raise
         finally:
             os.umask(before)
-        self._path = "" if is_abstract else path
         return listener
+
+    def bind_again(self) -> None:
+        """Replace a Unix socket whose file was removed. Raise OSError or CannotBind if that
+        fails."""
+        old, self._socket = self._socket, self._bind_ipc(self.path, self._ipc_mode)
+        self._socket.setblocking(False)
+        old.close()
 
     @property
     def address(self) -> str:
@@ -153,9 +177,11 @@ class Listener:
         return connection
 
     def close(self) -> None:
+        with suppress(OSError):
+            # After a removal, the path may belong to another listener.
+            if self.path and os.path.samestat(self._file, os.lstat(self.path)):
+                os.unlink(self.path)
         self._socket.close()
-        if self._path:
-            Path(self._path).unlink(missing_ok=True)
 
 
 def _set_options(connection: socket.socket) -> None:

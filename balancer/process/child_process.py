@@ -24,7 +24,8 @@ _RUN_MODULE = str(Path(__file__).with_name("run_module.py"))
 
 
 class NoProcess(Exception):
-    """A process cannot be started: the system has no process, memory or file descriptor left."""
+    """A process cannot be started: the system has no process, memory or file descriptor left, or a
+    directory or the interpreter is missing."""
 
 
 class Process:
@@ -79,7 +80,8 @@ class Process:
                 self._start(descriptors)
                 on_failure.pop_all()
         except OSError as error:
-            raise NoProcess(f"no process for it ({error.strerror})") from error
+            where = f": {error.filename}" if isinstance(error, FileNotFoundError) else ""
+            raise NoProcess(f"no process for it ({error.strerror}{where})") from error
 
     def _start(self, descriptors: Sequence[int]) -> None:
         """Run the command. The descriptors are its socket, then the ends of any output pipe."""

@@ -193,13 +193,17 @@ def test_the_watcher_is_replaced_and_ends_with_the_launcher(
     shutil.rmtree(path_of(cluster.name), ignore_errors=True)
 
 
-def test_a_cluster_works_although_nothing_can_be_watched(cluster: Cluster, project: Path) -> None:
+def test_a_watcher_that_starts_without_the_project_waits_for_it(
+    cluster: Cluster, project: Path
+) -> None:
     watcher = pid_of_watcher(cluster)
     shutil.rmtree(project)
-    with contextlib.suppress(ProcessLookupError):  # it may end without its folder
-        os.kill(watcher, 9)
-    cluster.wait_for_log("saved files are not noticed: ")
+    os.kill(watcher, 9)
+    cluster.wait_for_log("back (pid")
     wait_for_answer(cluster, "old")
+    project.mkdir()
+    save(project, ANSWER.format("new"))
+    wait_for_answer(cluster, "new")
 
 
 def pid_of_watcher(cluster: Cluster) -> int:
@@ -270,4 +274,4 @@ def test_installed_packages_are_not_watched(
     monkeypatch.chdir(here)
     installed = [sysconfig.get_path("stdlib"), sysconfig.get_path("purelib"), str(PROJECT)]
     import_path = [*installed, "inner", "absent", str(library), str(packages), os.__file__]
-    assert source_folders(import_path) == [here, library]
+    assert source_folders(here, import_path) == [here, library]

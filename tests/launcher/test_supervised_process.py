@@ -180,7 +180,7 @@ def test_pings_are_answered_while_the_dask_scheduler_is_silent(tmp_path, monkeyp
     monkeypatch.setattr(supervised_process, "PING_INTERVAL_S", 0.2)
     with closing(Loop()) as loop, socket.create_server(("127.0.0.1", 0)) as scheduler:
         config = Config(on=f"dask://127.0.0.1:{scheduler.getsockname()[1]}")
-        context = Mock(loop=loop, config=config, worker_key="key", release=lambda: None)
+        context = Mock(loop=loop, config=config, worker_key="key", project_path=".")
         process = DaskProcess(context, Mock())
         process._had_workers = True  # else a silent scheduler ends the cluster
         assert_that_it_answers_pings(process, loop, lambda: select([scheduler], [], [], 0)[0])

@@ -50,6 +50,7 @@ def new_slot(loop: Loop, log: Log, config: Config) -> WorkerSlot:
         console=log,
         config=config,
         directory=FullSystem(),
+        restore_directories=lambda: None,
         send_to_balancer=lambda message: None,
     )
     observer = SimpleNamespace(

@@ -10,6 +10,7 @@ from time import monotonic
 from typing import Any
 
 from balancer.control.channel import Channel, Message, listen
+from balancer.control.runtime_directory import CONTROL
 from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands import status
 from balancer.launcher.commands.memory_readings import MemoryReadings
@@ -184,6 +185,15 @@ class ControlServer:
         """Open connections, ordered by their latest request, the oldest first."""
         self._listener = listen(context.config.name, context.config.runtime_dir)
         self._loop.selector.register(self._listener, selectors.EVENT_READ, self._accept)
+
+    def restore(self) -> None:
+        """Listen again if the control socket was removed. Raise OSError if that fails."""
+        config, directory = self._context.config, self._context.directory
+        if not directory.has(str(directory.path / CONTROL)):
+            old, self._listener = self._listener, listen(config.name, config.runtime_dir)
+            self._loop.selector.register(self._listener, selectors.EVENT_READ, self._accept)
+            self._loop.selector.unregister(old)
+            old.close()
 
     def close(self) -> None:
         self._loop.selector.unregister(self._listener)

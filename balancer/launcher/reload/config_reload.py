@@ -47,7 +47,7 @@ class SourceWatcher(SupervisedProcess):
 
     def __init__(self, context: LauncherContext, on_saved: Callable[[], None]) -> None:
         super().__init__(context, is_wanted=context.config.reload)
-        self.arguments = context.import_path
+        self.arguments = [context.working_directory.path, *context.import_path]
         self._on_saved = on_saved
 
     def _on_failing(self, cause: str) -> None:
@@ -105,6 +105,7 @@ class Reload:
             self._must_start_again = True
             return
         self._supervisor.forget_errors()
+        self._context.follow_project()
         new_config = None
         if self._must_read:
             self._must_read = False
@@ -115,6 +116,9 @@ class Reload:
             except ConfigError as error:
                 self._refuse("configuration", str(error))
                 return
+            except FileNotFoundError:  # a relative path has no meaning
+                self._refuse("configuration", f"{self._context.project_path} is missing")
+                return
         config = new_config or self._context.config
         if config.on is not None:
             self._dask.reload(config)  # this machine may lack what the handlers import
@@ -123,7 +127,7 @@ class Reload:
             self._context.loop,
             config,
             lambda results: self._conclude(new_config, results),
-            import_path=self._context.import_path,
+            import_path=self._context.worker_import_path,
             release=self._context.release(),
         )
 

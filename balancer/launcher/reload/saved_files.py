@@ -8,6 +8,7 @@ import os
 import selectors
 import sys
 import sysconfig
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from importlib.util import cache_from_source
 from pathlib import Path
@@ -31,24 +32,64 @@ class SourceFilter(PythonFilter):
     ignore_dirs = (*PythonFilter.ignore_dirs, "site-packages")
 
 
-def source_folders(import_path: Sequence[str]) -> list[Path]:
-    """Return the folders to watch: the current directory, and those of ``import_path`` that hold
-    neither installed packages nor the standard library. Leave out folders that lie in another
-    one."""
+def source_folders(project: Path, import_path: Sequence[str]) -> list[Path]:
+    """Return the folders to watch: the project's, and those of ``import_path`` that hold neither
+    installed packages nor the standard library. Leave out folders that lie in another one."""
     names = ("stdlib", "platstdlib", "purelib", "platlib")
     installed = {Path(sysconfig.get_path(name)).resolve() for name in names}
     installed.add(Path(__file__).resolve().parents[3])  # where this package is
     found = {Path(folder).resolve() for folder in import_path if os.path.isdir(folder)}
     own = {folder for folder in found if not installed & {folder, *folder.parents}}
     own = {folder for folder in own if not {"site-packages", "dist-packages"} & {*folder.parts}}
-    own.add(Path.cwd())
+    own.add(project)
     return sorted(folder for folder in own if own.isdisjoint(folder.parents))
 
 
-def reports(folders: Sequence[Path]) -> Iterator[Message | None]:
-    """Watch the folders, and yield the messages for the launcher: one when the watch has begun,
-    then one for each group of saved files. Yield None several times a second in between."""
-    has_begun = False
+def reports(project: Path, folders: Sequence[Path]) -> Iterator[Message | None]:
+    """Watch the folders, and yield the messages for the launcher: one when a watch has begun, then
+    one for each group of saved files. Yield None several times a second in between.
+
+    A watch stays with a folder that is renamed or deleted. So it begins again when a path leads to
+    another folder, which counts as saved.
+    """
+    is_first = True
+    while True:
+        with contextlib.ExitStack() as stack, contextlib.suppress(FileNotFoundError):
+            opened = {path: _hold(path, stack) for path in _present(folders)}
+            for turn, paths in enumerate(_saved_paths([*opened])):
+                if turn == 0 and opened:
+                    yield {"op": "watching", "folders": [*map(str, opened)]}
+                    paths |= set() if is_first else {*map(str, opened)}
+                is_first = False
+                if paths:
+                    forget_bytecode(paths)
+                    names = (path.removeprefix(f"{project}{os.sep}") for path in paths)
+                    yield {"op": "saved", "files": sorted(names)}
+                yield None
+                if _present(folders) != [*opened] or not all(
+                    os.path.samestat(status, path.stat()) for path, status in opened.items()
+                ):
+                    break
+        time.sleep(STARTED_AFTER_MS / 1000)  # a deploy may be under way
+        yield None
+
+
+def _present(folders: Sequence[Path]) -> list[Path]:
+    return [folder for folder in folders if os.access(folder, os.R_OK)]
+
+
+def _hold(folder: Path, stack: contextlib.ExitStack) -> os.stat_result:
+    """Keep a folder open, so that no new one gets its inode number. Return its status."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    stack.callback(os.close, descriptor)
+    return os.fstat(descriptor)
+
+
+def _saved_paths(folders: Sequence[Path]) -> Iterator[set[str]]:
+    """Yield each group of saved files, and an empty set several times a second in between."""
+    while not folders:
+        time.sleep(STARTED_AFTER_MS / 1000)
+        yield set()
     for changes in watch(
         *folders,
         watch_filter=SourceFilter(),
@@ -58,14 +99,7 @@ def reports(folders: Sequence[Path]) -> Iterator[Message | None]:
         yield_on_timeout=True,
         ignore_permission_denied=True,
     ):
-        if not has_begun:
-            has_begun = True
-            yield {"op": "watching", "folders": [str(folder) for folder in folders]}
-        if changes:
-            paths = {path for _, path in changes}
-            forget_bytecode(paths)
-            yield {"op": "saved", "files": sorted(map(shown, paths))}
-        yield None
+        yield {path for _, path in changes}
 
 
 def forget_bytecode(paths: Iterable[str]) -> None:
@@ -76,20 +110,16 @@ def forget_bytecode(paths: Iterable[str]) -> None:
             os.unlink(cache_from_source(path))
 
 
-def shown(path: str) -> str:
-    """Return the path as a user would type it in the current directory."""
-    here = os.getcwd() + os.sep
-    return path.removeprefix(here)
-
-
 def main() -> None:
-    """Report saved files until the launcher ends. The arguments are the workers' import path."""
+    """Report saved files until the launcher ends. The arguments are the project's directory and
+    the workers' import path."""
     connection = parent_death.attach_to_launcher()
     selector = selectors.DefaultSelector()
     # The launcher sends nothing but pings.
     launcher: Channel = Channel(connection, selector, lambda ping: launcher.send(ping), sys.exit)
+    project = Path(sys.argv[1])
     try:
-        for message in reports(source_folders(sys.argv[1:] or sys.path)):
+        for message in reports(project, source_folders(project, sys.argv[2:] or sys.path)):
             if message is not None:
                 launcher.send(message)
             for key, _ in selector.select(0):

@@ -1,6 +1,6 @@
 """The launcher's side of the Dask process: send it commands, pass on its workers' addresses."""
 
-import os
+from pathlib import Path
 
 from balancer.config.cluster import Config, to_json
 from balancer.control.channel import Message
@@ -26,7 +26,9 @@ class DaskProcess(SupervisedProcess):
         self._restart_errors: dict[float, str | None] = {}
         """The result for each command that waits for a restart; None while it is under way."""
         if self.is_wanted:
-            create_key_file(str(context.worker_key))
+            key = Path(str(context.worker_key))
+            create_key_file(str(key))
+            context.directory.write_secret(key.name, key.read_text().strip())  # to restore it
 
     def scale(self) -> None:
         """Tell the Dask process the new numbers of workers in the latest configuration."""
@@ -64,13 +66,12 @@ class DaskProcess(SupervisedProcess):
         self._send_config("start")
 
     def _send_config(self, op: str, waiter: float | None = None) -> None:
-        release = self._context.release()
         self.send(
             {
                 "op": op,
                 "config": to_json(self._context.config),
                 "key": self._context.worker_key,
-                "project": release.directory if release else os.curdir,
+                "project": self._context.project_path,
                 "had_workers": self._had_workers,
                 "waiter": waiter,
             }

@@ -85,7 +85,7 @@ class TemplateProcess(SupervisedProcess):
         self._context.loop.adopt_orphans()
         directory, executable = self._context.release() or (None, None)
         options = ["--fork-workers", f"--stop-signal={int(STOP_SIGNAL)}"]
-        options += [f"--import-path={folder}" for folder in self._context.import_path]
+        options += [f"--import-path={folder}" for folder in self._context.worker_import_path]
         options += ["--app"] if self._context.config.app else []
         return Process(
             [*python("balancer.worker", executable), self.handler, *options],

@@ -70,7 +70,7 @@ class WorkerProcess:
         self.recycle_reason = ""
         """Why the process asks to be recycled; empty if it does not."""
         self.is_spoilt = False
-        """True if its handler has asked to be replaced. The process then ends by itself."""
+        """True if the process ends in order to be replaced, as at its handler's request."""
         self.boot_error = ""
         self.kill_reason = ""
         self.restart_cause = RestartCause.SIGNAL
@@ -94,7 +94,7 @@ class WorkerProcess:
         directory, executable = context.release() or (None, None)
         program = python("balancer.worker", executable)
         arguments = worker_arguments(context.config, name, handler, endpoint, self._stream_path)
-        arguments += [f"--import-path={folder}" for folder in context.import_path]
+        arguments += [f"--import-path={folder}" for folder in context.worker_import_path]
         self._process: Process
         if template is None:
             self._process = Process(
@@ -144,6 +144,12 @@ class WorkerProcess:
     def dial(self, incarnation: int, *, beside: bool) -> None:
         """Tell the balancer to connect to this worker process. With ``beside``, the connection to
         the process that it replaces stays open."""
+        if not self._context.directory.has(self.endpoint):
+            # Only the worker could bind its socket again.
+            self.is_spoilt, self.recycle_reason = True, "its socket was removed"
+            self.is_linked = False
+            self.stop()
+            return
         self.incarnation = incarnation
         self.is_linked = True
         self._in_rotation_at = None

@@ -400,6 +400,7 @@ class SlotProcesses:
     ) -> WorkerProcess:
         """Start a worker process. Raise NoProcess if the system cannot create one. With
         ``has_new_code`` it runs the code on disk even if its pool has an older template."""
+        self._context.restore_directories()
         self._started += 1
         endpoint = self._context.directory.worker_endpoint(self._slot_number, self._started)
         config = self._context.config
