@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 
 from balancer.control.channel import Message, decode_message, encode_message
 from balancer.process.parent_death import kill_group_on_hangup
+from balancer.process.working_directory import WorkingDirectory
 from balancer.text.number_format import plural
 from balancer.worker import fork_guard
 from balancer.worker.after_fork import (
@@ -60,6 +61,7 @@ class Template:
         with _watched_environment() as self._environment:
             self.built = build()
         self.load_s = time.monotonic() - began_at
+        self._working_directory = WorkingDirectory()
         for _ in range(HAZARD_CHECKS):
             _in_child(lambda: None)  # OpenBLAS, for example, stops its threads at a fork
             gc.collect()
@@ -121,6 +123,7 @@ class Template:
         os.close(descriptors.output)
         os.close(descriptors.pid)
         os.set_inheritable(descriptors.output_reader, False)
+        self._working_directory.follow()
         fork_guard.is_original[0] = 1
         for name, value in message["environment"].items():
             if name in self._environment.assigned:
