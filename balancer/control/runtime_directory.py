@@ -98,8 +98,8 @@ class RuntimeDirectory:
             if path.exists():
                 continue
             try:
-                with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-                    file.write(text)
+                path.touch(0o600, exist_ok=False)
+                path.write_text(text)
             except OSError as error:  # a full disk
                 path.unlink(missing_ok=True)
                 raise _cannot_write(self.path, error) from error

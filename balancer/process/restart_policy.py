@@ -12,8 +12,8 @@ REMOTE_DELAY_MAX_S = 5.0
 """The limit for a worker on another machine."""
 JITTER = 0.2
 FAILED_STARTS_MAX = 5
-"""Code that has never been ready counts as broken after this many failed starts in a row."""
-FAILED_STARTS_LOGGED = 3
+"""After this many failed starts in a row, code that has never been ready counts as broken. Of other
+code, the log then has one failed start in LOG_INTERVAL_S."""
 LOG_INTERVAL_S = 60.0
 
 
@@ -30,8 +30,7 @@ class RestartPolicy:
     failed_starts: int = 0
     """Number of starts in a row that have failed."""
     must_log: bool = True
-    """False if the latest death is a failed start that the log leaves out. It has the first few in
-    a row, and then one a minute."""
+    """False if the latest death is a failed start that the log leaves out."""
     _logged_at: float = -math.inf
 
     def delay_s(
@@ -44,7 +43,7 @@ class RestartPolicy:
         """
         self.failed_starts = self.failed_starts + 1 if ready_for_s is None else 0
         is_due = now >= self._logged_at + LOG_INTERVAL_S
-        self.must_log = self.failed_starts <= FAILED_STARTS_LOGGED or is_due
+        self.must_log = self.failed_starts <= FAILED_STARTS_MAX or is_due
         if self.must_log:
             self._logged_at = now
         if ready_for_s is not None and (held_request or ready_for_s >= READY_LONG_ENOUGH_S):
@@ -61,7 +60,7 @@ class RestartPolicy:
     @property
     def log_note(self) -> str:
         """The end of a log line after which failed starts are left out; else an empty text."""
-        if self.failed_starts < FAILED_STARTS_LOGGED:
+        if not self.is_failing:
             return ""
         return f" ({self.failed_starts} failed starts in a row; the log has one a minute)"
 

@@ -64,7 +64,7 @@ def status_of_a_call(cluster):
 
 
 def wait_for_failed_starts(cluster, worker):
-    wait_until(lambda: cluster.worker(worker)["restarts"] > FAILED_STARTS_MAX)
+    wait_until(lambda: cluster.worker(worker)["restarts"] > FAILED_STARTS_MAX + 1)
 
 
 def assert_that_all_serve(cluster, workers=2):
@@ -93,7 +93,8 @@ def test_callers_get_a_503_during_an_outage_and_all_workers_return(project, fail
         assert_that_all_serve(cluster)
         log = cluster.log()
     assert log.count("Traceback") == (failure == RAISES)
-    assert sum("Shop-1" in line and "restarting" in line for line in log.splitlines()) == 4
+    lines = [line for line in log.splitlines() if "Shop-1" in line and "restarting" in line]
+    assert len(lines) == 1 + FAILED_STARTS_MAX
 
 
 def test_one_failed_start_costs_no_request(project):
@@ -152,7 +153,7 @@ def test_all_processes_return_after_none_could_be_started(project, options):
         cluster.wait_for_log("Too many open files")
         assert status_of_a_call(cluster)[0] == 503
         os.kill(status["cluster"]["balancer_pid"], signal.SIGKILL)
-        cluster.wait_for_log("the workers go on (3 failed starts in a row")
+        cluster.wait_for_log("the workers go on (5 failed starts in a row")
         resource.prlimit(launcher, resource.RLIMIT_NOFILE, limits)
         assert_that_all_serve(cluster)
 
@@ -172,9 +173,9 @@ def test_the_balancer_waits_for_its_address_if_it_has_served(project):
         os.kill(old_pid, signal.SIGKILL)
         with wait_until(take_port):
             cluster.launcher.send_signal(signal.SIGCONT)
-            wait_until(lambda: cluster.look()["restarts"]["balancer"] > FAILED_STARTS_MAX + 1)
+            wait_until(lambda: cluster.look()["restarts"]["balancer"] > FAILED_STARTS_MAX + 2)
         assert_that_all_serve(cluster)
-        assert cluster.log().count("cannot bind") <= 4
+        assert cluster.log().count("cannot bind") <= FAILED_STARTS_MAX + 1
 
 
 @pytest.mark.parametrize(

@@ -102,7 +102,7 @@ def test_the_log_has_the_first_failed_starts_and_then_one_a_minute() -> None:
     for second in range(150):
         died(policy, None, at=NOW + second)
         logged += [second] * policy.must_log
-    assert logged == [0, 1, 2, 62, 122]
+    assert logged == [0, 1, 2, 3, 4, 64, 124]
     assert "150 failed starts in a row" in policy.log_note
     died(policy, LONG, at=NOW + 150)
     assert (policy.must_log, policy.log_note) == (True, "")

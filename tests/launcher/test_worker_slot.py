@@ -118,7 +118,7 @@ def test_a_slot_is_never_given_up_and_does_not_flood_the_log(loop: Loop, log: Lo
     for _ in range(4 * FAILED_STARTS_MAX):
         slot.start()
     assert slot.restart_at is not None
-    assert len(log.lines) == 3
+    assert len(log.lines) == FAILED_STARTS_MAX
 
 
 def test_a_replacement_cancels_the_restart_that_would_start_a_second_process(
