@@ -103,8 +103,9 @@ def not_running(name: str) -> str:
     """Return a text that says what to do when there is no cluster of that name."""
     if (directory := hidden_directory_of(name)) is not None:
         return (
-            f"cluster {name!r} is running, but {printable_line(str(directory))} was removed or is "
-            "hidden, as by PrivateTmp=yes: restart it with a --runtime-dir outside /tmp"
+            f"cluster {name!r} is running, but {printable_line(str(directory))} cannot be "
+            "created again, or is hidden, as by PrivateTmp=yes: restart it with a --runtime-dir "
+            "outside /tmp"
         )
     user = other_user_of(name)
     if user is not None:

@@ -34,6 +34,12 @@ def known_names() -> list[str]:
     return sorted({directory.name for directory in (*usual, *_own_directories())})
 
 
+def is_listening(name: str) -> bool:
+    """Return True if Linux lists a control socket of this user's named cluster. Its file may be
+    missing."""
+    return any(directory.name == name for directory in _own_directories())
+
+
 def _own_directories() -> list[Path]:
     return [directory for directory, uid in listed_clusters() if uid == os.getuid()]
 

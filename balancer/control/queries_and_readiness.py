@@ -28,10 +28,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
-from balancer.control.discovery import control_paths, known_names
+from balancer.control.discovery import control_paths, is_listening, known_names
 
 IN_ROTATION = ("idle", "busy")
 """The states of workers that get requests, as ``status`` names them."""
+RESTORE_TIMEOUT_S = 2.0
+"""Time that a running cluster gets to create its control socket again after a removal."""
 
 
 class NotRunning(Exception):
@@ -50,17 +52,20 @@ def why_not_ready(status: Mapping[str, Any]) -> str:
 
 def connect(name: str, timeout_s: float = 5.0) -> socket.socket:
     """Return a connection to the running cluster. Raise NotRunning if there is none."""
-    give_up_at = time.monotonic() + timeout_s
+    began_at = time.monotonic()
     while True:
         try:
             return _connect_once(name, timeout_s)
         except BlockingIOError as error:
             # The accept backlog is full: unix(7), EAGAIN.
-            if time.monotonic() >= give_up_at:
+            if time.monotonic() >= began_at + timeout_s:
                 raise NotRunning(name) from TimeoutError(*error.args)
             time.sleep(0.01)
         except OSError as error:
-            raise NotRunning(name) from error
+            is_late = time.monotonic() >= began_at + min(timeout_s, RESTORE_TIMEOUT_S)
+            if is_late or not is_listening(name):
+                raise NotRunning(name) from error
+            time.sleep(0.05)
 
 
 def _connect_once(name: str, timeout_s: float | None) -> socket.socket:

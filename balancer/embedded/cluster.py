@@ -1,6 +1,5 @@
 """A cluster that a Python program starts for itself."""
 
-import time
 import weakref
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import count
@@ -16,7 +15,7 @@ from balancer.client.named_calls import CallableByName
 from balancer.config.addresses import read_directory
 from balancer.config.cluster import from_options
 from balancer.control.queries_and_readiness import NotRunning, ask
-from balancer.control.runtime_directory import CONTROL, path_of
+from balancer.control.runtime_directory import path_of
 from balancer.embedded.handler_names import name_of, refuse_during_import
 from balancer.embedded.launcher_process import LauncherProcess
 from balancer.text.units import checked_seconds
@@ -30,7 +29,6 @@ Handler = str | Callable[..., Any] | Mapping[str, Any]
 """What ``Cluster`` takes as a handler: a function or class, its name ``module:attribute``, or the
 keys of a ``[[pool]]`` table."""
 
-RESTORE_TIMEOUT_S = 5.0
 _FILE_OPTIONS = {"key", "tls_cert", "tls_key", "token"}
 _numbers = count(1)
 
@@ -99,7 +97,6 @@ class Cluster(Client):
         sockets = path_of(self.name, None if runtime_dir == "auto" else read_directory(runtime_dir))
         self.address = str(options.setdefault("bind", f"ipc://{sockets}/clients"))
         """Where other clients connect."""
-        self._control = sockets / CONTROL
         self._local: LocalHandlers | None = None
         is_local = options.get("workers") == 0
         if is_local and "app" in options:
@@ -154,21 +151,12 @@ class Cluster(Client):
         if self._local is not None:
             raise ValueError("this cluster has no processes: it was started with workers=0")
         try:
-            self._wait_for_control_socket()
             reply = ask(self.name, op, **fields)
         except NotRunning as error:
             raise self._launcher.failure() from error
         if "error" in reply:
             raise ValueError(reply["error"])
         return reply
-
-    def _wait_for_control_socket(self) -> None:
-        """Give the launcher time to create its control socket again, if that was removed."""
-        until = time.monotonic() + RESTORE_TIMEOUT_S
-        while not self._control.exists() and not self._launcher.has_ended:
-            if time.monotonic() > until:
-                return
-            time.sleep(0.02)
 
     def _exchange(self, request: Request) -> Reply:
         return super()._exchange(request) if self._local is None else self._local.send(request)

@@ -25,9 +25,8 @@ pytestmark = pytest.mark.system
 
 ECHO = "workers.demo:echo"
 SHOP = "def price(request):\n    return [{!r}, open('version').read()]\n"
-PRELOAD = pytest.param(
-    ["--preload"], marks=pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
-)
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+PRELOAD = pytest.param(["--preload"], marks=on_linux)
 
 
 @pytest.fixture
@@ -114,6 +113,7 @@ def test_new_clients_with_a_key_are_served_after_the_removal(tmp_path):
             assert client.call("hello") == "hello"
 
 
+@on_linux
 def test_a_program_keeps_its_cluster_and_its_address():
     with balancer.Cluster(ECHO, workers=1) as cluster:
         remove(path_of(cluster.name))

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from balancer.control.queries_and_readiness import why_not_ready
+from balancer.control.queries_and_readiness import NotRunning, ask, why_not_ready
 from balancer.process.restart_policy import FAILED_STARTS_MAX
 from tests.cluster.steps import balancer_pid, worker_pids
 from tests.support.clients import asker
@@ -154,6 +154,8 @@ def test_all_processes_return_after_none_could_be_started(project, options):
         assert status_of_a_call(cluster)[0] == 503
         os.kill(status["cluster"]["balancer_pid"], signal.SIGKILL)
         cluster.wait_for_log("the workers go on (5 failed starts in a row")
+        with pytest.raises(NotRunning):
+            ask(cluster.name, "status", timeout_s=0.2)
         resource.prlimit(launcher, resource.RLIMIT_NOFILE, limits)
         assert_that_all_serve(cluster)
 

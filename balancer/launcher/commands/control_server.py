@@ -184,27 +184,41 @@ class ControlServer:
         self._connections: dict[ControlConnection, None] = {}
         """Open connections, ordered by their latest request, the oldest first."""
         self._listener = listen(context.config.name, context.config.runtime_dir)
-        self._loop.selector.register(self._listener, selectors.EVENT_READ, self._accept)
+        self._is_accepting = False
+        self._set_accepting(True)
 
     def restore(self) -> None:
-        """Listen again if the control socket was removed. Raise OSError if that fails."""
+        """Accept connections again, at a new control socket if the old one was removed. Raise
+        OSError if that fails."""
         config, directory = self._context.config, self._context.directory
         if not directory.has(str(directory.path / CONTROL)):
-            old, self._listener = self._listener, listen(config.name, config.runtime_dir)
+            listener = listen(config.name, config.runtime_dir)
+            self._set_accepting(False)
+            self._listener.close()
+            self._listener = listener
+        self._set_accepting(True)
+
+    def _set_accepting(self, is_accepting: bool) -> None:
+        if is_accepting and not self._is_accepting:
             self._loop.selector.register(self._listener, selectors.EVENT_READ, self._accept)
-            self._loop.selector.unregister(old)
-            old.close()
+        elif self._is_accepting and not is_accepting:
+            self._loop.selector.unregister(self._listener)
+        self._is_accepting = is_accepting
 
     def close(self) -> None:
-        self._loop.selector.unregister(self._listener)
+        self._set_accepting(False)
         self._listener.close()
         self._memory.close()
 
     def _accept(self) -> None:
         try:
             connection, _ = self._listener.accept()
+        except (BlockingIOError, ConnectionError):
+            return  # the client has disconnected already
         except OSError:
-            return  # out of file descriptors, or the client has disconnected already
+            # Out of file descriptors. The connection would wake the loop without end.
+            self._set_accepting(False)
+            return
         if len(self._connections) >= CONNECTIONS_MAX:
             idle = next((one for one in self._connections if not one.is_following), None)
             (idle or next(iter(self._connections))).close()

@@ -78,7 +78,7 @@ class WorkerLog:
         if was_in_rotation:
             text = "linked again"
         elif death_record.restarts:
-            text = f"back after {_ms_since(death_record.died_at)} ms"
+            text = f"back after {_ms_since(death_record.down_since)} ms"
         else:
             text = f"ready after {_ms_since(process.started_at)} ms"
         self.write(f"{text} (pid {process.pid})", event="ready", pid=process.pid)
