@@ -165,7 +165,7 @@ def test_a_save_during_a_reload_counts_too(project: Path) -> None:
         assert client.reply(held).body == "old"
 
 
-def test_a_broken_save_changes_nothing_and_a_good_one_brings_back_a_given_up_worker(
+def test_a_broken_save_changes_nothing_and_a_good_one_brings_back_a_dead_worker(
     cluster: Cluster, project: Path
 ) -> None:
     save(project, "1 / 0\n")
@@ -174,7 +174,7 @@ def test_a_broken_save_changes_nothing_and_a_good_one_brings_back_a_given_up_wor
     wait_for_answer(cluster, "old")
     assert cluster.log().count("    1 / 0") == 1
     cluster.kill("answer-1")
-    cluster.wait_for_log("given up after too many failed starts")
+    cluster.wait_for_log("failed starts in a row")
     save(project, ANSWER.format("new"))
     wait_for_answer(cluster, "new")
 
@@ -193,13 +193,17 @@ def test_the_watcher_is_replaced_and_ends_with_the_launcher(
     shutil.rmtree(path_of(cluster.name), ignore_errors=True)
 
 
-def test_a_cluster_works_although_nothing_can_be_watched(cluster: Cluster, project: Path) -> None:
+def test_a_watcher_that_starts_without_the_project_waits_for_it(
+    cluster: Cluster, project: Path
+) -> None:
     watcher = pid_of_watcher(cluster)
     shutil.rmtree(project)
-    with contextlib.suppress(ProcessLookupError):  # it may end without its folder
-        os.kill(watcher, 9)
-    cluster.wait_for_log("saved files are not noticed: ")
+    os.kill(watcher, 9)
+    cluster.wait_for_log("back (pid")
     wait_for_answer(cluster, "old")
+    project.mkdir()
+    save(project, ANSWER.format("new"))
+    wait_for_answer(cluster, "new")
 
 
 def pid_of_watcher(cluster: Cluster) -> int:
@@ -270,4 +274,4 @@ def test_installed_packages_are_not_watched(
     monkeypatch.chdir(here)
     installed = [sysconfig.get_path("stdlib"), sysconfig.get_path("purelib"), str(PROJECT)]
     import_path = [*installed, "inner", "absent", str(library), str(packages), os.__file__]
-    assert source_folders(import_path) == [here, library]
+    assert source_folders(here, import_path) == [here, library]
