@@ -10,6 +10,7 @@ SIGTERM to all processes at once, and accepted requests still need their workers
 """
 
 import argparse
+import atexit
 import contextlib
 import faulthandler
 import gc
@@ -38,7 +39,7 @@ from balancer.worker.recycling import RecycleLimits
 from balancer.worker.request_loop import serve
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.sockets.rep_socket import RepSocket
-from balancer.worker.stop_signal import StopSignal, set_signal_handler
+from balancer.worker.stop_signal import StopSignal, ignore_handled_signals, set_signal_handler
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
 ALARM_DELAY_S = 1.0
@@ -87,6 +88,7 @@ def main() -> int:
     # SIGABRT is how a worker that hangs is asked for its stack, even where C code holds the GIL.
     faulthandler.enable(all_threads=True)
     _handle_signals(options)
+    atexit.register(ignore_handled_signals)  # the first one runs last
     keep_freed_memory()
     _look_first_in(options.import_path or [os.getcwd()])
     # User code that reads the command line when it is imported finds no option of ours.
@@ -170,9 +172,12 @@ def _become_supervisor(options: argparse.Namespace) -> None:
 
 
 def _freeze_what_is_loaded() -> None:
-    """Exclude all objects that exist now, such as modules and models, from garbage collection."""
+    """Exclude all objects that exist now, such as modules and models, from garbage collection
+    until the process ends."""
     gc.collect()  # What is garbage by now would else stay, too.
     gc.freeze()
+    # At the exit it is the collector that deletes a module's objects, which flushes its files.
+    atexit.register(gc.unfreeze)
 
 
 def _check(options: argparse.Namespace, launcher: Launcher) -> None:

@@ -3,13 +3,11 @@ of OpenMP, BLAS and PyTorch."""
 
 import ctypes
 import fcntl
-import gc
 import mmap
 import os
 import re
 import socket
 import sys
-import weakref
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from importlib.util import find_spec
@@ -32,13 +30,6 @@ def make_private(descriptors: Iterable[int]) -> None:
     for address, size_bytes in _shared_memory():
         _copy_in_place(address, size_bytes)
     _seed_generators()
-
-
-def keep_temporary_files() -> None:
-    """Keep the first worker that ends from deleting a temporary directory that all of them use."""
-    for one in gc.get_objects():
-        if type(one) is weakref.finalize:
-            one.atexit = False
 
 
 def connections_among(descriptors: Iterable[int]) -> Iterator[str]:

@@ -31,6 +31,19 @@ def set_signal_handler(number: int, react: Callable[[], object]) -> None:
     signal.siginterrupt(number, False)
 
 
+def ignore_handled_signals() -> None:
+    """Ignore the signals that have a handler from ``set_signal_handler``. Call this at the exit.
+
+    Python restores their default action before it flushes the files that are still open. A second
+    stop signal would then kill the process.
+    """
+    for number, handler in _handlers.items():
+        if signal.getsignal(number) is handler:
+            signal.signal(number, signal.SIG_IGN)
+    # They refer to user code. Its objects must be deleted while the modules they use still work.
+    _handlers.clear()
+
+
 def _reset_in_child() -> None:
     # Restore the defaults, because a Python handler would wait for C code to return.
     for number, handler in _handlers.items():

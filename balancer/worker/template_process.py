@@ -21,12 +21,8 @@ from balancer.control.channel import Message, decode_message, encode_message
 from balancer.process.parent_death import kill_group_on_hangup
 from balancer.text.number_format import plural
 from balancer.worker import fork_guard
-from balancer.worker.after_fork import (
-    NativeThreads,
-    connections_among,
-    keep_temporary_files,
-    make_private,
-)
+from balancer.worker.after_fork import NativeThreads, connections_among, make_private
+from balancer.worker.before_fork import flush_buffers, keep_temporary_files
 from balancer.worker.exception_text import describe
 from balancer.worker.fork_hazards import (
     MOVE_TO_SETUP,
@@ -94,6 +90,8 @@ class Template:
     def fork_workers(self, launcher: socket.socket) -> tuple[list[str], int]:
         """Answer the launcher until it stops this process. Return only in a new worker: its
         command-line arguments, and the descriptor for its reports."""
+        gc.unfreeze()  # the next two calls do not find objects that the handler has frozen
+        flush_buffers()
         keep_temporary_files()
         gc.freeze()  # else each worker's collector would write to all pages, and so copy them
         for message, descriptors in _messages(launcher):

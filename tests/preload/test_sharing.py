@@ -8,7 +8,8 @@ import sys
 import pytest
 
 from tests.preload.running import preloaded, write_handler
-from tests.support.cluster import run_cluster_command
+from tests.support.cluster import command_here, run_cluster_command
+from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
@@ -168,3 +169,17 @@ def test_check_fails_for_broken_code_that_reads_the_number_of_its_worker(tmp_pat
     write_handler(tmp_path, "os.environ['WORKER_NUMBER']; import missing_module")
     with pytest.raises(subprocess.CalledProcessError):
         check(tmp_path, "model:Jobs", "--preload")
+
+
+def test_a_worker_that_ends_leaves_the_temporary_file_of_the_template(tmp_path):
+    top = """
+        import gc, tempfile
+        kept = tempfile.NamedTemporaryFile(dir=".", prefix="kept")
+        kept.file.close()
+        gc.freeze()"""
+    with preloaded(tmp_path, top=top) as cluster:
+        assert cluster.evaluate("LOADED_IN") == cluster.template_pid()
+        pids = cluster.in_every_worker("0")
+        command_here("scale", "Jobs", "1", "--name", cluster.name)
+        wait_until(lambda: not all(map(is_alive, pids)))
+        assert cluster.evaluate("os.path.exists(kept.name)")

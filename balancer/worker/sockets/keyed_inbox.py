@@ -21,7 +21,7 @@ from balancer.wire.worker_messages import (
     continues_stream,
     time_limit_s,
 )
-from balancer.worker.handler import Handler, current_request
+from balancer.worker.handler import Handler, current_request, set_alarm
 from balancer.worker.sockets.inbox import Poll
 from balancer.worker.sockets.rep_socket import RouterSocket
 from balancer.worker.stop_signal import StopSignal
@@ -127,6 +127,8 @@ class KeyedInbox:
                 self._sockets.pop(secret).close()
 
     def close(self) -> None:
+        # Else the handler's objects would be deleted only after the modules that they use.
+        current_request.set_task_timer = set_alarm
         if current_request.spoilt_because is not None:
             # The supervisor ends this process if it does not end by itself.
             self._deadline.set(monotonic() + CLEANUP_TIMEOUT_S)

@@ -1,0 +1,129 @@
+"""A handler that leaves its files to the end of the process. They are in the folder $ROWS.
+
+The import writes the row "import" to each of them, and a request writes its text.
+"""
+
+import atexit
+import csv
+import ctypes
+import gzip
+import logging.handlers
+import os
+import tempfile
+import threading
+import time
+import weakref
+import zipfile
+from pathlib import Path
+
+from balancer import replace_worker, task
+
+FOLDER = Path(os.environ["ROWS"])
+libc = ctypes.CDLL(None)
+libc.fopen.restype = ctypes.c_void_p
+
+
+def append(name, rows):
+    with (FOLDER / name).open("a") as file:
+        file.writelines(rows)
+
+
+class Collector:
+    """Writes its rows when it is deleted."""
+
+    def __init__(self, name):
+        self.rows = []
+        self._descriptor = os.open(FOLDER / name, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+
+    def __del__(self, write=os.write):
+        write(self._descriptor, "".join(self.rows).encode())
+
+
+class SlowEnd:
+    """Holds up the last phase of the process while the file "hold" exists."""
+
+    def __del__(self, hold=str(FOLDER / "hold"), os=os, sleep=time.sleep):
+        if os.access(hold, os.F_OK):
+            os.mkdir(f"{hold}.reached")
+        while os.access(hold, os.F_OK):
+            sleep(0.01)
+
+
+slow_end = SlowEnd()
+text = (FOLDER / "text").open("a")
+binary = (FOLDER / "binary").open("ab")
+table = csv.writer((FOLDER / "csv").open("a"), lineterminator="\n")
+stream = ctypes.c_void_p(libc.fopen(bytes(FOLDER / "stdio"), b"a"))
+log = logging.getLogger("rows")
+log.addHandler(logging.handlers.MemoryHandler(99, target=logging.FileHandler(FOLDER / "logging")))
+compressed = gzip.open(FOLDER / "gzip", "at")  # noqa: SIM115
+collector, in_cycle = Collector("__del__"), Collector("cycle")
+in_cycle.itself = in_cycle
+at_exit = []
+atexit.register(append, "atexit", at_exit)
+
+
+def write_buffered(row):
+    text.write(f"{row}\n")
+    binary.write(f"{row}\n".encode())
+    table.writerow([row])
+    libc.fputs(f"{row}\n".encode(), stream)
+    log.warning(row)
+
+
+write_buffered("import")
+
+
+def append_after_main_thread(line):
+    threading.main_thread().join()
+    append("thread", [line])
+
+
+class Rows:
+    def setup(self):
+        self.finalized = []
+        weakref.finalize(self, append, "finalize", self.finalized)
+        self.archive = zipfile.ZipFile(FOLDER / f"{os.getpid()}.zip", "w")
+        self.temporary = [
+            tempfile.TemporaryDirectory(prefix="temporary", dir=FOLDER),
+            tempfile.NamedTemporaryFile(prefix="temporary", dir=FOLDER),  # noqa: SIM115
+        ]
+        kept.append(self)
+
+    def __call__(self, row):
+        line = f"{row}\n"
+        write_buffered(row)
+        compressed.write(line)
+        self.archive.writestr(row, "")
+        for rows in (collector.rows, in_cycle.rows, at_exit, self.finalized):
+            rows.append(line)
+        threading.Thread(target=append_after_main_thread, args=[line]).start()
+        if row == "replace":
+            replace_worker("the test asks for it")
+        return os.getpid()
+
+
+kept = []
+
+
+def note(row):
+    if not kept:
+        Rows().setup()
+    return kept[0](row)
+
+
+@task(try_timeout=600)
+async def async_task(row):
+    return note(row)
+
+
+async def asgi(scope, receive, send):
+    if scope["type"] == "http":
+        note(scope["query_string"].decode())
+        await send({"type": "http.response.start", "status": 200, "headers": []})
+        await send({"type": "http.response.body", "body": b"noted"})
+
+
+def wsgi(environ, start_response):
+    start_response("200 OK", [])
+    return [b"%d" % note(environ["QUERY_STRING"])]
