@@ -280,6 +280,8 @@ class WorkerConnected:
     """The machine of a worker that is reached over the network."""
     has_supervisor: bool = False
     """True for a worker with a key. Its own supervisor kills it when ``remaining_s`` is over."""
+    takes_kill_orders: bool = False
+    """True if that supervisor also carries out a ``Kill``. An older one does not."""
 
 
 @record

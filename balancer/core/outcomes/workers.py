@@ -80,6 +80,7 @@ class Workers:
                 self.lose(older, Why.DIED, now)
             self._pools.fill(member, event.worker)
         member.host, member.has_supervisor = event.host, event.has_supervisor
+        member.takes_kill_orders = event.takes_kill_orders
         self._pools.move(member, Signal.CONNECTED)
         if member.is_ours:
             ends_at = now + self.limits.reclaim_after_s

@@ -37,6 +37,7 @@ class Member:
         "route",
         "slot",
         "state",
+        "takes_kill_orders",
         "task_timeouts_s",
         "try_alarm",
         "worker",
@@ -53,7 +54,7 @@ class Member:
         """Reset this record for a newly started worker process, with no failures counted."""
         self.worker = worker
         self.host = ""
-        self.has_supervisor = False
+        self.has_supervisor = self.takes_kill_orders = False
         self.batching = Batching.NONE
         self.task_timeouts_s: Mapping[str, float] | None = None
         self.route: str | None = None
@@ -70,6 +71,11 @@ class Member:
         """Ejections since the last good reply."""
         self.mean_s = 0.0
         """Average time for a request, if the pool prefers the fastest worker. 0: not known yet."""
+
+    @property
+    def can_be_killed(self) -> bool:
+        """Return True if the launcher or a remote supervisor carries out a ``Kill``."""
+        return self.is_ours or self.takes_kill_orders
 
     def task_timeout_s(self, route: str | None) -> float:
         """Return the ``@task(try_timeout=…)`` of the function for this route, or infinity."""
