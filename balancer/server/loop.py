@@ -30,6 +30,7 @@ from balancer.core.events import (
 )
 from balancer.net.listener import CannotBind
 from balancer.process.descriptor_limit import descriptors_for_clients, raise_descriptor_limit
+from balancer.server.links.all_links import GIVEN_UP
 from balancer.server.links.endpoint_slots import EndpointSlots
 from balancer.server.links.link import ASKED_FOR_REPLACEMENT
 from balancer.server.links.worker_socket import Target
@@ -176,7 +177,8 @@ class Server:
             self._endpoints.await_restart(event.worker)
         self._endpoints.on_gone(event.worker)
         slot, is_new = event.worker.slot, self._transport.links.endpoints.record_problem(event)
-        if member is not None and slot in self._endpoints.addresses:
+        was_in_use = member is not None or event.cause == GIVEN_UP
+        if was_in_use and slot in self._endpoints.addresses:
             self._log([log_messages.lost(slot, event.cause)])
         elif is_new:
             address = self._endpoints.addresses[slot]
@@ -189,6 +191,7 @@ class Server:
             request=self._monitoring.names(action.requests),
             task_timeout_s=action.task_timeout_s,
         )
+        self._endpoints.await_restart(action.worker)
         self._endpoints.on_gone(action.worker)
 
     def _report_busy(self, action: Replace) -> None:

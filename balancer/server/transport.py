@@ -26,6 +26,7 @@ from balancer.core.events import (
     Forward,
     ForwardBatch,
     Hedge,
+    Kill,
     Outcome,
     Refuse,
     Released,
@@ -107,6 +108,7 @@ class Transport:
             Answer: self.frontend.answer,
             Refuse: self.frontend.refuse,
             Forget: self.frontend.forget,
+            Kill: self.links.kill,
             Released: self.links.release,
         }
 

@@ -5,7 +5,10 @@ import mmap
 import os
 from hashlib import blake2b
 
+from balancer.wire.zmtp.kill_order import TOKEN_BYTES
+
 _DOUBLE_BYTES = 8
+_SHARED_BYTES = _DOUBLE_BYTES + TOKEN_BYTES
 
 
 def socket_path(directory: str, secret: bytes) -> str:
@@ -13,25 +16,39 @@ def socket_path(directory: str, secret: bytes) -> str:
     return os.path.join(directory, blake2b(secret, digest_size=6).hexdigest())
 
 
-class SharedDeadline:
-    """The deadline of a worker's current request (``time.monotonic()``, infinite if idle), shared
-    with its supervisor. Shared memory needs no system call, and is readable while C code holds the
-    GIL."""
+class SharedRequest:
+    """What a worker's supervisor knows about its current request. Shared memory needs no system
+    call, and is readable while C code holds the GIL."""
 
     def __init__(self, directory: str) -> None:
         with open(os.path.join(directory, "deadline"), "a+b", buffering=0) as file:
-            if not file.tell():
-                file.write(bytes(_DOUBLE_BYTES))
-            self._memory = mmap.mmap(file.fileno(), _DOUBLE_BYTES)
-        self._value = memoryview(self._memory).cast("d")
-        self.set(math.inf)
+            file.truncate(_SHARED_BYTES)  # an older supervisor has made it shorter
+            self._memory = mmap.mmap(file.fileno(), _SHARED_BYTES)
+        self._deadline = memoryview(self._memory)[:_DOUBLE_BYTES].cast("d")
+        self.clear()
 
-    def get(self) -> float:
-        return self._value[0]
+    @property
+    def deadline(self) -> float:
+        """When the worker counts as hung, by ``time.monotonic()``; infinite if it is idle."""
+        return self._deadline[0]
 
-    def set(self, deadline: float) -> None:
-        self._value[0] = deadline
+    @deadline.setter
+    def deadline(self, deadline: float) -> None:
+        self._deadline[0] = deadline
+
+    @property
+    def sender(self) -> bytes:
+        """The identity of the request's connection, in the length of a kill token."""
+        return self._memory[_DOUBLE_BYTES:]
+
+    @sender.setter
+    def sender(self, identity: bytes) -> None:
+        self._memory[_DOUBLE_BYTES:] = identity[:TOKEN_BYTES].ljust(TOKEN_BYTES, b"\0")
+
+    def clear(self) -> None:
+        """Note that the worker has no request."""
+        self.deadline, self.sender = math.inf, b""
 
     def close(self) -> None:
-        self._value.release()
+        self._deadline.release()
         self._memory.close()

@@ -116,6 +116,18 @@ def test_restart_ships_new_code_and_workers_return_with_the_last_good_code(dask,
         assert client.ask({}, timeout_ms=300_000).body == "new"
 
 
+def test_a_worker_that_hangs_is_replaced_when_its_client_has_left(dask, project):
+    options = (*LONG_TIMEOUTS, "--try-timeout", "300ms", "--overtime")
+    with Cluster("jobs:work", "--on", dask.on, "-w", "1", *options, cwd=project) as cluster:
+        cluster.wait_for_workers(1)
+        hung = processes(dask)
+        with asker(cluster.address) as client:
+            client.send({"do": "spin"}, once=True)
+            wait_until(lambda: cluster.log().count("ready after") == 2)
+            assert hung <= processes(dask)
+        wait_until(lambda: not hung & processes(dask))
+
+
 def test_restart_waits_until_the_old_workers_have_ended(dask, project):
     with Cluster("jobs:work", "--on", dask.on, "-w", "2", cwd=project) as cluster:
         cluster.wait_for_workers(2)

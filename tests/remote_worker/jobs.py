@@ -41,12 +41,22 @@ class Jobs:
         Path(path).touch()
         return re.match(r"(a+)+$", "a" * 80 + "b")
 
+    def spin_once(self, path):
+        return "answered" if os.path.exists(path) else self.spin(path)
+
     def count(self, number):
         yield from range(number)
 
     def append(self, path):
         with open(path, "a") as file:
             file.write("x")
+
+
+class SlowStart(Jobs):
+    """It starts for longer than requests wait for a dead worker at an endpoint."""
+
+    def setup(self):
+        time.sleep(3)
 
 
 class ShortLived:

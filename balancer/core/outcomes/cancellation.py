@@ -1,7 +1,7 @@
 """Cancel requests: forget them, and kill the workers that are busy with nothing else.
 
 A worker that is busy with a batch continues, because the other requests of the batch need it. So
-does a worker that the launcher cannot kill.
+does a worker that cannot be killed.
 """
 
 from balancer.core.events import RequestCancelled, Why
@@ -48,4 +48,4 @@ class Cancellation:
 
 def _can_be_killed_for(member: Member, request: Request) -> bool:
     held = member.held
-    return member.is_ours and held is not None and held.requests == (request.id,)
+    return member.can_be_killed and held is not None and held.requests == (request.id,)

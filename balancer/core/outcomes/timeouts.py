@@ -44,11 +44,11 @@ class Timeouts:
             return
         if now >= held.expires_at:
             self._end_try(member, held, now)
-            if member.is_ours and held.task_timeout_s < inf:
+            if member.can_be_killed and held.task_timeout_s < inf:
                 member.try_alarm = self._deadlines.set(held.task_ends_at, event)
             return
         look_again_at = held.expires_at
-        if held.has_overtime and member.is_ours:
+        if held.has_overtime and member.can_be_killed:
             look_again_at = held.reclaim_at
             if now >= held.reclaim_at:
                 look_again_at = now + LOOK_AGAIN_S
@@ -61,11 +61,11 @@ class Timeouts:
             member.try_alarm = self._deadlines.set(due_at, event)
 
     def _end_task(self, member: Member, held: Assignment, now: float) -> None:
-        """Fail an attempt that exceeds its ``@task(try_timeout=…)``, and kill the worker. A remote
-        worker ends itself by its own timer."""
+        """Fail an attempt that exceeds its ``@task(try_timeout=…)``, and kill the worker. One that
+        cannot be killed ends itself by its own timer."""
         for request in self._requests.open_of(held):
             request.overrun = Overrun(member.slot, held.task_timeout_s)
-        if member.is_ours:
+        if member.can_be_killed:
             self._kill(member, Why.TIMEOUT, now)
         else:
             self._end_try(member, held, now)
@@ -75,7 +75,7 @@ class Timeouts:
         reply."""
         self._pools.move(member, Signal.TIMED_OUT)
         member.bad_tries += held.had_full_timeout and not held.has_overtime
-        if member.is_ours:
+        if member.can_be_killed:
             # If this timer fired late, our own process was paused. Extend the kill deadline by the
             # same delay, so that the worker is not killed for our pause.
             held.timer_late_s = now - held.expires_at
@@ -107,9 +107,10 @@ class Timeouts:
         """Request a replacement for a worker that takes too long, unless that was done.
 
         A pool has at most one such worker for each slot. If it has that many, the second run of a
-        request is given up. If none runs twice, the worker keeps its slot.
+        request is given up. If none runs twice, the worker keeps its slot. So does a worker that a
+        remote supervisor runs, which has only one process at a time.
         """
-        if held.is_replaced:
+        if held.is_replaced or not member.is_ours:
             return
         if member.state is not State.DRAINING:
             if not self._has_place_beside(member.pool):

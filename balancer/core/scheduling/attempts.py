@@ -127,11 +127,11 @@ class Attempts:
             if deadline < expires_at:
                 expires_at = deadline
             # Without overtime, a worker that can be killed is given up with the attempt.
-            if member.is_ours:
-                if not self.limits.overtime or request.own_try_timeout_s is not None:
+            if not self.limits.overtime or request.own_try_timeout_s is not None:
+                if member.is_ours:
                     deadline = expires_at
-            elif member.has_supervisor and not self.limits.overtime:
-                deadline = min(deadline, expires_at + self.limits.hang_kill_after_s)
+                elif member.has_supervisor:
+                    deadline = min(deadline, expires_at + self.limits.hang_kill_after_s)
             if now + task_s < deadline:
                 deadline = now + task_s
             declined = _count_declined(request, member.pool) if request.tried else 0

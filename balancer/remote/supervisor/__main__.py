@@ -39,7 +39,11 @@ def main() -> int:
     supervisor.attach()
     supervisor.start()
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])  # a launcher has blocked it
-    connections = PeerConnections(loop, listener, lambda: supervisor.paths(keys.secrets()), log)
+    # On Dask, the agent kills the worker.
+    on_kill_order = supervisor.on_kill_order if kind is Supervisor else None
+    connections = PeerConnections(
+        loop, listener, lambda: supervisor.paths(keys.secrets()), log, on_kill_order
+    )
     keys.watch(loop.after, log)
     while supervisor.exit_code is None:
         loop.turn()

@@ -17,11 +17,13 @@ from balancer.process.event_loop import Loop
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import (
     BYTES_MAX,
+    GREETING,
     TIMEOUT_S,
     TOO_MANY,
     TOO_SLOW,
     CurveHandshake,
 )
+from balancer.wire.zmtp.kill_order import SUPERVISOR_GREETING, token_in
 
 HANDSHAKES_MAX = 64
 CONNECTIONS_MAX = 120
@@ -36,7 +38,8 @@ UNACKNOWLEDGED_MAX_MS = 30_000
 
 class PeerConnections:
     """Accepts peers at the worker's port, and relays those that have the key. ``paths`` returns
-    the worker's Unix socket for each current secret."""
+    the worker's Unix socket for each current secret. ``on_kill_order`` gets the token of each kill
+    order, in another thread. Without it, balancers send none."""
 
     def __init__(
         self,
@@ -44,7 +47,9 @@ class PeerConnections:
         listener: Listener,
         paths: Callable[[], Sequence[str]],
         log: Callable[[str], None],
+        on_kill_order: Callable[[bytes], None] | None = None,
     ) -> None:
+        self._on_kill_order = on_kill_order
         self._paths = paths
         self._log = log
         self._changed = threading.Condition()
@@ -90,7 +95,8 @@ class PeerConnections:
     def _serve(self, peer: socket.socket, host: str, paths: Sequence[str]) -> None:
         try:
             # A peer that just leaves is not logged: health checks and the balancer's diagnosis do.
-            with suppress(OSError), PeerHandshake(peer).complete(paths) as worker:
+            handshake = PeerHandshake(peer, self._on_kill_order)
+            with suppress(OSError), handshake.complete(paths) as worker:
                 with self._changed:
                     self._handshakes.remove(peer)
                 relay(peer, worker)
@@ -119,19 +125,25 @@ class PeerHandshake:
     """Runs the encryption handshake of one incoming connection. The worker has a socket for each
     secret; they are tried in turn. The few bytes fit into the buffers of non-blocking sockets."""
 
-    def __init__(self, peer: socket.socket) -> None:
+    def __init__(
+        self, peer: socket.socket, on_kill_order: Callable[[bytes], None] | None = None
+    ) -> None:
         self._peer = peer
+        self._on_kill_order = on_kill_order
         self._ends_at = monotonic() + TIMEOUT_S
-        self._curve = CurveHandshake()
+        self._curve = CurveHandshake(SUPERVISOR_GREETING if on_kill_order else GREETING)
 
     def complete(self, paths: Sequence[str]) -> socket.socket:
         """Run the handshake, and return the connection to the worker's socket that accepts the
-        peer. Raise WireError with the cause of a refusal. Raise OSError if the peer leaves or the
-        worker is not ready."""
+        peer. Raise WireError with the cause of a refusal. Raise OSError if the peer leaves or has
+        only brought a kill order, or if the worker is not ready."""
         try:
             while not self._curve.has_opening:
                 self._wait(self._peer)
                 self._read_peer()
+                if self._on_kill_order and (token := token_in(self._curve.received)):
+                    self._on_kill_order(token)
+                    raise ConnectionAbortedError
             return self._find_socket(paths)
         finally:
             self._send_output()

@@ -7,6 +7,7 @@ import shutil
 import signal
 import sys
 import tempfile
+from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -19,13 +20,15 @@ from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import REMOTE_DELAY_MAX_S, RestartPolicy, describe_delay
 from balancer.process.worker_reports import Report, read_reports
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR
-from balancer.worker.supervisor_files import SharedDeadline, socket_path
+from balancer.worker.supervisor_files import SharedRequest, socket_path
 
 CHECK_INTERVAL_S = 0.1
 FROZEN_CHECKS_MAX = 50
 """A worker that is found stopped this many times in a row is killed. Checks are counted, not
 seconds, so that a pause of the whole machine counts as one."""
 STACK_TIMEOUT_S = 1.0
+KILL_ORDERS_MAX = 256
+"""The latest orders are kept, because one may arrive before its request does."""
 _TEMPORARY_PATH_BYTES_MAX = 60
 """A longer directory leaves no room for the name of a Unix socket."""
 
@@ -40,7 +43,7 @@ class KeyedWorker:
         """Start the worker on the supervisor's terminal. Raise NoProcess or OSError on failure."""
         is_short = len(os.fsencode(tempfile.gettempdir())) <= _TEMPORARY_PATH_BYTES_MAX
         self.directory = tempfile.mkdtemp(prefix="worker-", dir=None if is_short else "/tmp")
-        self.deadline = SharedDeadline(self.directory)
+        self.request = SharedRequest(self.directory)
         self.ready_at: float | None = None
         self.is_aborted = False
         self.frozen_checks = 0
@@ -66,11 +69,11 @@ class KeyedWorker:
     def close(self) -> None:
         """Read the last reports of a process that has ended, and remove its directory."""
         self._reports.finish()
-        self.held_request = self.deadline.get() < math.inf
+        self.held_request = self.request.deadline < math.inf
         self._remove_directory()
 
     def _remove_directory(self) -> None:
-        self.deadline.close()
+        self.request.close()
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def _on_report(self, report: Report | None) -> None:
@@ -94,6 +97,7 @@ class Supervisor:
         self._address = address
         self._worker: KeyedWorker | None = None
         self._was_ready = self._is_stopping = False
+        self._kill_orders = deque[bytes](maxlen=KILL_ORDERS_MAX)
         self._policy = RestartPolicy(REMOTE_DELAY_MAX_S)
 
     def attach(self) -> None:
@@ -122,6 +126,10 @@ class Supervisor:
         if self._worker is None or self._worker.ready_at is None or self._is_stopping:
             return []
         return [socket_path(self._worker.directory, secret) for secret in secrets]
+
+    def on_kill_order(self, token: bytes) -> None:
+        """Have the worker killed if it runs a request of the link with this token. Thread-safe."""
+        self._kill_orders.append(token)
 
     def _stop(self) -> None:
         """Let the worker answer its current request and end."""
@@ -159,13 +167,17 @@ class Supervisor:
         if worker.frozen_checks == FROZEN_CHECKS_MAX:
             log(f"worker {self._name} is frozen: killing it")
             worker.process.kill_group()
-        if not worker.is_aborted and self._hangs(worker):
-            log(f"worker {self._name} hangs: the time of its request is over; its stack:")
+        if not worker.is_aborted and (why := self._why_to_abort(worker)):
+            log(f"worker {self._name} {why}; its stack:")
             worker.abort()
         self.loop.after(CHECK_INTERVAL_S, lambda: self._watch(worker))
 
-    def _hangs(self, worker: KeyedWorker) -> bool:
-        return monotonic() > worker.deadline.get()
+    def _why_to_abort(self, worker: KeyedWorker) -> str:
+        if monotonic() > worker.request.deadline:
+            return "hangs: the time of its request is over"
+        if worker.request.sender in self._kill_orders.copy():  # other threads add to it
+            return "is busy with a request that the cluster has given up"
+        return ""
 
     def _on_exit(self, worker: KeyedWorker) -> None:
         worker.close()
@@ -216,8 +228,8 @@ class LaunchedSupervisor(Supervisor):
             report["endpoint"] = self._address
         send_report(self._options.launcher_fd, report)
 
-    def _hangs(self, worker: KeyedWorker) -> bool:
-        return False
+    def _why_to_abort(self, worker: KeyedWorker) -> str:
+        return ""
 
     def _restart_or_end(self, code: int, what: str, worker: KeyedWorker | None) -> None:
         if worker is not None and worker.held_request:

@@ -12,6 +12,7 @@ from balancer.core.events import (
     Event,
     Forward,
     ForwardBatch,
+    Kill,
     Released,
     WorkerId,
     WorkerLost,
@@ -20,6 +21,7 @@ from balancer.server.links.endpoint_reconnect import Endpoints
 from balancer.server.links.keyed_link import KEY_REMOVED, KeyedLink
 from balancer.server.links.link import ASKED_FOR_REPLACEMENT, Link
 from balancer.server.links.unix_stream_link import StreamLink
+from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
 
@@ -29,6 +31,8 @@ connected."""
 EXIT_GRACE_S = 0.05
 """How long a worker's connection may stay open after its process exited, so that its last reply can
 be read. If it stays open longer, a child process of the worker still holds it."""
+KILL_ORDER_TRIES, KILL_ORDER_PAUSE_S = 5, 1.0
+GIVEN_UP = "it hangs, or no client needs its result: its supervisor is told to restart it"
 
 
 class Links:
@@ -213,6 +217,25 @@ class Links:
                 self.needs_check[link] = None
 
         self._after(EXIT_GRACE_S, give_up)
+
+    def kill(self, action: Kill) -> None:
+        """Disconnect from a remote worker, and order its supervisor to kill it. Other workers are
+        left to the launcher."""
+        link = self.open.get(action.worker)
+        if link is not None and link.target.kill_token:
+            self._close(link)
+            self._emit(WorkerLost(link.worker, GIVEN_UP))
+            self._order_kill(link.target, KILL_ORDER_TRIES)
+
+    def _order_kill(self, target: Target, tries_left: int) -> None:
+        def on_result(result: object) -> None:
+            if isinstance(result, str) and tries_left > 1:
+                self._after(KILL_ORDER_PAUSE_S, lambda: self._order_kill(target, tries_left - 1))
+
+        order = Diagnosis(
+            self._selector, self._after, on_result, has_key=True, kill_token=target.kill_token
+        )
+        order.start(target.address)
 
     def release(self, action: Released) -> None:
         """Close the connection to a worker that will get no further request."""

@@ -14,6 +14,7 @@ from balancer.server.links.host_names import HostNames
 from balancer.server.links.keyed_link import KeySettings
 from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_socket import Target
+from balancer.wire.zmtp.kill_order import new_token
 from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
 REDIAL_FIRST_S = 0.05
@@ -192,6 +193,7 @@ class Endpoints:
             # The last secret comes first, because a link with it outlasts the change of the key.
             secret=endpoint.untried_secrets.pop() if endpoint.untried_secrets else None,
             configured_address=endpoint.address,
+            kill_token=new_token() if endpoint.capabilities.takes_kill_orders else b"",
         )
         self._dial(target)
 

@@ -12,7 +12,7 @@ class EndpointSlots:
     The core refuses requests for a pool without slots. A pool whose list can change therefore has
     a placeholder while none of its workers is connected: a slot that never gets a worker. Requests
     wait for it as for a worker that is starting. So has a pool whose worker is restarted by its
-    supervisor, because the handler has asked for that.
+    supervisor, because the handler or the balancer has asked for that.
     """
 
     def __init__(self, transport: Transport) -> None:
@@ -26,7 +26,7 @@ class EndpointSlots:
         self._ready: dict[WorkerId, str] = {}
         """The address of each worker that has got ready and is still connected."""
         self._restarting: dict[str, WorkerId] = {}
-        """By slot: the worker that has asked to be replaced, until the next one is ready."""
+        """By slot: the worker that its supervisor restarts, until the next one is ready."""
         self._restart_timeout_s = 0.0
 
     def follow(self, config: Config) -> None:

@@ -212,7 +212,13 @@ class Link:
             self._is_new = False
             target = self.target
             host = target.address.rpartition(":")[0] if target.address.startswith("tcp://") else ""
-            yield WorkerConnected(self.worker, target.beside_older, host, target.secret is not None)
+            yield WorkerConnected(
+                self.worker,
+                target.beside_older,
+                host,
+                has_supervisor=target.secret is not None,
+                takes_kill_orders=bool(target.kill_token),
+            )
             if not target.must_ping:
                 yield WorkerReady(self.worker)
             else:

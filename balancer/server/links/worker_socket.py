@@ -51,6 +51,8 @@ class Target(NamedTuple):
     secret: bytes | None = None
     configured_address: str = ""
     """The address as the user gave it, perhaps with a host name."""
+    kill_token: bytes = b""
+    """The link's secret identity, if the worker's supervisor takes kill orders."""
 
 
 def connect(
@@ -63,6 +65,8 @@ def connect(
     _configure(request, capabilities, max_body_bytes)
     if target.secret is not None:
         _configure_for_network(request, target.secret)
+    if target.kill_token:
+        request.routing_id = target.kill_token
     usable = zmq.EVENT_HANDSHAKE_SUCCEEDED if capabilities.sends_ready else zmq.EVENT_CONNECTED
     events = int(usable) | sum(LOSS_CAUSES)
     worker_heartbeat.enable(request, address, capabilities)

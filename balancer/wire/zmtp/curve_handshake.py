@@ -45,11 +45,12 @@ class CurveHandshake:
     WireError with the cause of a refusal.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, greeting: bytes = GREETING) -> None:
+        self._greeting = greeting
         self.received = b""
         """All that the peer has sent."""
         self._from_socket = b""
-        self._output = GREETING[:FIRST_BYTES]
+        self._output = self._greeting[:FIRST_BYTES]
         self._taken_bytes = 0
 
     @property
@@ -70,18 +71,18 @@ class CurveHandshake:
         try:
             check_opening(self.received)
         except WireError:
-            self._output = GREETING  # it tells the peer that CURVE is needed
+            self._output = self._greeting  # it tells the peer that CURVE is needed
             raise
         if len(self.received) > BYTES_MAX:
             raise WireError(TOO_LONG)
         if len(self.received) >= _MECHANISM_END and len(self._output) < len(GREETING):
-            self._output = GREETING
+            self._output = self._greeting
 
     def on_socket_data(self, data: bytes) -> bool:
         """Queue bytes from libzmq's socket for the peer. Return True if the socket has accepted the
         peer, and raise WireError if it has refused its key."""
         self._from_socket += data
-        self._output = GREETING + self._from_socket[len(GREETING) :]
+        self._output = self._greeting + self._from_socket[len(GREETING) :]
         names = command_names(self._from_socket)
         if b"ERROR" in names:
             raise WireError(WRONG_KEY)
@@ -96,7 +97,7 @@ class CurveHandshake:
 
     def refuse_key(self) -> WireError:
         """Queue the refusal for a peer with an unknown key. Return the error to raise."""
-        self._output = GREETING + REFUSAL
+        self._output = self._greeting + REFUSAL
         return WireError(WRONG_KEY)
 
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from balancer.text.printable_text import printable_line
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp import curve_handshake
+from balancer.wire.zmtp import curve_handshake, kill_order
 from balancer.wire.zmtp.zmtp_frames import COMMAND, FRAMING, encode_command, split_field
 from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
 
@@ -34,11 +34,13 @@ _HTTP = "it speaks HTTP, not ZeroMQ: check the address"
 
 
 class Capabilities(NamedTuple):
-    """What a worker's ZeroMQ library supports."""
+    """What a worker's ZeroMQ library and its supervisor support."""
 
     sends_ready: bool
     """It speaks ZMTP 3. Only then does libzmq report the end of the handshake."""
     answers_heartbeats: bool
+    takes_kill_orders: bool = False
+    """Its supervisor kills it when the balancer orders that."""
 
 
 CURRENT = Capabilities(sends_ready=True, answers_heartbeats=True)
@@ -55,13 +57,14 @@ class Step(NamedTuple):
     timeout_s: float = TIMEOUT_S
 
 
-def examine(has_key: bool = False) -> Generator[Step, bytes, Capabilities]:
+def examine(has_key: bool = False, kill_token: bytes = b"") -> Generator[Step, bytes, Capabilities]:
     """Run a handshake with a worker, as a generator of Steps, and return its capabilities. Raise
-    WireError with the reason if the peer cannot be a worker."""
+    WireError with the reason if the peer cannot be a worker. With a ``kill_token``, the handshake
+    is also a kill order."""
     try:
         start = yield from _read_start()
         if has_key:
-            return (yield from _examine_curve(start))
+            return (yield from _examine_curve(start, kill_token))
         if start[0] != GREETING[0]:
             return (yield from _examine_1(start))
         if not (yield Step(_SIGNATURE_BYTES - len(start)))[-1] & 1:
@@ -83,11 +86,12 @@ def _read_start() -> Generator[Step, bytes, bytes]:
         raise WireError(_HTTP if start == b"HT" else _SILENT) from None
 
 
-def _examine_curve(start: bytes) -> Generator[Step, bytes, Capabilities]:
+def _examine_curve(start: bytes, kill_token: bytes) -> Generator[Step, bytes, Capabilities]:
     """Check that a worker offers encryption (CURVE). No key is tried, so it logs no refusal."""
     if start[0] != GREETING[0]:
         raise WireError(_HTTP if start == b"HT" else curve_handshake.NOT_CURVE)
-    ours, version_bytes = curve_handshake.GREETING, curve_handshake.FIRST_BYTES
+    ours = kill_order.encode_order(kill_token) if kill_token else curve_handshake.GREETING
+    version_bytes = curve_handshake.FIRST_BYTES
     start += yield Step(version_bytes - len(start), ours[_SIGNATURE_BYTES:version_bytes])
     curve_handshake.check_opening(start)
     rest = ours[version_bytes:]
@@ -99,7 +103,11 @@ def _examine_curve(start: bytes) -> Generator[Step, bytes, Capabilities]:
     except TimeoutError:
         theirs = yield Step(len(rest), rest[-1:])
     curve_handshake.check_opening(start + theirs)
-    return Capabilities(sends_ready=True, answers_heartbeats=theirs[0] >= 1)
+    return Capabilities(
+        sends_ready=True,
+        answers_heartbeats=theirs[0] >= 1,
+        takes_kill_orders=kill_order.takes_kill_orders(start),
+    )
 
 
 def _examine_1(start: bytes) -> Generator[Step, bytes, Capabilities]:

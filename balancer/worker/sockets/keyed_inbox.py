@@ -25,7 +25,7 @@ from balancer.worker.handler import Handler, current_request, set_alarm
 from balancer.worker.sockets.inbox import Poll
 from balancer.worker.sockets.rep_socket import RouterSocket
 from balancer.worker.stop_signal import StopSignal
-from balancer.worker.supervisor_files import SharedDeadline, socket_path
+from balancer.worker.supervisor_files import SharedRequest, socket_path
 
 HANG_GRACE_S = 1.0
 """How long a handler may run after the balancer has given up its worker."""
@@ -37,8 +37,8 @@ REMOVED_KEY_STREAM_GRACE_S = 30.0
 
 
 class KeyedInbox:
-    """Receives a worker's encrypted messages one at a time, and tells the supervising process by
-    when each must be answered, so that it can detect a hang."""
+    """Receives a worker's encrypted messages one at a time, and tells the supervising process who
+    has sent each and by when it must be answered."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class KeyedInbox:
         self._directory = directory
         self._max_body_bytes = max_body_bytes
         self._poll: Poll = select.poll() if poll is None else poll
-        self._deadline = SharedDeadline(directory)
+        self._request = SharedRequest(directory)
         self._given_up_at = math.inf
         current_request.set_task_timer = self._set_task_timer
         self._secrets: Sequence[bytes] = ()
@@ -89,7 +89,7 @@ class KeyedInbox:
                     rep.send(KEY_REMOVED_REPLY)
                 else:
                     self._given_up_at = monotonic() + time_limit_s(frames) + HANG_GRACE_S
-                    self._deadline.set(self._given_up_at)
+                    self._request.deadline, self._request.sender = self._given_up_at, rep.sender
                     self._sender = rep
                     yield frames
                 has_more |= rep.has_message()
@@ -99,12 +99,12 @@ class KeyedInbox:
 
     def _set_task_timer(self, seconds: float) -> None:
         """Have the supervisor end this process at the ``try_timeout`` of a task; 0 cancels that."""
-        self._deadline.set(min(self._given_up_at, monotonic() + (seconds or math.inf)))
+        self._request.deadline = min(self._given_up_at, monotonic() + (seconds or math.inf))
 
     def send(self, reply: bytes | list[bytes]) -> None:
         """Send the reply to the sender of the last message."""
         assert isinstance(reply, list)
-        self._deadline.set(math.inf)
+        self._request.clear()
         self._sender.send(reply)
 
     def _follow_key_file(self) -> None:
@@ -131,11 +131,11 @@ class KeyedInbox:
         current_request.set_task_timer = set_alarm
         if current_request.spoilt_because is not None:
             # The supervisor ends this process if it does not end by itself.
-            self._deadline.set(monotonic() + CLEANUP_TIMEOUT_S)
+            self._request.deadline = monotonic() + CLEANUP_TIMEOUT_S
         for rep in self._sockets.values():
             rep.close()
         self._authenticator.close()
-        self._deadline.close()
+        self._request.close()
 
 
 def _protect(secret: bytes, socket: zmq.Socket[bytes]) -> None:

@@ -122,6 +122,11 @@ class RouterSocket(RepSocket):
     _TYPE = zmq.ROUTER
     _envelope: list[bytes]
 
+    @property
+    def sender(self) -> bytes:
+        """The identity of the connection that the last message came from."""
+        return self._envelope[0]
+
     def receive(self) -> list[Blob] | None:
         receive = self._socket.recv
         while True:

@@ -1,0 +1,38 @@
+"""The order by which a balancer has a supervisor kill a remote worker that is busy.
+
+Such a worker reads nothing, and its supervisor cannot decrypt. So the order has a connection of its
+own, and is a ZMTP greeting that ends with a token. The token is the random identity of the link
+whose request the worker runs. It was only ever sent encrypted, and that link is closed, so the
+order is of no use to anyone who reads it.
+"""
+
+import os
+
+from balancer.wire.zmtp.curve_handshake import GREETING
+
+TOKEN_BYTES = 24
+_PREFIX = b"kill"
+"""Tells a token from an identity that another program has chosen, which may be easy to guess."""
+_SIGNATURE = b"\xffkillable\x7f"
+"""ZeroMQ libraries ignore the eight bytes in the middle (https://rfc.zeromq.org/spec/37/)."""
+SUPERVISOR_GREETING = _SIGNATURE + GREETING[len(_SIGNATURE) :]
+"""The greeting of a supervisor that takes kill orders."""
+
+
+def takes_kill_orders(greeting: bytes) -> bool:
+    return greeting.startswith(_SIGNATURE)
+
+
+def new_token() -> bytes:
+    return _PREFIX + os.urandom(TOKEN_BYTES - len(_PREFIX))
+
+
+def encode_order(token: bytes) -> bytes:
+    """Return the greeting that orders the kill of the worker that is busy for this token's link."""
+    return GREETING[:-TOKEN_BYTES] + token
+
+
+def token_in(received: bytes) -> bytes | None:
+    """Return the token if a peer's first bytes are a whole kill order, else None."""
+    token = received[len(GREETING) - TOKEN_BYTES : len(GREETING)]
+    return token if len(token) == TOKEN_BYTES and token.startswith(_PREFIX) else None
