@@ -145,7 +145,7 @@ OVERTIME: dict[str, Slips] = {
             "        if member.held is not None:\n",
         ),
         "a worker that has time left keeps its slot": (
-            "        if held.has_overtime and member.is_ours:\n",
+            "        if held.has_overtime and member.can_be_killed:\n",
             "        if held.is_replaced:\n",
         ),
         "a request's only run is given up for others": (

@@ -139,7 +139,7 @@ WORKERS: dict[str, Slips] = {
             "        member.bad_tries += not held.has_overtime\n",
         ),
         "a hanging static worker is killed": (
-            "        if member.is_ours:\n            # If this timer fired late",
+            "        if member.can_be_killed:\n            # If this timer fired late",
             "        if held.had_full_timeout:\n            # If this timer fired late",
         ),
         "a pause of ours costs the worker its last chance": (
