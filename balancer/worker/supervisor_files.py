@@ -7,6 +7,7 @@ from hashlib import blake2b
 
 from balancer.wire.zmtp.kill_order import TOKEN_BYTES
 
+_REQUEST_FILE = "deadline"
 _DOUBLE_BYTES = 8
 _SHARED_BYTES = _DOUBLE_BYTES + TOKEN_BYTES
 
@@ -16,12 +17,20 @@ def socket_path(directory: str, secret: bytes) -> str:
     return os.path.join(directory, blake2b(secret, digest_size=6).hexdigest())
 
 
+def has_sockets(directory: str) -> bool:
+    """Return False if the worker's directory or all sockets in it were removed."""
+    try:
+        return any(name != _REQUEST_FILE for name in os.listdir(directory))
+    except OSError as error:  # others, such as a lack of descriptors, say nothing about them
+        return not isinstance(error, FileNotFoundError)
+
+
 class SharedRequest:
     """What a worker's supervisor knows about its current request. Shared memory needs no system
     call, and is readable while C code holds the GIL."""
 
     def __init__(self, directory: str) -> None:
-        with open(os.path.join(directory, "deadline"), "a+b", buffering=0) as file:
+        with open(os.path.join(directory, _REQUEST_FILE), "a+b", buffering=0) as file:
             file.truncate(_SHARED_BYTES)  # an older supervisor has made it shorter
             self._memory = mmap.mmap(file.fileno(), _SHARED_BYTES)
         self._deadline = memoryview(self._memory)[:_DOUBLE_BYTES].cast("d")

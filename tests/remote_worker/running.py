@@ -17,7 +17,12 @@ SECRET = new_secret()
 
 class Worker:
     def __init__(
-        self, folder, handler="tests.remote_worker.jobs:Jobs", secrets=(SECRET,), prefix=()
+        self,
+        folder,
+        handler="tests.remote_worker.jobs:Jobs",
+        secrets=(SECRET,),
+        prefix=(),
+        cwd=PROJECT,
     ):
         self.key, self._log = folder / "worker.key", folder / "worker.log"
         options = ["--key", write_keys(self.key, *secrets)] if secrets else []
@@ -25,7 +30,7 @@ class Worker:
         with self._log.open("w") as log:
             self.process = subprocess.Popen(
                 [*prefix, *command, "--bind", "tcp://127.0.0.1:*", *options],
-                cwd=PROJECT,
+                cwd=cwd,
                 stderr=log,
             )
 

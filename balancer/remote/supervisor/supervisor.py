@@ -19,14 +19,16 @@ from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import REMOTE_DELAY_MAX_S, RestartPolicy, describe_delay
 from balancer.process.worker_reports import Report, read_reports
+from balancer.process.working_directory import WorkingDirectory
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR
-from balancer.worker.supervisor_files import SharedRequest, socket_path
+from balancer.worker.supervisor_files import SharedRequest, has_sockets, socket_path
 
 CHECK_INTERVAL_S = 0.1
 FROZEN_CHECKS_MAX = 50
 """A worker that is found stopped this many times in a row is killed. Checks are counted, not
 seconds, so that a pause of the whole machine counts as one."""
 STACK_TIMEOUT_S = 1.0
+FAILED_START_EXIT_TIMEOUT_S = 5.0
 KILL_ORDERS_MAX = 256
 """The latest orders are kept, because one may arrive before its request does."""
 _TEMPORARY_PATH_BYTES_MAX = 60
@@ -38,14 +40,18 @@ class KeyedWorker:
     file."""
 
     def __init__(
-        self, loop: Loop, command: Sequence[str], on_report: Callable[[Report], None]
+        self, loop: Loop, command: Sequence[str], project: str, on_report: Callable[[Report], None]
     ) -> None:
-        """Start the worker on the supervisor's terminal. Raise NoProcess or OSError on failure."""
+        """Start the worker in the directory ``project``, on the supervisor's terminal. Raise
+        NoProcess or OSError on failure."""
+        tempfile.tempdir = None  # choose again: the directory of the last start may be gone
         is_short = len(os.fsencode(tempfile.gettempdir())) <= _TEMPORARY_PATH_BYTES_MAX
         self.directory = tempfile.mkdtemp(prefix="worker-", dir=None if is_short else "/tmp")
         self.request = SharedRequest(self.directory)
         self.ready_at: float | None = None
-        self.is_aborted = False
+        self.error = ""
+        """Why it has not started, as it has reported that."""
+        self.is_aborted = self.is_unreachable = False
         self.frozen_checks = 0
         self.held_request = False
         """True if the process has ended in the middle of a request."""
@@ -53,7 +59,10 @@ class KeyedWorker:
         self._pass_on = on_report
         try:
             self.process = Process(
-                [*command, f"--private-dir={self.directory}"], loop.selector, None
+                [*command, f"--private-dir={self.directory}"],
+                loop.selector,
+                None,
+                directory=project,
             )
         except NoProcess:
             self._remove_directory()
@@ -65,6 +74,11 @@ class KeyedWorker:
         self.is_aborted = True
         self.process.abort()
         self._loop.after(STACK_TIMEOUT_S, self.process.kill_group)
+
+    def on_failed_start(self, error: str) -> None:
+        """Keep the reported error, and kill the process if it does not end, as with a thread."""
+        self.error = error
+        self._loop.after(FAILED_START_EXIT_TIMEOUT_S, self.process.kill_group)
 
     def close(self) -> None:
         """Read the last reports of a process that has ended, and remove its directory."""
@@ -96,6 +110,7 @@ class Supervisor:
         self._name = options.name or options.handler
         self._address = address
         self._worker: KeyedWorker | None = None
+        self._project = WorkingDirectory()
         self._was_ready = self._is_stopping = False
         self._kill_orders = deque[bytes](maxlen=KILL_ORDERS_MAX)
         self._policy = RestartPolicy(REMOTE_DELAY_MAX_S)
@@ -112,8 +127,11 @@ class Supervisor:
     def start(self) -> None:
         if self._is_stopping:
             return
+        if self._project.follow():
+            log(f"{self._project.path} was replaced: new processes start there")
+        project = self._project.current_path
         try:
-            self._worker = KeyedWorker(self.loop, self._command, self._on_report)
+            self._worker = KeyedWorker(self.loop, self._command, project, self._on_report)
         except (NoProcess, OSError) as error:
             self._restart_or_end(EXIT_BOOT_ERROR, f"cannot start: {error}", None)
         else:
@@ -125,7 +143,16 @@ class Supervisor:
         ready."""
         if self._worker is None or self._worker.ready_at is None or self._is_stopping:
             return []
+        self._restart_if_unreachable(self._worker)
         return [socket_path(self._worker.directory, secret) for secret in secrets]
+
+    def _restart_if_unreachable(self, worker: KeyedWorker) -> None:
+        """Restart a worker whose sockets were removed, after its request. Open connections do not
+        need them, so this waits until a new one does."""
+        if not worker.is_unreachable and not has_sockets(worker.directory):
+            worker.is_unreachable = True
+            log(f"worker {self._name} has lost its sockets in {worker.directory}: restarting it")
+            worker.process.signal(self._options.stop_signal)
 
     def on_kill_order(self, token: bytes) -> None:
         """Have the worker killed if it runs a request of the link with this token. Thread-safe."""
@@ -151,14 +178,15 @@ class Supervisor:
             self._worker.abort()
 
     def _on_report(self, report: Report) -> None:
+        assert self._worker is not None
         match report:
             case {"event": "ready"}:
                 self._was_ready = True
                 log(f"worker {self._name} is ready on {self._address}")
             case {"traceback": text}:
-                log(text)
+                self._worker.on_failed_start(text)
             case {"error": text}:
-                log(f"error: {text}")
+                self._worker.on_failed_start(f"error: {text}")
 
     def _watch(self, worker: KeyedWorker) -> None:
         if worker is not self._worker:
@@ -185,22 +213,24 @@ class Supervisor:
         self._restart_or_end(code, str(worker.process.exit_cause), worker)
 
     def _restart_or_end(self, code: int, what: str, worker: KeyedWorker | None) -> None:
+        text = f"worker {self._name} {what}"
+        if worker is not None and worker.error:
+            text = f"{worker.error}\n{text}"
         if self._is_stopping:
             self.exit_code = 0
         elif not self._was_ready:
-            log(f"worker {self._name} {what}")
+            log(text)
             self.exit_code = code if code > 0 else EXIT_BOOT_ERROR
         else:
-            # A failed start counts as a quick death, so the policy never gives up: no launcher
-            # could start this worker again.
             now = monotonic()
             delay_s = self._policy.delay_s(
                 now,
-                now - worker.ready_at if worker and worker.ready_at else 0.0,
+                now - worker.ready_at if worker and worker.ready_at else None,
                 held_request=worker is not None and worker.held_request,
             )
-            log(f"worker {self._name} {what}; restarting {describe_delay(delay_s)}")
-            self.loop.after(delay_s or 0.0, self.start)
+            if self._policy.must_log:
+                log(f"{text}; restarting {describe_delay(delay_s)}{self._policy.log_note}")
+            self.loop.after(delay_s, self.start)
 
 
 class LaunchedSupervisor(Supervisor):
