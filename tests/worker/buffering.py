@@ -56,7 +56,8 @@ table = csv.writer((FOLDER / "csv").open("a"), lineterminator="\n")
 stream = ctypes.c_void_p(libc.fopen(bytes(FOLDER / "stdio"), b"a"))
 log = logging.getLogger("rows")
 log.addHandler(logging.handlers.MemoryHandler(99, target=logging.FileHandler(FOLDER / "logging")))
-compressed = gzip.open(FOLDER / "gzip", "at")  # noqa: SIM115
+# Not in text mode, which ends with two writes: those of two workers could be mixed.
+compressed = gzip.open(FOLDER / "gzip", "ab")  # noqa: SIM115
 collector, in_cycle = Collector("__del__"), Collector("cycle")
 in_cycle.itself = in_cycle
 at_exit = []
@@ -93,7 +94,7 @@ class Rows:
     def __call__(self, row):
         line = f"{row}\n"
         write_buffered(row)
-        compressed.write(line)
+        compressed.write(line.encode())
         self.archive.writestr(row, "")
         for rows in (collector.rows, in_cycle.rows, at_exit, self.finalized):
             rows.append(line)
