@@ -40,12 +40,12 @@ def test_failed_starts_go_on_without_flooding_the_log(tmp_path):
         _, pid = cluster.client.call(0)
         (project / "outage").touch()
         os.kill(pid, signal.SIGKILL)
-        wait_until(lambda: len((project / "starts").read_text()) > 6)
+        wait_until(lambda: len((project / "starts").read_text()) > 7)
         (project / "outage").unlink()
         wait_for_links(cluster, 2)
         assert cluster.client.call(0)[1] != pid
-        assert worker.log().count("ConnectionError: the database is down") == 3
-        assert "3 failed starts in a row" in worker.log()
+        assert worker.log().count("ConnectionError: the database is down") == 5
+        assert "5 failed starts in a row" in worker.log()
 
 
 @pytest.mark.parametrize("is_deleted", [False, True], ids=["renamed", "deleted"])
