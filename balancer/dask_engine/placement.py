@@ -13,7 +13,7 @@ from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.project_code import Version
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
 from balancer.launcher.workers.arguments_and_environment import common_arguments
-from balancer.process.restart_policy import REMOTE_DELAY_MAX_S, RestartPolicy, describe_delay
+from balancer.process.restart_policy import RestartPolicy, describe_delay
 
 RETRY_S = 5.0
 """A host on which a worker could not start gets no other for this long."""
@@ -106,9 +106,7 @@ class Placement:
         self._proven = version if had_workers else None
         """The latest version with which a worker got ready."""
         self._failed_at: dict[Host, float] = {}
-        self._policies: dict[int, RestartPolicy] = defaultdict(
-            lambda: RestartPolicy(REMOTE_DELAY_MAX_S)
-        )
+        self._policies: dict[int, RestartPolicy] = defaultdict(RestartPolicy)
         self._restart_at: dict[int, float] = {}
         """By slot number: the end of the backoff after its worker's death."""
         self._logged_errors: set[str] = set()
@@ -256,7 +254,7 @@ class Placement:
             delay_s = self._policies[worker.number].delay_s(
                 now, now - worker.ready_at, held_request=worker.is_blameless
             )
-            self._restart_at[worker.number] = now + (delay_s or 0.0)
+            self._restart_at[worker.number] = now + delay_s
             self._log(worker, f"{cause}; restarting {describe_delay(delay_s)}", "warning", "died")
         elif worker.version is self._version and worker.host in self._hosts:
             if not worker.error:

@@ -8,8 +8,6 @@ from enum import StrEnum
 READY_LONG_ENOUGH_S = 1.0
 FIRST_DELAY_S = 0.1
 DELAY_MAX_S = 5.0
-REMOTE_DELAY_MAX_S = 5.0
-"""The limit for a worker on another machine."""
 JITTER = 0.2
 FAILED_STARTS_MAX = 5
 """After this many failed starts in a row, code that has never been ready counts as broken. Of other

@@ -339,7 +339,7 @@ def test_what_was_left_out_is_told_at_the_end_if_no_line_follows(story: Story) -
     for number in range(LINES_BURST + 7):
         request = RequestId(number)
         story.at(NOW, arrived(request), forward(A, 1, request))
-        story.at(NOW, None, Refuse(request, Reason.NO_WORKERS))
+        story.at(NOW, None, Refuse(request, Reason.EXHAUSTED))
     (line,) = story.monitoring.last_lines()
     assert line.text == "7 messages about requests suppressed"
     assert list(story.monitoring.last_lines()) == []
@@ -372,17 +372,24 @@ def test_a_long_silence_fills_the_bucket_and_no_more() -> None:
     assert sum(throttle.admit(later) is not None for _ in range(3 * LINES_BURST)) == LINES_BURST
 
 
+def test_an_outage_costs_one_line_a_minute(story: Story) -> None:
+    refusal = Refuse(R, Reason.NO_WORKERS)
+    seconds = [second for second in range(130) if story.lines(NOW + second, arrived(), refusal)]
+    assert seconds == [0, 60, 120]
+    assert story.totals()["by_reason"] == {"no_workers": 130}
+
+
 def test_a_storm_of_failures_costs_a_bounded_number_of_lines(story: Story) -> None:
     lines: list[LogMessage] = []
     for number in range(10_000):
         request = RequestId(number)
         story.at(NOW, arrived(request), forward(A, 1, request))
-        lines += story.at(NOW, None, Refuse(request, Reason.NO_WORKERS))
+        lines += story.at(NOW, None, Refuse(request, Reason.EXHAUSTED))
     assert len(lines) == LINES_BURST
-    after = story.lines(NOW + 1, arrived(), Refuse(R, Reason.NO_WORKERS))
+    after = story.lines(NOW + 1, arrived(), Refuse(R, Reason.EXHAUSTED))
     assert after[0] == f"warning: {10_000 - LINES_BURST} messages about requests suppressed"
-    assert "no_workers" in after[1]
-    assert story.totals()["by_reason"] == {"no_workers": 10_001}
+    assert "exhausted" in after[1]
+    assert story.totals()["by_reason"] == {"exhausted": 10_001}
 
 
 # --- figures --------------------------------------------------------------------------------------
@@ -568,7 +575,7 @@ def test_nothing_is_kept_of_a_request_that_is_over(story: Story) -> None:
         story.at(begin + 0.1, None, TryFailed(A, R, 1, Why.DIED, 0.1), forward(A, 2))
         story.at(begin + 0.5, None, end)
         story.at(begin + 1.0, arrived())
-        (line,) = story.lines(begin + 1.25, None, Refuse(R, Reason.NO_WORKERS))
+        (line,) = story.lines(begin + 1.25, None, Refuse(R, Reason.EXHAUSTED))
         assert "250 ms" in line
         before, last = stories(story, begin + 2.0, last=2)
         assert (len(before["tries"]) > 0, last["tries"]) == (True, [])

@@ -17,7 +17,7 @@ from types import SimpleNamespace
 from balancer.process import parent_death
 from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop
-from balancer.process.restart_policy import REMOTE_DELAY_MAX_S, RestartPolicy, describe_delay
+from balancer.process.restart_policy import RestartPolicy, describe_delay
 from balancer.process.worker_reports import Report, read_reports
 from balancer.process.working_directory import WorkingDirectory
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR
@@ -113,7 +113,7 @@ class Supervisor:
         self._project = WorkingDirectory()
         self._was_ready = self._is_stopping = False
         self._kill_orders = deque[bytes](maxlen=KILL_ORDERS_MAX)
-        self._policy = RestartPolicy(REMOTE_DELAY_MAX_S)
+        self._policy = RestartPolicy()
 
     def attach(self) -> None:
         """Handle signals from now on, and announce the address. Call this before ``start``."""

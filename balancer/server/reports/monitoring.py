@@ -23,6 +23,7 @@ from balancer.core.events import (
     ForwardBatch,
     Hedge,
     Readmitted,
+    Reason,
     Refuse,
     Replace,
     ReplyArrived,
@@ -40,6 +41,7 @@ from balancer.core.events import (
 )
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.error_texts import OVERLOADED
+from balancer.net.log_throttle import LogThrottle
 from balancer.server.reports import log_messages
 from balancer.server.reports.app_statuses import AppReply, shown_status, with_app_status
 from balancer.server.reports.log_messages import (
@@ -60,7 +62,6 @@ SAME_ID_MAX = 100
 """At most this many traces are returned for one id, which callers may repeat."""
 _OF_WHOLE_BATCH = {Why.DIED, Why.TIMEOUT, Why.UNDELIVERED}
 """Failures that hit all requests of a worker at once."""
-OVERLOAD_LOG_INTERVAL_S = 60.0
 
 
 class Monitoring:
@@ -91,7 +92,7 @@ class Monitoring:
         self._counters = Counters()
         self._traces = TraceHistory(request_name, method_and_path)
         self._throttle, self._watched_throttle = Throttle(), Throttle()
-        self._log_overload_at = 0.0
+        self._once_a_minute = LogThrottle()
 
     def record(
         self, now: float, event: Event | None, actions: Sequence[Action]
@@ -199,14 +200,13 @@ class Monitoring:
                     yield _as_repeat(message) if is_follower else message
             case Refuse():
                 self._record_refusal(now, action)
-                is_logged = action.reason not in UNLOGGED_REFUSALS or self.has_access_log
+                is_logged = self.has_access_log or self._is_news(action, now)
                 if is_logged or self.is_watched:
                     name = self._request_name(action.request)
                     took_s = now - action.arrived_at
                     message = log_messages.refused(name, action, took_s, is_logged=is_logged)
                     yield self._with_path(message, action.request)
-                if action.detail == OVERLOADED and now >= self._log_overload_at:
-                    self._log_overload_at = now + OVERLOAD_LOG_INTERVAL_S
+                if action.detail == OVERLOADED and self._once_a_minute.allows("overload", now):
                     yield log_messages.overloaded()
             case Replace(worker, requests):
                 yield log_messages.overtime(worker.slot, self.names(requests) or "")
@@ -230,6 +230,13 @@ class Monitoring:
                     name, took_s = self._request_name(request), now - action.arrived_at
                     message = log_messages.dropped(name, took_s, is_cancelled=is_cancelled)
                     yield self._with_path(message, request)
+
+    def _is_news(self, refusal: Refuse, now: float) -> bool:
+        """Return True if the log has this refusal without ``access_log``. In an outage, every
+        request gets the same one."""
+        if refusal.reason is Reason.NO_WORKERS:
+            return self._once_a_minute.allows("no workers", now)
+        return refusal.reason not in UNLOGGED_REFUSALS
 
     def _reply_message(self, now: float, action: Answer, *, is_logged: bool) -> LogMessage:
         name, took_s = self._request_name(action.request), now - action.arrived_at
