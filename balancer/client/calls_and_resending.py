@@ -74,6 +74,15 @@ class CallOptions(TypedDict, total=False):
 _OPTIONS = ("timeout", "once", "id", *CallOptions.__annotations__)
 
 
+@dataclass(slots=True, eq=False)
+class OpenStream:
+    """What the requests of one stream share. A balancer knows a stream only on the connection that
+    began it."""
+
+    dealer: object = None
+    """The socket of that connection. None while the first request may still go to another one."""
+
+
 @dataclass(slots=True)  # not frozen, which would triple the time to create one
 class Request:
     """A request with its payload already packed, so that it can be sent more than once."""
@@ -90,6 +99,8 @@ class Request:
     without an id ends when its connection is lost."""
     extra: Mapping[str, Any] | None = None
     """Further header fields, such as those of a stream."""
+    stream: OpenStream | None = None
+    """The stream that the request begins, continues or closes."""
     wants_types: ClassVar[bool] = True
     waits_for_next_cluster: ClassVar[bool] = True
     """If a stopping cluster refuses the request, the client reconnects and sends it again."""
@@ -147,6 +158,12 @@ class Request:
             return self.timeout_s
         # A map may have multiplied the default.
         return min(self.timeout_s / DEFAULT_TIMEOUT_S * deadline_s, SECONDS_MAX)
+
+    @property
+    def only_dealer(self) -> object:
+        """Return the only socket that the request may be sent on, or None if any will do. Such a
+        request is sent only once: a second request for the next chunk would skip a chunk."""
+        return None if self.stream is None else self.stream.dealer
 
     @property
     def needs_welcome(self) -> bool:
@@ -221,7 +238,7 @@ class Call(Generic[Owner]):
         """Return True if ``answer`` says that the cluster is stopping, and the request may be sent
         again. In that case, also mark the call as unsent."""
         reply = read_drain_refusal(answer)
-        if reply is None or not self.request.waits_for_next_cluster:
+        if reply is None or not self.request.waits_for_next_cluster or self.request.only_dealer:
             return False
         if reply.may_have_run and (self.request.once or self.losses >= self.request.losses_max):
             return False

@@ -13,6 +13,10 @@ USED_AFTER_CLOSE = (
 CLOSED = "The client was closed."
 UNSENT = Reply(503, error=f"Error 503: Service Unavailable. {CLOSED}", reason="connection_lost")
 """The reply to a call that was not sent before its client was closed."""
+STREAM_LOST = Reply(
+    503, error=f"Error 503: Service Unavailable. {LOST}", reason="stream_over", may_have_run=True
+)
+"""The reply to a request for the next chunk of a stream that has lost its connection."""
 _REFUSALS = {
     "wrong_key": "has refused the key, which is wrong or old: copy its key file to the client",
     "missing_key": "needs a key: give the client its key file, with key= or --key",

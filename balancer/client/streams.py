@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from balancer.client.calls_and_resending import Request
+from balancer.client.calls_and_resending import OpenStream, Request
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.errors import error_for
 from balancer.text.number_format import plural
@@ -33,8 +33,11 @@ class StreamSteps:
     def __init__(self, request: Request) -> None:
         """Build the messages for a stream that ``request`` opens."""
         id = os.urandom(ID_BYTES)
-        self.first = replace(request, extra={"hello": True, "stream": id})
-        following = type(request)(_NIL, request.timeout_s, try_timeout_s=request.try_timeout_s)
+        self.stream = OpenStream()
+        self.first = replace(request, extra={"hello": True, "stream": id}, stream=self.stream)
+        following = type(request)(
+            _NIL, request.timeout_s, try_timeout_s=request.try_timeout_s, stream=self.stream
+        )
         self.next = replace(following, extra={"hello": True, "next": id})
         self.close = replace(following, extra={"hello": True, "close": id})
         self.is_over = False
@@ -74,7 +77,7 @@ def chunks_of(connection: SharedConnection, steps: StreamSteps, client: object) 
     """
     waiter = Waiter()
     try:
-        connection.streams.add(id(steps.first))
+        connection.streams.add(steps.stream)
         call = connection.submit(steps.first, waiter)
         while True:
             connection.wait(waiter)
@@ -93,7 +96,7 @@ def chunks_of(connection: SharedConnection, steps: StreamSteps, client: object) 
             connection.forget(waiter)
             if not steps.is_over:
                 connection.submit(steps.close, Waiter())
-        connection.streams.discard(id(steps.first))
+        connection.streams.discard(steps.stream)
 
 
 async def async_chunks_of(
@@ -102,7 +105,7 @@ async def async_chunks_of(
     """Yield the chunks of a stream on an event loop. Close it if the caller leaves early."""
     call = connection.submit(steps.first)
     try:
-        connection.streams.add(id(steps.first))
+        connection.streams.add(steps.stream)
         while True:
             await call.owner
             reply = call.reply()
@@ -119,4 +122,4 @@ async def async_chunks_of(
         if not steps.is_over:
             with contextlib.suppress(RuntimeError):
                 connection.submit(steps.close)
-        connection.streams.discard(id(steps.first))
+        connection.streams.discard(steps.stream)

@@ -66,15 +66,15 @@ def test_no_call_is_lost_and_the_old_key_is_refused_afterwards(tmp_path, order):
             assert late.send(1).reason == "wrong_key"
 
 
-def test_a_stream_keeps_its_connection_and_the_next_one_has_the_new_key(tmp_path):
+def test_a_stream_keeps_its_connection_while_other_calls_change_to_the_new_key(tmp_path):
     key = write_keys(tmp_path / "cluster.key", OLD)
     with (
-        Cluster("tests.client.keyed_jobs:count", "-w", "1", "--key", key) as cluster,
+        Cluster("tests.client.keyed_jobs:count", "-w", "2", "--key", key) as cluster,
         Client(cluster.address, key=key) as client,
     ):
         chunks = client.stream(5)
         assert next(chunks) == 0
         write_keys(tmp_path / "cluster.key", OLD, NEW)
+        wait_until(lambda: client.call(1) == [0] and is_connected_with(client, NEW))
         assert list(chunks) == [1, 2, 3, 4]
         assert list(client.stream(2)) == [0, 1]
-        assert is_connected_with(client, NEW)

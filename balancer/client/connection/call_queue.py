@@ -60,13 +60,24 @@ class CallQueue(Generic[Owner]):
         self._holds_all = lacks_deadline or (self._holds_all and bool(self.held))
         (self.held if self._holds_all or request.needs_welcome else self.unsent)[call.id] = call
 
+    def for_streams(self, dealer: Dealer) -> "CallQueue[Owner]":
+        """Return a new queue with this balancer's limits, and with the calls that only ``dealer``
+        may send."""
+        queue: CallQueue[Owner] = CallQueue()
+        queue._welcome = self._welcome
+        for call in (*self.unsent.values(), *self.held.values()):
+            if call.request.only_dealer is dealer:
+                queue.unsent[call.id] = call
+        return queue
+
     def reset(self, calls: Iterable[Call[Owner]]) -> None:
-        """Rebuild the queue for a new connection from those ``calls`` that are not in flight."""
+        """Rebuild the queue for a new connection from those ``calls`` that are not in flight,
+        and that any socket may send."""
         held: dict[bytes, Call[Owner]] = {}
         unsent: OrderedDict[bytes, Call[Owner]] = OrderedDict()
         holds_all = False
         for call in calls:
-            if call.dealer is None:
+            if call.dealer is None and call.request.only_dealer is None:
                 holds_all = holds_all or _needs_only_deadline(call.request)
                 (held if holds_all or call.request.needs_welcome else unsent)[call.id] = call
         # Assign both at the end, so that no call is lost if a signal handler raises an exception.

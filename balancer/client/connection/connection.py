@@ -15,12 +15,15 @@ The balancer of a stopping cluster refuses new requests and still answers those 
 connection is kept for these answers, and a new one is opened for all other calls. The same is done
 with a connection on which a signal handler interrupted the sending of a message, and with one
 whose key was replaced.
+
+A stream stays on the connection that began it, also on one that was replaced, and ends with it.
 """
 
 import itertools
 import math
 from collections import deque
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 from os import getpid
 from typing import Generic
 
@@ -29,6 +32,7 @@ from balancer.client.calls_and_resending import (
     HELLO_ID,
     REFUSAL_BYTES,
     Call,
+    OpenStream,
     Owner,
     Request,
 )
@@ -38,6 +42,7 @@ from balancer.client.connection.dial_and_reconnect import Dialer, KeyPath
 from balancer.client.error_replies import (
     CLOSED,
     LOST,
+    STREAM_LOST,
     cancelled_reply,
     lost_reply,
     refused_reply,
@@ -53,6 +58,16 @@ LATE_S = 0.1
 CATCH_UP_S = 1.0
 """If a timeout is noticed more than LATE_S late, for example because C code held the GIL, a plain
 socket gets this long to read the replies that were ready in time."""
+
+
+@dataclass(slots=True)
+class _Retired(Generic[Owner]):
+    """The work that is left for a socket that gets no new calls."""
+
+    queue: CallQueue[Owner]
+    """The unsent requests of its streams."""
+    sent: deque[Call[Owner]] = field(default_factory=deque)
+    """Calls that were seen in flight on it. They save searching all calls after each reply."""
 
 
 class Connection(Generic[Owner]):
@@ -85,15 +100,15 @@ class Connection(Generic[Owner]):
         self._calls: dict[bytes, Call[Owner]] = {}
         self._queue: CallQueue[Owner] = CallQueue()
         self._deadlines = CallDeadlines(self._calls)
-        self._retired: dict[Dealer, deque[Call[Owner]]] = {}
-        """Sockets on which nothing more is sent, each with the calls that its balancer accepted."""
+        self._retired: dict[Dealer, _Retired[Owner]] = {}
+        """Replaced sockets, which stay open for their calls in flight and their streams."""
         self.ended: deque[Call[Owner]] = deque()
         """Ended calls that must still be reported to their owners. They are kept here because a
         signal handler may raise an exception in the middle of ``advance``. This may cost a
         connection, but no answer is lost. The order of the steps in this class serves the same
         purpose."""
-        self.streams: set[int] = set()
-        """The ``id()`` of the first request of each open stream. A stream ends with its socket."""
+        self.streams: set[OpenStream] = set()
+        """The streams that are being read. Any thread may add and remove one."""
         self.is_closed = False
         self.blocked: tuple[int, ...] = ()
         """The descriptors to poll for output."""
@@ -117,8 +132,9 @@ class Connection(Generic[Owner]):
 
     def has_news(self) -> bool:
         """Return True if there is I/O to do now, which polling the sockets would not show."""
-        if self._retired and any(d.has_news(wants_to_send=False) for d in self._retired):
-            return True
+        for dealer, retired in self._retired.items():
+            if dealer.has_news(wants_to_send=bool(retired.queue)):
+                return True
         if self._dealer is None:
             return False
         if self._dealer.is_half_sent:
@@ -157,12 +173,27 @@ class Connection(Generic[Owner]):
         id = next(self._ids).to_bytes(8, "big")
         call = Call(id, request, now + request.timeout_s, owner)
         self._calls[id] = call
-        self._queue.add(call)
+        if request.stream is None or request.only_dealer in (None, self._dealer):
+            self._queue.add(call)
+        else:
+            self._queue_on_retired(call)
         self._deadlines.add(call)
         return call
 
+    def _queue_on_retired(self, call: Call[Owner]) -> None:
+        """Queue a request of a stream whose socket was replaced. End it if that is closed."""
+        for dealer, retired in self._retired.items():
+            if dealer is call.request.only_dealer:
+                retired.queue.unsent[call.id] = call
+                return
+        self._end(call, STREAM_LOST)
+
     def forget(self, call: Call[Owner]) -> None:
         """Drop a call. Its answer, if one arrives, is ignored."""
+        if (stream := call.request.stream) is not None:
+            stream.dealer = stream.dealer or call.dealer  # the call is not sent again
+            for retired in self._retired.values():
+                retired.queue.unsent.pop(call.id, None)
         self._calls.pop(call.id, None)
         self._queue.unsent.pop(call.id, None)
         self._queue.held.pop(call.id, None)
@@ -187,7 +218,7 @@ class Connection(Generic[Owner]):
             self._check_silence(now)
         if self._retired:
             for dealer in list(self._retired):
-                self._read_retired(dealer)
+                self._serve_retired(dealer, now)
         if self._dealer is not None:
             self._read_current(self._dealer, now)
         if self._dealer is None and self._queue and now >= self._reconnect.next_at:
@@ -258,27 +289,40 @@ class Connection(Generic[Owner]):
                 self._end_or_requeue(call)
             self._reconnect.next_at = now
             self._retire(dealer)
-        elif dealer.secret and self._dialer.has_newer_key(dealer, now) and not self._is_streaming():
+        elif dealer.secret and self._dialer.has_newer_key(dealer, now):
             self._reconnect.repeat_address(now)
             self._retire(dealer)
 
-    def _is_streaming(self) -> bool:
-        queued = itertools.chain(self._queue.unsent.values(), self._queue.held.values())
-        return bool(self.streams - {id(call.request) for call in queued})
-
-    def _read_retired(self, dealer: Dealer) -> None:
-        """Read replies from a replaced socket, and close it when its last call has ended."""
+    def _serve_retired(self, dealer: Dealer, now: float) -> None:
+        """Read replies from a replaced socket and send the requests of its streams. Close it when
+        its last call and its last stream have ended."""
         self._receive(dealer)
+        queue = self._retired[dealer].queue
+        if dealer.is_half_sent or dealer.is_broken:
+            for call in list(queue.unsent.values()):
+                self._end(call, STREAM_LOST)
+        elif queue:
+            queue.send_unsent(dealer, now)
         dealer.flush()
         if dealer.is_broken:
             self._receive(dealer)
             self._handle_loss(dealer)
-            return
-        taken = self._retired[dealer]
-        while taken and (taken[0].dealer is not dealer or taken[0].id not in self._calls):
-            taken.popleft()
-        if not taken:
+        elif not (queue or self._has_streams(dealer) or self._awaits_replies(dealer)):
             self._close_dealer(dealer)
+
+    def _has_streams(self, dealer: Dealer) -> bool:
+        """Return True if streams can continue on this socket."""
+        streams = self.streams.copy()  # other threads change the set
+        return not dealer.is_half_sent and any(stream.dealer is dealer for stream in streams)
+
+    def _awaits_replies(self, dealer: Dealer) -> bool:
+        """Return True if calls are in flight on this replaced socket."""
+        sent = self._retired[dealer].sent
+        while sent and (sent[0].dealer is not dealer or sent[0].id not in self._calls):
+            sent.popleft()
+        if not sent:
+            sent.extend(call for call in self._calls.values() if call.dealer is dealer)
+        return bool(sent)
 
     def _receive(self, dealer: Dealer) -> bool:
         """Read all replies. Return True if a call was refused because the cluster is stopping."""
@@ -325,14 +369,17 @@ class Connection(Generic[Owner]):
             dealer.check_silence()
 
     def _retire(self, dealer: Dealer) -> None:
-        """Stop sending on this socket, but keep it open for the answers to accepted calls."""
+        """Give this socket no new calls, but keep it open for accepted calls and for streams."""
+        retired = _Retired(self._queue.for_streams(dealer))
         self._queue.reset(self._calls.values())
-        self._retired[dealer] = deque(c for c in self._calls.values() if c.dealer is dealer)
+        self._retired[dealer] = retired
         self._dealer = None
         self.generation += 1
 
     def _handle_loss(self, dealer: Dealer) -> None:
         """Handle a lost connection: queue its calls again, or end them after too many losses."""
+        for call in [c for c in self._calls.values() if c.request.only_dealer is dealer]:
+            self._end(call, STREAM_LOST)
         for call in [call for call in self._calls.values() if call.dealer is dealer]:
             self._end_or_requeue(call)
             if call.losses >= call.request.losses_max:
@@ -343,11 +390,13 @@ class Connection(Generic[Owner]):
 
     def _end_or_requeue(self, call: Call[Owner]) -> None:
         """Queue a call again after its connection was lost. End it instead if it must not run
-        twice and the cluster cannot tell whether it has run."""
+        twice and the cluster cannot tell whether it has run, or if it continues a stream."""
         call.dealer = None
         call.losses += 1
         can_recognize = call.cluster_run_id and call.request.request_id is not None
-        if call.request.once and not can_recognize:
+        if call.request.only_dealer is not None:
+            self._end(call, STREAM_LOST)
+        elif call.request.once and not can_recognize:
             self._end(call, lost_reply(call.may_have_run, LOST))
         else:
             self._queue.add(call)
