@@ -9,6 +9,7 @@ import socket
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 
+from balancer.net.source_port import bind_source
 from balancer.wire.zmtp.zmtp_client import OPENING, encode_message
 from balancer.wire.zmtp.zmtp_frames import COMMAND, MORE, encode_command
 from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
@@ -97,16 +98,21 @@ class PlainDealer(Dealer):
     """
 
     def __init__(self, address: str, socket_address: SocketAddress) -> None:
-        """Start to connect. Raise OSError if no descriptor is left."""
+        """Start to connect. Raise OSError if no descriptor or port is left."""
         self.address = address
         self._input, self._output = bytearray(), bytearray(OPENING)
         self._has_new_input = False
         self._silent_checks = 0
         family, target = socket_address
         self._socket = socket.socket(family)
-        self._socket.setblocking(False)
-        if family != socket.AF_UNIX:
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        try:
+            self._socket.setblocking(False)
+            if isinstance(target, tuple):
+                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                bind_source(self._socket, target[1])
+        except BaseException:
+            self.close()
+            raise
         self.is_broken = self._socket.connect_ex(target) not in (0, errno.EINPROGRESS)
         self.flush()
 

@@ -1,6 +1,7 @@
 """Connect and reconnect a client: the choice of address, the backoff, the key and the socket."""
 
 import contextlib
+import errno
 import os
 import random
 import re
@@ -131,13 +132,16 @@ class Dialer:
         self._is_first = True
         self._check_key_at = now
 
-    def open_first(self, now: float) -> Dealer:
-        """Open the client's first connection. Raise ValueError if an address is invalid."""
+    def open_first(self, now: float) -> Dealer | None:
+        """Open the client's first connection. Return None if that must be tried later. Raise
+        ValueError if an address is invalid."""
         try:
             for other in self.policy.addresses[1:]:
                 self.close(self._open(other))
             return self._open(self.policy.next_address(now))
         except OSError as error:
+            if error.errno == errno.EADDRINUSE:  # no source port is free
+                return None
             self.end()
             names = excerpt(" or ".join(self.policy.addresses), PATH_CHARACTERS_MAX)
             why = excerpt(str(error.strerror))  # it repeats the address

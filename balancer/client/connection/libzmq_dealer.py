@@ -20,6 +20,7 @@ from balancer.client.connection.dealer import (
     REPLY_FRAMES,
     Dealer,
 )
+from balancer.net.source_port import with_source
 from balancer.net.zmq_socket import Monitor, has_message
 
 _NEVER_RECONNECT_MS = 3_600_000
@@ -55,7 +56,7 @@ class LibzmqDealer(Dealer):
 
     def __init__(self, context: zmq.SyncContext, address: str, secret: bytes | None) -> None:
         """Start to connect, encrypted if there is a secret key. Raise ZMQError if the address is
-        invalid."""
+        invalid, and OSError if no port is left."""
         self.address, self.secret = address, secret
         self._is_silent: Callable[[], bool] | None = None
         # The following attributes are for signal handlers that raise an exception, as for Ctrl-C.
@@ -81,7 +82,7 @@ class LibzmqDealer(Dealer):
         try:
             if secret is not None:
                 self._protect(secret)
-            self._socket.connect(address)
+            self._socket.connect(with_source(address))
             # Connecting clears pending wake-ups, including the monitor's, so look once now.
             self._read_events()
         except BaseException:
@@ -248,13 +249,15 @@ class LibzmqSockets:
 
     def open(self, address: str, secret: bytes | None) -> Dealer:
         """Open a socket and start to connect. Raise OSError if the address is invalid or no file
-        descriptor is left."""
+        descriptor or port is left."""
         if self._is_interrupted:
             self._abandon()
         self._is_interrupted = True
         try:
             dealer = LibzmqDealer(self._context, address, secret)
-        except zmq.ZMQError as error:
+        except (zmq.ZMQError, OSError) as error:
+            if error.errno is None:  # a signal handler raised it
+                raise
             self._is_interrupted = False
             raise OSError(error.errno, error.strerror) from error
         self._open.add(dealer)
