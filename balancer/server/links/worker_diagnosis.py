@@ -11,6 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
+from balancer.net.source_port import bind_source
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.worker_handshake import TIMEOUT_S, Capabilities, Step, examine
 
@@ -142,6 +143,7 @@ def _connect(address: str) -> socket.socket:
         connection.setblocking(False)
         if scheme == "tcp":
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            bind_source(connection, int(port))
         connection.connect(target)
     except OSError as error:
         if error.errno != errno.EINPROGRESS:
