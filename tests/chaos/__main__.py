@@ -9,6 +9,7 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
+from tests.chaos.downtime import Downtime
 from tests.chaos.faults import FAULTS, TEMPLATE_FAULTS
 from tests.chaos.run import Verdict, run
 from tests.chaos.sabotage import SABOTAGES, play_all
@@ -87,6 +88,8 @@ def report(verdict: Verdict) -> int:
         f"the balancer took {verdict.baseline} before and {verdict.final} after, "
         f"and none grew by more than {verdict.growth.largest_bytes() / 2**20:.1f} MiB"
     )
+    if down_s := [end - begin for begin, end in Downtime(history).periods]:
+        print(f"the balancer was down for {sum(down_s):.1f} s, at most {max(down_s):.1f} s at once")
     if verdict.is_fork:
         print(f"{sum(verdict.is_fork.values())} of {len(verdict.is_fork)} workers seen were forks")
     _print_counts("faults", verdict.injected)

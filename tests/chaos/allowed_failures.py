@@ -3,6 +3,9 @@
 A good request of one of our clients has hardly any excuse: whoever dies, another worker or the next
 balancer answers it. What was sent ``once`` may die with its worker; that, and what was sent by a
 client that sends nothing twice, may be lost with its connection.
+
+Any request may end in a 504 or in ``queue_full`` if the balancer was down for more than half of the
+request's time.
 """
 
 from bisect import bisect_right
@@ -10,6 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from tests.chaos.configuration import REVIVE_GRACE_S, WORKERS
+from tests.chaos.downtime import Downtime
 from tests.chaos.history import Fault, Operation, Outcome
 
 EARLY_MARGIN_S = 0.05
@@ -26,12 +30,12 @@ STRIKES = ("died", "timeout")
 """Of so many workers that it has lost a request is taken for the cause."""
 
 LATE, EXHAUSTED, NO_REPLY = "504 deadline", "503 exhausted", "no reply"
-POISONED = "500 poisoned"
+POISONED, QUEUE_FULL = "500 poisoned", "503 queue_full"
 LOST, DRAINING, UNREACHABLE = "503 connection_lost", "503 draining", "503 unreachable"
 
 EXPECTED: dict[str, set[str]] = {
     "echo": {"200"},
-    "hurried": {"200", LATE, "503 queue_full"},  # P11: it gives way if it cannot finish
+    "hurried": {"200", LATE, QUEUE_FULL},  # P11: it gives way if it cannot finish
     "crash": {POISONED, EXHAUSTED},
     "hang": {POISONED, EXHAUSTED},
     "leak": {"200"},
@@ -153,7 +157,7 @@ class Faults:
 
     def excuse(self, operation: Operation, outcome: Outcome) -> bool:
         """Whether the operation may have ended so."""
-        if outcome.label == LATE and outcome.at < operation.deadline - EARLY_MARGIN_S:
+        if _is_early_504(operation, outcome):
             return False
         cuts = self.cuts(operation, outcome.at)
         if outcome.label in EXPECTED[operation.kind]:
@@ -238,6 +242,19 @@ class Faults:
             for end, kind in self._touching(operation.invoked_at, until)
             if operation.via_proxy or not EXCUSES[kind].only_proxied
         )
+
+
+def lost_its_time_to_downtime(operation: Operation, outcome: Outcome, downtime: Downtime) -> bool:
+    """Return True if the request ran out of time, and the balancer was down for more than half of
+    that time before the reply."""
+    if outcome.label not in (LATE, QUEUE_FULL) or _is_early_504(operation, outcome):
+        return False
+    down_s = downtime.seconds_between(operation.invoked_at, min(outcome.at, operation.deadline))
+    return down_s > operation.timeout_s / 2
+
+
+def _is_early_504(operation: Operation, outcome: Outcome) -> bool:
+    return outcome.label == LATE and outcome.at < operation.deadline - EARLY_MARGIN_S
 
 
 def _is_given_up_early(operation: Operation, outcome: Outcome) -> bool:

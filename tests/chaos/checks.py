@@ -9,8 +9,15 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from tests.chaos.allowed_failures import LATE, STRIKES, STRIKES_MAX, Faults
+from tests.chaos.allowed_failures import (
+    LATE,
+    STRIKES,
+    STRIKES_MAX,
+    Faults,
+    lost_its_time_to_downtime,
+)
 from tests.chaos.configuration import TRY_TIMEOUT_S
+from tests.chaos.downtime import Downtime
 from tests.chaos.history import Fault, History, Operation, Outcome, Run
 from tests.chaos.request_kinds import LONG_MAX_S
 
@@ -135,17 +142,22 @@ def not_begun_late(history: History) -> Found:
 def failed_for_a_reason(history: History) -> Found:
     """A request fails only while something is broken that can be blamed for it."""
     faults = Faults(history.faults, has_overtime=history.has_overtime)
-    runs = history.runs_of()
+    runs, downtime = history.runs_of(), Downtime(history)
     for operation, outcome in history.endings():
+        if lost_its_time_to_downtime(operation, outcome, downtime):
+            continue
         if outcome.label == LATE and _began_anew_late(
             operation, outcome, runs.get(operation.op, ())
         ):
             continue
         if not faults.excuse(operation, outcome):
             during = Counter(faults.during(operation.invoked_at, outcome.at))
+            down_s = downtime.seconds_between(operation.invoked_at, outcome.at)
             yield (
                 operation.op,
-                f"{_name(operation)} ended in {outcome.label}, during {dict(during)}",
+                f"{_name(operation)} ended in {outcome.label} after "
+                f"{outcome.at - operation.invoked_at:.1f} s, with {down_s:.1f} s of downtime, "
+                f"during {dict(during)}",
             )
 
 

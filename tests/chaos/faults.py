@@ -33,6 +33,10 @@ async def inject(world: World, kind: str, seed: int) -> bool:
     return has_happened
 
 
+def _record_outage(world: World, began_at: float) -> None:
+    world.journal.append("outage", began_at=began_at, ended_at=time.monotonic())
+
+
 # --- signals ------------------------------------------------------------------------------------
 
 
@@ -51,9 +55,11 @@ async def kill_balancer(world: World, dice: random.Random) -> bool:
     balancer = world.cluster.balancer()
     if balancer is None:
         return False
+    began_at = time.monotonic()
     with held(balancer) as target:
         has_happened = target.send(signal.SIGKILL)
     if has_happened:
+        _record_outage(world, began_at)
         await until(lambda: world.cluster.balancer() not in (None, balancer), GONE_TIMEOUT_S)
     return has_happened
 
@@ -64,8 +70,11 @@ async def stop_worker(world: World, dice: random.Random) -> bool:
 
 
 async def stop_balancer(world: World, dice: random.Random) -> bool:
-    balancer = world.cluster.balancer()
-    return balancer is not None and await _freeze(balancer, dice.uniform(0.1, 2.0))
+    balancer, began_at = world.cluster.balancer(), time.monotonic()
+    has_happened = balancer is not None and await _freeze(balancer, dice.uniform(0.1, 2.0))
+    if has_happened:
+        _record_outage(world, began_at)
+    return has_happened
 
 
 async def _freeze(pid: int, seconds: float) -> bool:
@@ -141,8 +150,10 @@ async def kill_forking(world: World, dice: random.Random) -> bool:
 
 async def kill_launcher(world: World, dice: random.Random) -> bool:
     async with world.is_changing:
+        began_at = time.monotonic()
         world.cluster.launcher.kill()
         world.cluster.launcher.wait()
+        _record_outage(world, began_at)
         world.cluster.start_again()
         await world.wait_until_serving()
     return True
@@ -150,7 +161,9 @@ async def kill_launcher(world: World, dice: random.Random) -> bool:
 
 async def drain(world: World, dice: random.Random) -> bool:
     async with world.is_changing:
+        began_at = time.monotonic()
         await world.stop_cluster()
+        _record_outage(world, began_at)
         world.cluster.start_again()
         await world.wait_until_serving()
     return True

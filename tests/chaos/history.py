@@ -83,6 +83,15 @@ class Fault:
     ended_at: float
 
 
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """A balancer was killed, frozen or told to stop at ``began_at``. At ``ended_at`` it was gone or
+    was thawed."""
+
+    began_at: float
+    ended_at: float
+
+
 @dataclass(slots=True)
 class History:
     """All of it."""
@@ -91,6 +100,7 @@ class History:
     outcomes: dict[str, list[Outcome]] = field(default_factory=lambda: defaultdict(list))
     runs: dict[str, Run] = field(default_factory=dict)
     faults: list[Fault] = field(default_factory=list)
+    outages: list[Outage] = field(default_factory=list)
     killed_clients: set[str] = field(default_factory=set)
     has_batches: bool = False
     """Workers were handed several requests at once, so that one may go down with another's."""
@@ -156,6 +166,8 @@ def load(paths: Iterable[Path]) -> History:
                     ends.append(fields)
                 case "fault":
                     history.faults.append(Fault(**fields))
+                case "outage":
+                    history.outages.append(Outage(**fields))
                 case "client killed":
                     history.killed_clients.add(fields["client"])
     for end in ends:

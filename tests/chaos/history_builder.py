@@ -1,7 +1,7 @@
 """Build a history for a test of the checker. Its clock starts at 1,000 s."""
 
 from tests.chaos.checks import violations, violations_at_any_speed
-from tests.chaos.history import Fault, History, Operation, Outcome, Run
+from tests.chaos.history import Fault, History, Operation, Outage, Outcome, Run
 
 START = 1_000.0
 
@@ -59,6 +59,9 @@ class HistoryBuilder:
 
     def broke(self, kind: str, begin: float, end: float) -> None:
         self.history.faults.append(Fault(kind, START + begin, START + end))
+
+    def had_outage(self, begin: float, end: float) -> None:
+        self.history.outages.append(Outage(START + begin, START + end))
 
     def client_was_killed(self, shell: str = "sync") -> None:
         self.history.killed_clients.add(shell)

@@ -23,6 +23,8 @@ def test_no_promise_is_broken_while_everything_else_is(tmp_path: Path) -> None:
     verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds, is_timed=False))
     assert verdict.violations == [], "\n".join(map(str, verdict.violations))
     assert set(+verdict.injected) == kinds
+    outages = ("kill-balancer", "stop-balancer", "kill-launcher", "drain")
+    assert len(verdict.history.outages) == sum(verdict.injected[kind] for kind in outages)
     answered = {one.shell for one, outcome in verdict.history.endings() if outcome.status == 200}
     assert {"sync", "async"} <= answered
 

@@ -3,7 +3,7 @@
 from dataclasses import asdict
 from pathlib import Path
 
-from tests.chaos.history import Fault, Journal, Operation, Outcome, Run, digest, load
+from tests.chaos.history import Fault, Journal, Operation, Outage, Outcome, Run, digest, load
 
 OPERATION = Operation("a", "client-1", "sync", False, "echo", False, 10.0, 1000.0)
 OUTCOME = Outcome("a", 1000.2, 200, digest="x", tried=(("v", "died"),))
@@ -18,6 +18,7 @@ def test_what_was_written_is_read_again_whatever_the_order_of_the_files(tmp_path
     Journal(runs).append("start", **{**begun, "run": "v/1", "worker": "v"})
     Journal(runs).append("end", run="w/1", at=1000.15, digest="x", is_empty=False)
     Journal(faults).append("fault", **asdict(Fault("kill", 1.0, 2.0)))
+    Journal(faults).append("outage", **asdict(Outage(3.0, 4.0)))
     Journal(faults).append("client killed", client="client-2")
     for paths in ([clients, runs, faults], [faults, runs, clients]):
         history = load(paths)
@@ -28,6 +29,7 @@ def test_what_was_written_is_read_again_whatever_the_order_of_the_files(tmp_path
             Run("v/1", "a", "v", 1, 1000.1),
         ]
         assert history.faults == [Fault("kill", 1.0, 2.0)]
+        assert history.outages == [Outage(3.0, 4.0)]
         assert history.killed_clients == {"client-2"}
 
 
