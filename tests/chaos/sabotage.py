@@ -141,11 +141,10 @@ SABOTAGES: dict[str, Sabotage] = {
         "C8",
         "stop",
         (
-            Edit(
-                "balancer/worker/handler_calls.py",
-                "time.monotonic() >= task.expires_at:",
-                "time.monotonic() >= task.expires_at + 60.0:",
-            ),
+            Edit("balancer/worker/handler_calls.py", "now >= expires_at:", "False:"),
+            Edit("balancer/worker/request_loop.py", "now >= expires_at:", "False:"),
+            # Only a worker that is frozen before it begins a request shows the bug.
+            Edit("tests/chaos/schedule.py", '"stop": 0.12', '"stop": 0.3'),
             Edit("tests/chaos/request_kinds.py", "throw < 0.02", "True"),
             Edit("tests/chaos/request_kinds.py", "dice.uniform(0.02, 0.3)", "0.002"),
             # Too short for the worker to be given up, long enough for most deadlines to pass.
