@@ -29,7 +29,7 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.limits import Limits
-from balancer.net.listener import NO_DESCRIPTORS_PAUSE_S, CannotBind
+from balancer.net.listener import NO_DESCRIPTORS_PAUSE_S, Acceptor, CannotBind
 from balancer.server.clients import client_connection, frontend, limits_and_disconnects
 from balancer.server.clients.frontend import (
     BYTES_PER_MESSAGE,
@@ -80,7 +80,10 @@ class Loop:
 
     @property
     def has_timers(self) -> bool:
-        return bool(self._later)
+        """Whether any is set, apart from the listener's, which checks its path for ever."""
+        return any(
+            not isinstance(getattr(what, "__self__", 0), Acceptor) for _, what in self._later
+        )
 
     def turn(self) -> list[Event]:
         """See once to what has come, and to what is due."""
