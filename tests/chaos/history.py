@@ -124,6 +124,9 @@ class History:
 
 def digest(body: Any) -> str:
     """A fingerprint of a reply's body, the same on both ends."""
+    if isinstance(body, dict) and isinstance(body.get("more"), bytes):
+        # Packing 10 MiB can stop the caller's event loop so long that other replies look late.
+        body = {**body, "more": hashlib.sha1(body["more"]).digest()}
     return hashlib.sha1(msgpack.packb(body)).hexdigest()[:16]
 
 

@@ -46,3 +46,5 @@ def test_the_outcome_of_a_request_is_its_reply_even_if_its_client_had_given_up(
 def test_a_digest_tells_bodies_apart() -> None:
     assert digest({"op": "a", "n": 1}) == digest({"op": "a", "n": 1})
     assert digest({"op": "a", "n": 1}) != digest({"op": "a", "n": 2})
+    assert digest({"op": "a", "more": b"1"}) != digest({"op": "a", "more": b"2"})
+    assert digest({"op": "a", "more": b"1"}) != digest({"op": "b", "more": b"1"})
