@@ -32,6 +32,7 @@ from balancer.text.printable_text import quoted, short_message
 from balancer.text.units import parse_duration_s, parse_size_bytes
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
+from balancer.worker.finalizers import end_forked_worker, end_fresh_worker
 from balancer.worker.handler import Handler, build, current_request, load, set_alarm
 from balancer.worker.loading.handler_import import UnguardedScript, UnknownHandler, import_handler
 from balancer.worker.loading.project_modules import HiddenModule, install
@@ -89,12 +90,13 @@ def main() -> int:
     faulthandler.enable(all_threads=True)
     _handle_signals(options)
     atexit.register(ignore_handled_signals)  # the first one runs last
+    atexit.register(end_forked_worker if options.fork_workers else end_fresh_worker)
     keep_freed_memory()
     _look_first_in(options.import_path or [os.getcwd()])
     # User code that reads the command line when it is imported finds no option of ours.
     sys.argv = [options.handler.partition(":")[0]]
-    built = None
-    if options.fork_workers:
+    built, is_forked = None, options.fork_workers
+    if is_forked:
         options, built = _fork_from_template(options)
     _tie_to_launcher(options.launcher_fd, options.launcher_pid)
     launcher = Launcher(options.launcher_fd)
@@ -114,7 +116,8 @@ def main() -> int:
         return _report_boot_error(launcher, error)
     if options.balancer_can_kill:
         current_request.set_task_timer = partial(set_alarm, delay_s=ALARM_DELAY_S)
-    _freeze_what_is_loaded()
+    if not is_forked:  # else the template has frozen what it loaded
+        _freeze_what_is_loaded()
     return _run(handler, options, launcher)
 
 
@@ -176,8 +179,6 @@ def _freeze_what_is_loaded() -> None:
     until the process ends."""
     gc.collect()  # What is garbage by now would else stay, too.
     gc.freeze()
-    # At the exit it is the collector that deletes a module's objects, which flushes its files.
-    atexit.register(gc.unfreeze)
 
 
 def _check(options: argparse.Namespace, launcher: Launcher) -> None:

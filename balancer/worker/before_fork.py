@@ -22,12 +22,9 @@ def flush_buffers() -> None:
 
 
 def keep_temporary_files() -> None:
-    """Keep the first worker that ends from deleting a temporary file or directory that all of them
-    use."""
+    """Keep the first worker that ends from deleting a temporary directory that all of them use."""
     for finalizer in _instances_of("weakref", "finalize"):
         finalizer.atexit = False
-    for closer in _instances_of("tempfile", "_TemporaryFileCloser"):
-        closer.delete = False
 
 
 def _instances_of(module: str, *names: str) -> list[Any]:

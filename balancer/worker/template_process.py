@@ -25,6 +25,7 @@ from balancer.worker import fork_guard
 from balancer.worker.after_fork import NativeThreads, connections_among, make_private
 from balancer.worker.before_fork import flush_buffers, keep_temporary_files
 from balancer.worker.exception_text import describe
+from balancer.worker.finalizers import remember_files
 from balancer.worker.fork_hazards import (
     MOVE_TO_SETUP,
     find_hazard,
@@ -92,9 +93,10 @@ class Template:
     def fork_workers(self, launcher: socket.socket) -> tuple[list[str], int]:
         """Answer the launcher until it stops this process. Return only in a new worker: its
         command-line arguments, and the descriptor for its reports."""
-        gc.unfreeze()  # the next two calls do not find objects that the handler has frozen
+        gc.unfreeze()  # the next three calls do not find objects that the handler has frozen
         flush_buffers()
         keep_temporary_files()
+        remember_files()
         gc.freeze()  # else each worker's collector would write to all pages, and so copy them
         for message, descriptors in _messages(launcher):
             if message["op"] == "pulse":

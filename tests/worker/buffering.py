@@ -58,8 +58,8 @@ log = logging.getLogger("rows")
 log.addHandler(logging.handlers.MemoryHandler(99, target=logging.FileHandler(FOLDER / "logging")))
 # Not in text mode, which ends with two writes: those of two workers could be mixed.
 compressed = gzip.open(FOLDER / "gzip", "ab")  # noqa: SIM115
-collector, in_cycle = Collector("__del__"), Collector("cycle")
-in_cycle.itself = in_cycle
+imported = Collector("imported")
+imported.rows.append("import\n")
 at_exit = []
 atexit.register(append, "atexit", at_exit)
 
@@ -82,6 +82,8 @@ def append_after_main_thread(line):
 
 class Rows:
     def setup(self):
+        self.collector, self.in_cycle = Collector("__del__"), Collector("cycle")
+        self.in_cycle.itself = self.in_cycle
         self.finalized = []
         weakref.finalize(self, append, "finalize", self.finalized)
         self.archive = zipfile.ZipFile(FOLDER / f"{os.getpid()}.zip", "w")
@@ -96,7 +98,7 @@ class Rows:
         write_buffered(row)
         compressed.write(line.encode())
         self.archive.writestr(row, "")
-        for rows in (collector.rows, in_cycle.rows, at_exit, self.finalized):
+        for rows in (self.collector.rows, self.in_cycle.rows, at_exit, self.finalized):
             rows.append(line)
         threading.Thread(target=append_after_main_thread, args=[line]).start()
         if row == "replace":

@@ -84,6 +84,8 @@ def test_a_worker_of_a_cluster_leaves_complete_files(folder, preload, end):
         assert "template is not used" not in cluster.log()
     templates = 2 if end == "restart" else 1
     assert rows_in(folder) == complete(rows, templates if preload else started)
+    # What a template has created is shared, so no worker finalizes it.
+    assert len((folder / "imported").read_text().split()) == (0 if preload else started)
 
 
 @EACH_WAY
