@@ -1,5 +1,6 @@
 """What all parts of the launcher share: its loop, its log, the configuration, exit codes."""
 
+import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
@@ -75,6 +76,13 @@ class LauncherContext:
         """Enter the project's directory again if it was replaced. New processes inherit it."""
         if self.working_directory.follow():
             self.log(f"{self.working_directory.path} was replaced: new processes start there")
+
+    def require_project(self) -> None:
+        """Raise NoProcess while the project's path is missing. A worker that started now would stay
+        in the deleted directory. Those of an embedded cluster do not depend on it."""
+        path = self.working_directory.path
+        if not self.import_path and self.release() is None and not os.path.isdir(path):
+            raise NoProcess(f"the project's directory {path} is missing")
 
     def restore_directories(self) -> None:
         """Restore the directories that a new process needs. Raise NoProcess if that fails."""

@@ -207,8 +207,9 @@ def test_a_restart_runs_the_new_code(project, options):
         assert answer(cluster) == ["new", "new"]
 
 
-def test_a_cluster_outlasts_a_missing_project(project):
-    with shop(project, "--runtime-dir", os.path.relpath("/tmp", project)) as cluster:
+@pytest.mark.parametrize("options", [[], pytest.param(["--preload"], marks=on_linux)])
+def test_a_cluster_outlasts_a_missing_project(project, options):
+    with shop(project, "--runtime-dir", os.path.relpath("/tmp", project), *options) as cluster:
         remove(project)
         cluster.launcher.send_signal(signal.SIGHUP)
         cluster.wait_for_log("reload refused")
@@ -217,7 +218,7 @@ def test_a_cluster_outlasts_a_missing_project(project):
         cluster.wait_for_log("failed starts in a row")
         assert "Traceback" not in cluster.log()
         unpack(project, "new")
-        wait_until(lambda: answer(cluster) == ["new", "new"])
+        wait_until(lambda: answer(cluster) == ["old" if options else "new", "new"])
 
 
 def test_a_relative_address_is_bound_in_the_new_directory(project):

@@ -98,8 +98,9 @@ def test_callers_get_a_503_during_an_outage_and_all_workers_return(project, fail
 
 
 def test_one_failed_start_costs_no_request(project):
-    with shop(project, "-w", "1", "--revive-grace", "10m") as cluster:
-        (project / "setup").write_text(f"os.unlink('setup'); {RAISES}")
+    with shop(project, "-w", "1") as cluster:
+        slowly = "__import__('time').sleep(1.2)"  # longer than a request waits for other workers
+        (project / "setup").write_text(f"os.unlink('setup'); {slowly}; {RAISES}")
         cluster.kill("Shop-1")
         assert status_of_a_call(cluster)[0] == 200
 

@@ -112,7 +112,7 @@ class WorkerSlot:
             self._context.loop.after(0, lambda: self._observer.on_failing(self, cause))
             return f"not restarted (--no-restart): 'ready {self.name}' starts a new process"
         delay_s, policy = self.death_record.delay_s(), self.death_record.policy
-        if policy.failed_starts:
+        if policy.failed_starts > 1:
             self._take_out_if_down_for_long()
         if policy.is_failing:
             self._context.loop.after(0, lambda: self._observer.on_failing(self, cause))
@@ -125,7 +125,8 @@ class WorkerSlot:
         return f"restarting {describe_delay(delay_s)}{policy.log_note}"
 
     def _take_out_if_down_for_long(self) -> None:
-        """Let no request wait for a worker that cannot start. A short failure costs no request."""
+        """Let no request wait for a worker that cannot start. A short failure costs no request,
+        nor does a single one."""
         down_s = monotonic() - self.death_record.down_since
         if not self._is_out and down_s >= self._context.config.limits.grace_s:
             self._is_out = True
@@ -401,6 +402,7 @@ class SlotProcesses:
         """Start a worker process. Raise NoProcess if the system cannot create one. With
         ``has_new_code`` it runs the code on disk even if its pool has an older template."""
         self._context.restore_directories()
+        self._context.require_project()
         self._started += 1
         endpoint = self._context.directory.worker_endpoint(self._slot_number, self._started)
         config = self._context.config
