@@ -4,6 +4,9 @@ from bisect import bisect_left
 
 from tests.chaos.history import History
 
+RESTART_MAX_S = 4.0
+"""A balancer that needs longer to serve again gains no further excuse by that."""
+
 
 class Downtime:
     """The periods in which the balancer was down. Each begins with the signal of an outage. It ends
@@ -17,7 +20,8 @@ class Downtime:
         """The begin and the end of each, in order. They do not overlap."""
         for outage in sorted(history.outages, key=lambda outage: outage.began_at):
             first = bisect_left(served_at, outage.ended_at)
-            self._add(outage.began_at, served_at[first] if served_at[first:] else outage.ended_at)
+            end = served_at[first] if served_at[first:] else outage.ended_at
+            self._add(outage.began_at, min(end, outage.ended_at + RESTART_MAX_S))
 
     def _add(self, begin: float, end: float) -> None:
         if self.periods and begin <= self.periods[-1][1]:

@@ -45,6 +45,12 @@ def test_a_cluster_that_never_serves_again_gains_no_excuse_by_that(history):
     assert periods(history) == [(1.0, 2.0)]
 
 
+def test_a_slow_return_is_downtime_only_up_to_a_limit(history):
+    history.had_outage(1.0, 2.0)
+    served(history, 30.0)
+    assert periods(history) == [(1.0, 6.0)]
+
+
 def test_outages_that_overlap_count_once(history):
     for begin, end in ((6.0, 7.0), (1.0, 4.0), (2.0, 3.0), (3.5, 5.0)):
         was_down(history, begin, end)

@@ -81,9 +81,8 @@ class Loop:
     @property
     def has_timers(self) -> bool:
         """Whether any is set, apart from the listener's, which checks its path for ever."""
-        return any(
-            not isinstance(getattr(what, "__self__", 0), Acceptor) for _, what in self._later
-        )
+        owners = [getattr(what, "__self__", None) for _, what in self._later]
+        return not all(isinstance(owner, Acceptor) for owner in owners)
 
     def turn(self) -> list[Event]:
         """See once to what has come, and to what is due."""
