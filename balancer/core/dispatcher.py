@@ -107,7 +107,8 @@ class Dispatcher:
     def _with_overflow(self, handle: Handler) -> Handler:
         def handle_and_overflow(event: Any, now: float) -> None:
             handle(event, now)
-            if not self._scheduler.must_reschedule:  # else that comes first, see ``expire``
+            # Else ``_reschedule`` comes first.
+            if not (self._scheduler.must_reschedule or self._spoilt.has_readmitted):
                 self._overflow.serve(now)
 
         return handle_and_overflow
@@ -205,7 +206,7 @@ class Dispatcher:
 
     def _on_deadline_passed(self, event: ev.DeadlinePassed, now: float) -> None:
         request = self._requests[event.request]
-        record_missed_deadline(request, self.pools, now)
+        record_missed_deadline(request, self._requests, now)
         self._requests.refuse(request, Reason.DEADLINE, now)
 
     def _on_queue_timed_out(self, event: ev.QueueTimedOut, now: float) -> None:

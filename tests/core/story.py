@@ -145,6 +145,12 @@ def say(action: Action) -> str:
             return f"{request} failed at {_name(worker)}: {why}"
 
 
+def forwarded_to(sentences: list[str]) -> str:
+    """The worker that gets the one request of these sentences."""
+    [sentence] = (one for one in sentences if " -> " in one)
+    return sentence.split()[2]
+
+
 def _name(worker: WorkerId) -> str:
     return worker.slot if worker.incarnation == 1 else f"{worker.slot}#{worker.incarnation}"
 

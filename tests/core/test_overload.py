@@ -42,6 +42,14 @@ def test_workers_do_useful_work_and_recover(factor, lengths_s):
     assert all(job.refusal.retry_after_s and not job.refusal.may_have_run for job in refused)
 
 
+@pytest.mark.parametrize(("factor", "share"), [(1.5, 0.6), (3, 0.85), (10, 0.85)])
+def test_jobs_that_take_more_than_half_of_their_timeout_get_done(factor, share):
+    jobs = jobs_at(overload(factor, [2.0]), [2.0])
+    Traffic(WORKERS, jobs)
+    answered_s = sum(job.takes_s for job in jobs if job.status == 200 and job.ended_at <= 60)
+    assert answered_s >= share * WORKERS * 60
+
+
 def behind(*waiting):
     """Return the story of a worker that wastes its time on request 1 until 2 s after the start."""
     story = Story("a")
@@ -123,6 +131,14 @@ def test_urgent_calls_are_answered_in_a_flood():
     urgent = jobs_at(arrivals(Random(4), 3, 0, 60), [0.01], priority=0)
     Traffic(WORKERS, jobs_at(overload(3, [0.25]), [0.25], priority=2) + urgent)
     assert statuses(urgent) == {200}
+
+
+def test_a_session_that_overloads_its_worker_is_shed_beside_idle_workers():
+    jobs = jobs_at(arrivals(Random(1), 10, 0, 60), [0.2], key="cart")
+    Traffic(WORKERS, jobs, sticky_wait_s=None)
+    ends = Counter(job.status for job in jobs)
+    assert ends[200] >= 0.9 * 60 / 0.2
+    assert ends[504] <= 5
 
 
 def test_long_and_patient_jobs_are_not_starved_by_short_ones():

@@ -14,7 +14,17 @@ from balancer.core.events import (
     StreamClosed,
 )
 from balancer.core.pool_settings import Policy
-from tests.core.story import POOL, START, Story, answer, comes_up, empty, request, worker_id
+from tests.core.story import (
+    POOL,
+    START,
+    Story,
+    answer,
+    comes_up,
+    empty,
+    forwarded_to,
+    request,
+    worker_id,
+)
 from tests.core.traffic import Job, Traffic, arrivals
 
 
@@ -69,6 +79,20 @@ def test_two_spoilt_workers_do_not_take_all_that_waits():
     jobs = [Job(0, 0.02) for _ in range(500)]
     assert len(Traffic(4, jobs, spoilt_from(0.1, "w0", "w1")).spoilt) == 2
     assert sum(job.status != 200 for job in jobs) <= 40
+
+
+@pytest.mark.parametrize("period", range(2, 9))
+def test_a_spoilt_worker_is_found_among_bad_requests_in_a_rhythm(period):
+    jobs = [Job(n / 50, 0.01, is_bad=n % period == 0) for n in range(1000)]
+    assert Traffic(4, jobs, spoilt_from(1, "w0")).spoilt == [worker_id("w0")]
+    assert sum(job.status != 200 and not job.is_bad for job in jobs) <= 25
+
+
+@pytest.mark.parametrize("period", [3, 5, 10])
+def test_a_spoilt_worker_is_found_among_bad_requests_that_wait(period):
+    jobs = [Job(0, 0.02, is_bad=n % period == 0) for n in range(1000)]
+    assert Traffic(4, jobs, spoilt_from(0.1, "w0")).spoilt == [worker_id("w0")]
+    assert sum(job.status != 200 and not job.is_bad for job in jobs) <= 40
 
 
 def test_a_spoilt_worker_is_found_among_bad_requests():
@@ -130,6 +154,17 @@ def test_bad_requests_leave_the_workers_their_time_for_good_ones(workers):
     assert {job.status for job in good} == {200}
 
 
+@pytest.mark.parametrize("policy", Policy)
+def test_no_request_waits_longer_while_all_requests_fail(policy):
+    jobs = [
+        Job(n / 30, 0.1, is_bad=60 <= n < 360, fails_after_s=0.1, wishes={"timeout_s": 1})
+        for n in range(500)
+    ]
+    assert not Traffic(4, jobs, policy=policy).spoilt
+    assert {job.status for job in jobs} == {200, 500}
+    assert max(job.ended_at - job.sent_at for job in jobs) < 0.2
+
+
 def fail(story, worker, numbers, status=500):
     """Return what follows from the last of these requests, which the worker fails."""
     for number in numbers:
@@ -175,7 +210,7 @@ def test_a_spoilt_worker_that_is_not_ours_is_ejected_for_longer_each_time():
         story.at(START, SlotAdded(slot, POOL, is_ours=False), *comes_up(slot))
     for number in range(200):
         story.at(START + number / 4)
-        slot = story.at(story.now, request(number))[-1].split()[2]
+        slot = forwarded_to(story.at(story.now, request(number)))
         said = story.at(story.now, answer(slot, 500 if slot == "a" else 200))
         ejections += [line for line in said if "ejected" in line or "spoilt" in line]
     assert ejections[6:10] == [

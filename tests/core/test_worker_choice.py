@@ -17,6 +17,7 @@ from tests.core.story import (
     connects,
     dies,
     empty,
+    forwarded_to,
     garbled,
     replies,
     request,
@@ -414,7 +415,7 @@ def test_a_worker_that_fails_quickly_is_not_the_fastest() -> None:
     story = with_policy(Policy.FASTEST)
     now, turns = 1000.0, []
     for number in range(1, 200):
-        worker = story.at(now, request(number))[-1].split()[2]
+        worker = forwarded_to(story.at(now, request(number)))
         now += 0.001 if worker == "a" else 0.1
         story.at(now, answer(worker, status=500 if worker == "a" else 200))
         turns.append(worker)

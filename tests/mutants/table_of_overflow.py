@@ -27,8 +27,8 @@ OVERFLOW: dict[str, Slips] = {
     },
     "dispatcher.py": {
         "nothing overflows after an event": (
-            "            if not self._scheduler.must_reschedule:",
-            "            if self._scheduler.must_reschedule:",
+            "if not (self._scheduler.must_reschedule or",
+            "if (self._scheduler.must_reschedule or",
         ),
         "nothing overflows after a timeout": (
             "            self._overflow.serve(now)\n\n    def next_deadline",

@@ -17,7 +17,7 @@ SPOILT_WORKERS: dict[str, Slips] = {
             "streak.may_pause and streak.lone_errors >= pause_from",
             "streak.lone_errors >= pause_from",
         ),
-        "errors eject the last worker": (" and pool.serving > 1:", ":"),
+        "a worker is paused although all others fail": (" and _has_healthy_worker(pool):", ":"),
         "a pause outlasts its round": (
             "if not streak.passes_left and _is_paused(member):",
             "if streak.passes_left < 0:",
@@ -26,14 +26,18 @@ SPOILT_WORKERS: dict[str, Slips] = {
             "and ends_at < member.alarm.when:",
             "and ends_at < now:",
         ),
-        "two spoilt workers excuse each other": ("if not streak.is_on_probation:", "if streak:"),
+        "two spoilt workers excuse each other": (" and not streak.is_test_due:", ":"),
     },
     "pools/error_streak.py": {
-        "a round counts although another worker has failed": (
-            "self.is_test_due and self.is_round_clean and",
-            "self.is_test_due and",
+        "a round counts in full although other requests have failed": (
+            "MIXED_ROUND if self.round_errors else CLEAN_ROUND",
+            "CLEAN_ROUND",
         ),
-        "all rounds are equally long": ("= self.rounds + 1, True", "= 1, True"),
+        "a round counts although most requests have failed": (
+            " and self.round_errors <= errors_max:",
+            ":",
+        ),
+        "all rounds are equally long": ("self.rounds = self.rounds + 1", "self.rounds = 1"),
     },
     "pools/policies.py": {
         "a worker on probation is not asked last": ("is_test_due else 1", "is_test_due else 0"),

@@ -27,7 +27,7 @@ _JOBS = 1200
 _LENGTHS = ((1,), (0.5, 1, 1.5), (0.1, 0.2, 0.5, 1, 3), (0.1,) * 19 + (5,))
 """The lengths of a client's jobs, as multiples of its usual one."""
 _NO_SHEDDING = Mutant(
-    "no shedding", "dispatcher.py", "record_missed_deadline(request, self.pools, now)", "pass"
+    "no shedding", "dispatcher.py", "record_missed_deadline(request, self._requests, now)", "pass"
 )
 
 
@@ -55,7 +55,8 @@ class Harm:
 
 
 def random_load(seed: int) -> Load:
-    """Return up to three clients that need 30 to 90 % of the workers' time together."""
+    """Return up to three clients that need 30 to 90 % of the workers' time together, and what may
+    disturb them: a large burst, bad requests or an outage, a warm-up, long jobs."""
     dice = Random(seed)
     workers, usual_s = dice.choice((1, 2, 2, 3, 4, 4, 8)), dice.choice((0.02, 0.05, 0.2))
     busy = workers * dice.uniform(0.3, 0.9)
@@ -71,8 +72,21 @@ def random_load(seed: int) -> Load:
         jobs += [Job(at, usual_s, wishes={"timeout_s": timeout_s}) for _ in range(min(size, 500))]
     if dice.random() < 0.6:
         jobs = [*_with_bad_jobs(dice, jobs)]
+    elif dice.random() < 0.5:  # for a while, every request fails
+        for job in jobs[len(jobs) // 3 : len(jobs) // 2]:
+            job.is_bad, job.fails_after_s = True, job.takes_s
     warm_up_s = min(8.0, dice.choice((0, 0, 0.5, 0.85, 1.5)) * timeout_s)
-    return Load(workers, dice.choice([*Policy]), warm_up_s, jobs)
+    policy = dice.choice([*Policy])
+    if dice.random() < 0.25:
+        jobs += _long_jobs(min(8.0, 1.3 * timeout_s), workers - busy, seconds)
+    return Load(workers, policy, warm_up_s, jobs)
+
+
+def _long_jobs(job_s: float, spare_workers: float, seconds: float) -> list[Job]:
+    """Return the jobs of a patient client, which take half of the time that the others leave."""
+    gap_s = 2 * job_s / spare_workers
+    times = [number * gap_s for number in range(int(seconds / gap_s))]
+    return [Job(at, job_s, "patient client", wishes={"timeout_s": 300}) for at in times]
 
 
 def _good_jobs(dice: Random, client: str, job_s: float, busy: float, seconds: float) -> list[Job]:

@@ -23,6 +23,8 @@ class OverloadWatch:
         self._ledger = ledger
         self._missed_s: dict[str, float] = {}
         """The longest one, for the pools that may be behind."""
+        self._shares: dict[str, float] = {}
+        """How much of its timeout a request may wait there, at least."""
         self._starts: defaultdict[str, list[float]] = defaultdict(list)
         self._surely_missed_s = 0.0
         """Of an only pool that is certainly behind: the latest missed timeout."""
@@ -46,14 +48,21 @@ class OverloadWatch:
     def on_end_of_step(self) -> None:
         for worker in self._ledger.roster.workers.values() if self._missed_s else ():
             if worker.state is State.IDLE:
-                self._missed_s.pop(worker.pool, None)
                 self._surely_missed_s = 0.0
+                if not self._ledger.queued:
+                    self._missed_s.pop(worker.pool, None)
+                    self._shares.pop(worker.pool, None)
 
     def _note_timeout(self, case: Case, attempt: Attempt, now: float) -> None:
-        if now >= case.deadline and _is_late(case, attempt.started_at + TINY_S):
+        share = self._shares.get(attempt.pool, 1.0)
+        if now >= case.deadline and _is_late(case, attempt.started_at + TINY_S, share / 2):
             timeout_s = _timeout_s(case)
             self._missed_s[attempt.pool] = max(timeout_s, self._missed_s.get(attempt.pool, 0.0))
-            is_only_pool = len(self._ledger.roster.slots) == 1
+            is_within = not _is_late(case, attempt.started_at - TINY_S, share)
+            self._shares[attempt.pool] = share / 2 if is_within else share
+            is_only_pool = (
+                len(self._ledger.roster.slots) == 1 and case.deadline == attempt.times_out_at
+            )
             if (
                 is_only_pool
                 and now == case.deadline
@@ -65,12 +74,16 @@ class OverloadWatch:
         self._starts[self._ledger.roster.find(action.worker).pool].append(now)
 
     def _check_start(self, case: Case, action: ev.Forward, now: float) -> None:
-        """A pool that is behind begins no late request while another of its priority waits."""
+        """A pool that is behind begins no late request while another of its priority waits. A
+        worker that waits for a batch, or stands by for a suspect, counts as idle."""
+        cases = self._ledger.queued.values()
+        if self._ledger.limits.batch_wait_s or any(one.gives_way_until for one in cases):
+            self._surely_missed_s = 0.0
         if _timeout_s(case) > 2 * self._surely_missed_s - TINY_S:
             self._surely_missed_s = 0.0
         elif self._ledger.roster.replies and _is_late(case, now - TINY_S):
             worker = self._ledger.roster.find(action.worker)
-            is_plain = case.arrived.key is None and case.arrived.request in self._ledger.queued
+            is_plain = case.arrived.key is None and not case.attempts
             if is_plain and any(self._is_for(one, worker) for one in self._rivals_of(case)):
                 raise Violation(_PROMISE, f"{case} has waited for half of its time, and begins")
 
@@ -83,12 +96,13 @@ class OverloadWatch:
             raise Violation(_PROMISE, f"{action}, and no pool is behind with such requests")
         if not rivals:
             raise Violation(_PROMISE, f"{action}, and it is the last of its priority")
-        if _is_late(case, now + TINY_S):
+        share = min(self._shares[pool] for pool in pools)
+        if _is_late(case, now + TINY_S, share):
             return
-        since = now - timeout_s / 2 + TINY_S
+        since = now - share * timeout_s + TINY_S
         begun = min(sum(at > since for at in self._starts[pool]) for pool in pools)
         if case.arrived_at != now or case.attempts or rivals <= begun:
-            raise Violation(_PROMISE, f"{action}, and it need not wait for half of its time")
+            raise Violation(_PROMISE, f"{action}, and it need not wait too long")
 
     def _rivals_of(self, case: Case) -> list[Case]:
         waiting = (*self._ledger.queued.values(), *self._ledger.unplaced.values())
@@ -107,5 +121,5 @@ def _timeout_s(case: Case) -> float:
     return case.deadline - case.arrived_at
 
 
-def _is_late(case: Case, starts_at: float) -> bool:
-    return not case.may_have_run and starts_at > case.arrived_at + _timeout_s(case) / 2
+def _is_late(case: Case, starts_at: float, share: float = 0.5) -> bool:
+    return not case.may_have_run and starts_at > case.arrived_at + share * _timeout_s(case)

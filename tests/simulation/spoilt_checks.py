@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome
@@ -10,7 +10,7 @@ from tests.simulation.ledger import Ledger
 from tests.simulation.records import PROBATION_FROM, TINY_S, State, Violation, Worker
 
 _PROMISE = "P12 spoilt worker"
-_ROUNDS = 6
+_ROUNDS_MIN, _POINTS = 6, 18
 
 
 @dataclass
@@ -18,18 +18,17 @@ class Probation:
     """What happened since the first of a worker's errors in a row."""
 
     rounds: int = 0
+    points: int = 0
     passed: int = 0
-    """Requests that others took since its latest error, while it was free."""
-    has_company: bool = False
-    """Another worker has failed since its latest error."""
-    is_cut_short: bool = False
-    """That one was not on probation."""
+    """Requests that others took in this round, while it was free."""
+    ends: list[bool] = field(default_factory=list)
+    """For each reply of this round, whether it was a success."""
     may_pause: bool = True
     is_reported: bool = False
 
     @property
     def is_due(self) -> bool:
-        return self.is_cut_short or self.passed > self.rounds
+        return self.passed >= self.rounds
 
 
 class SpoiltWatch:
@@ -57,23 +56,29 @@ class SpoiltWatch:
             worker.errors = 0
             self._probations.pop(id, None)
             self._replaced.discard(id.slot)
+            for other in self._others_with_errors(worker):
+                self._probations[other.id].ends.append(True)
         elif (Outcome.ANSWER, 500) in ends:
             self._note_error(worker, actions)
 
     def _note_error(self, worker: Worker, actions: Sequence[ev.Action]) -> None:
         own, self._failed, is_test = self._probations[worker.id], worker, self._is_tested(worker)
         for other in () if is_test else self._others_with_errors(worker):
-            self._probations[other.id].has_company = self._has_doubts = True
-            self._probations[other.id].is_cut_short |= worker.errors < PROBATION_FROM
-        own.rounds += is_test and not own.has_company and own.rounds < _ROUNDS
-        own.passed, own.has_company, own.is_cut_short = 0, False, False
+            self._probations[other.id].ends.append(False)
+            self._has_doubts = True
+        if is_test:
+            own.points += 3 if all(own.ends) else 2 * sum(own.ends) >= len(own.ends)
+        own.ends.append(False)
         worker.errors += 1
+        if is_test or worker.errors == PROBATION_FROM:
+            own.rounds, own.passed, own.ends = own.rounds + 1, 0, []
         is_reported = any(isinstance(action, ev.Spoilt) for action in actions)
-        is_spoilt = own.rounds >= _ROUNDS and not own.is_reported
+        is_spoilt = own.points >= _POINTS and not own.is_reported
         if is_reported != is_spoilt and not self._ledger.has_keys:
             raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_spoilt}, by {own}")
         own.is_reported |= is_reported
         is_first_pause = worker.errors >= PROBATION_FROM and not self._has_doubts
+        is_first_pause &= not self._others_with_errors(worker)
         is_ejected = any(isinstance(action, ev.Ejected) for action in actions)
         if (is_first_pause or own.is_reported) and self._has_peer(worker) and not is_ejected:
             raise Violation(_PROMISE, f"{worker.id} stays in rotation after {own}")
@@ -128,10 +133,12 @@ class SpoiltWatch:
             raise Violation(_PROMISE, f"{action} of {worker}")
         if not own.may_pause and not own.is_reported:
             raise Violation(_PROMISE, f"{action} again, and no request has passed it")
+        if not own.is_reported and all(one.errors for one in self._others(worker)):
+            raise Violation(_PROMISE, f"{action}, and all other workers fail, too")
         own.may_pause, self._has_doubts = False, True
 
     def _check_report(self, action: ev.Spoilt) -> None:
-        if self._failed is None or self._failed.errors < PROBATION_FROM + _ROUNDS:
+        if self._failed is None or self._failed.errors < PROBATION_FROM + _ROUNDS_MIN:
             raise Violation(_PROMISE, f"{action} of {self._failed}")
         if action.is_repeat != (action.worker.slot in self._replaced):
             raise Violation(_PROMISE, f"{action}, and {self._replaced} were replaced in vain")

@@ -9,7 +9,7 @@ from tests.simulation.harm import harm_of, random_load
 pytestmark = pytest.mark.system
 
 HARMFUL = [
-    Mutant("never catches up", "scheduling/overload.py", "    if pool.idle:\n", "    if False:\n"),
+    Mutant("never catches up", "scheduling/overload.py", " and pool.idle:", " and False:"),
     Mutant("no tests", "pools/error_streak.py", "self.rounds >= ROUNDS", "self.length >= 3"),
 ]
 

@@ -47,6 +47,7 @@ class SpoiltWorkers:
         for member, streak in streaks.items():
             is_foreign = affinity and streak.has_own_session and member not in homes
             if member is chosen:
+                streak.key_hash = affinity.key_hash if affinity else None
                 streak.has_own_session = member in homes
             elif streak.passes_left and not (member.held or is_foreign or _is_tested(chosen)):
                 streak.passes_left -= 1
@@ -67,14 +68,10 @@ class SpoiltWorkers:
         pool.successes_in_row = 0
         streak = pool.streaks.setdefault(member, ErrorStreak())
         for other, its_streak in pool.streaks.items():
-            # Two spoilt workers must not excuse each other.
             if other is not member and not streak.is_test_due:
-                its_streak.is_round_clean = False
-                if not streak.is_on_probation:
-                    its_streak.lone_errors = its_streak.passes_left = 0
-                    if _is_paused(other):
-                        pool.needless_pauses += 1
-                        self._readmit(other)
+                its_streak.round_errors += 1
+                if not streak.is_on_probation:  # else two spoilt workers would excuse each other
+                    self._excuse(other, its_streak)
         was_spoilt = streak.is_spoilt
         streak.record_error()
         if streak.is_spoilt and not was_spoilt:
@@ -86,20 +83,27 @@ class SpoiltWorkers:
         if member.state is State.IDLE and pool.serving > 1:
             self._eject(member, streak, now)
 
+    def _excuse(self, member: Member, streak: ErrorStreak) -> None:
+        """Count another worker's error. If most of their requests fail, a pause helps nobody."""
+        streak.others_lead -= 1
+        if streak.others_lead < 0:
+            streak.lone_errors = 0
+            if _is_paused(member):
+                member.pool.needless_pauses += 1
+                self._readmit(member)
+
     def _eject(self, member: Member, streak: ErrorStreak, now: float) -> None:
         """Keep a failing worker from taking the requests that wait for the others."""
-        limits, pause_from = (
-            self._requests.limits,
-            PROBATION_FROM * (1 + member.pool.needless_pauses),
-        )
+        limits, pool = self._requests.limits, member.pool
+        pause_from = PROBATION_FROM * (1 + pool.needless_pauses)
         assert limits.ejection_s is not None
         if streak.is_replaced:
             duration_s = limits.ejection_max_s  # its successor ends that
         elif streak.is_spoilt:
             duration_s = doubled_ejection_s(streak.ejections, limits)
             streak.ejections += 1
-        elif streak.may_pause and streak.lone_errors >= pause_from:
-            duration_s = limits.ejection_s * streak.passes_left
+        elif streak.may_pause and streak.lone_errors >= pause_from and _has_healthy_worker(pool):
+            duration_s = min(limits.ejection_s * streak.passes_left, limits.ejection_max_s)
             streak.may_pause, streak.was_paused = False, True
         else:
             return
@@ -117,6 +121,9 @@ def _record_success(member: Member) -> None:
     pool = member.pool
     streak = pool.streaks.pop(member, None)
     pool.needless_pauses += streak is not None and streak.was_paused
+    for other in pool.streaks.values():
+        other.round_successes += 1
+        other.others_lead += 1
     pool.replaced_slots.discard(member.slot)
     pool.successes_in_row += 1
     if pool.successes_in_row >= CALM_SUCCESSES:
@@ -125,6 +132,11 @@ def _record_success(member: Member) -> None:
 
 def _is_success(reply: WorkerReply) -> bool:
     return reply.outcome is Outcome.DONE or (reply.outcome is Outcome.ANSWER and reply.status < 400)
+
+
+def _has_healthy_worker(pool: Pool) -> bool:
+    """Return True if a worker in rotation has not failed its latest request."""
+    return pool.serving > sum(one.state in (State.IDLE, State.BUSY) for one in pool.streaks)
 
 
 def _is_tested(member: Member) -> bool:

@@ -3,24 +3,29 @@ rule."""
 
 PROBATION_FROM = 3
 """After this many errors in a row, a worker is on probation."""
-ROUNDS = 6
-"""A worker is spoilt after so many rounds in which only its own request has failed."""
+CLEAN_ROUND, MIXED_ROUND, SPOILT_FROM = 3, 1, 18
+"""What a failed test counts if no other request of its round failed, and if at most half did. The
+sum makes a worker spoilt."""
 
 
 class ErrorStreak:
     """Counts a worker's errors in a row, and the rounds of its probation."""
 
     def __init__(self) -> None:
-        self.length = 0
+        self.length = self.rounds = self.points = 0
+        self.others_lead = 0
+        """The successes of other workers, less the errors of those that are not on probation."""
         self.lone_errors = 0
-        """Its errors since a worker that is not on probation has failed."""
-        self.rounds = 0
+        """Its errors since that number was last below 0."""
         self.passes_left = 0
         """How many requests go to other workers before this one gets the next as a test."""
-        self.is_round_clean = False
-        """True if no request has failed in this round, but for the tests of other workers."""
+        self.round_successes = self.round_errors = 0
+        """In the whole pool. The tests of other workers are no errors here."""
+        self.key_hash: bytes | None = None
+        """The session key of its latest request."""
+        self._tested_hash: bytes | None = None
         self.has_own_session = False
-        """True if its latest request had a session key that prefers this worker."""
+        """True if that key prefers this worker."""
         self.may_pause = True
         """False from a pause until another worker has taken a request in its place."""
         self.was_paused = self.is_replaced = False
@@ -37,12 +42,20 @@ class ErrorStreak:
 
     @property
     def is_spoilt(self) -> bool:
-        return self.rounds >= ROUNDS
+        return self.points >= SPOILT_FROM
 
     def record_error(self) -> None:
-        """Count an error of this worker, and begin a round. Each round that counts makes the next
-        one longer, so bad requests in a steady rhythm cannot fall on every test."""
-        self.rounds += self.is_test_due and self.is_round_clean and not self.is_spoilt
+        """Count an error of this worker. After a test, begin a round that is longer than the last,
+        so that bad requests in a steady rhythm do not fall on every test."""
+        # A worker may get the requests of only one session, and these may all be bad.
+        is_same_session = self.key_hash is not None and self.key_hash == self._tested_hash
+        errors_max = 0 if is_same_session else self.round_successes
+        if self.is_test_due and self.round_errors <= errors_max:
+            self.points += MIXED_ROUND if self.round_errors else CLEAN_ROUND
         self.length += 1
         self.lone_errors += 1
-        self.passes_left, self.is_round_clean = self.rounds + 1, True
+        self.round_errors += 1
+        if self.is_test_due:
+            self.passes_left = self.rounds = self.rounds + 1
+            self.round_successes = self.round_errors = 0
+            self._tested_hash = self.key_hash

@@ -31,7 +31,7 @@ UNREAD_ERROR = (
 
 
 OVERLOADED = (
-    "the workers are overloaded, and the request would wait for more than half of its timeout: "
+    "the workers are overloaded, and the request would wait too long for its timeout: "
     "send fewer requests, or add workers"
 )
 

@@ -4,33 +4,40 @@ Otherwise an overloaded pool is busy only with requests whose time is almost ove
 
 A pool is behind from the moment that work is wasted: a request waited for more than half of its
 time, and its deadline passed while a worker ran it. That lasts until a free worker finds no request
-with a similar timeout. Meanwhile no such request is to wait for more than half of its time.
+with a similar timeout. Meanwhile no such request is to wait for more than half of its time. If that
+leaves too little, the share is halved again.
 """
 
 from collections.abc import Iterable
 
 from balancer.core.events import Reason
 from balancer.core.pools.backlog import Backlog
-from balancer.core.pools.pool import Pool, Pools
+from balancer.core.pools.pool import Pool
 from balancer.core.requests.error_texts import OVERLOADED
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 
 
-def record_missed_deadline(request: Request, pools: Pools, now: float) -> None:
+def record_missed_deadline(request: Request, requests: Requests, now: float) -> None:
     """Mark a pool as behind if its worker began this request too late to finish it."""
-    member = pools.find(request.worker) if request.worker is not None else None
-    if member is None or member.pool.idle or not _is_late(request, request.tried_at):
+    member = requests.pools.find(request.worker) if request.worker is not None else None
+    if member is None or request.may_have_run:
         return
-    backlog = member.pool.backlog = member.pool.backlog or Backlog(now)
-    backlog.missed_timeout_s = max(backlog.missed_timeout_s, request.timeout_s)
+    backlog = member.pool.backlog or Backlog(now)
+    if backlog.record_miss(request.tried_at - request.arrived_at, request.timeout_s):
+        member.pool.backlog = backlog
+    end_backlog_if_idle(member.pool, requests)
 
 
-def end_backlog_if_idle(pool: Pool) -> None:
-    """Note that the pool has caught up, if a worker has found nothing to do."""
-    if pool.idle:
-        pool.backlog = None
+def end_backlog_if_idle(pool: Pool, requests: Requests) -> None:
+    """Note that the pool has caught up if a worker is idle, unless requests may wait for most of
+    their time for the worker of their session."""
+    if pool.backlog is not None and pool.idle:
+        wait_s = requests.limits.sticky_wait_s
+        is_brief = wait_s is not None and wait_s <= pool.backlog.missed_timeout_s / 2
+        if is_brief or not requests.queue.count_in(pool):
+            pool.backlog = None
 
 
 def gives_way(request: Request, pool: Pool, waiting: Iterable[Request], now: float) -> bool:
@@ -43,25 +50,24 @@ def gives_way(request: Request, pool: Pool, waiting: Iterable[Request], now: flo
         if not any(backlog.concerns(one.timeout_s) for one in waiting):
             pool.backlog = None
         return False
+    if request.may_have_run or now - request.arrived_at <= backlog.share * request.timeout_s:
+        return False
     others = (one for one in waiting if one is not request and not one.is_deferred)
-    return _is_late(request, now) and any(one.priority == request.priority for one in others)
+    return any(one.priority == request.priority for one in others)
 
 
 def is_too_far_back(request: Request, pool: Pool, queue: Queue, now: float) -> bool:
-    """Return True if more requests wait ahead of this new one than the pool has workers, and than
-    they began in the last half of its timeout."""
+    """Return True if more requests wait ahead of this new one than the workers have lately begun in
+    the time that it may wait."""
     backlog = pool.backlog
-    if backlog is None or request.attempts or not backlog.concerns(request.timeout_s):
+    if backlog is None or pool.idle or request.attempts or not backlog.concerns(request.timeout_s):
         return False
-    ahead = queue.count_ahead(request, pool)
-    return ahead > pool.serving and backlog.has_begun_fewer(ahead, now - request.timeout_s / 2)
+    since = now - backlog.share * request.timeout_s
+    if backlog.has_begun_fewer(pool.serving, since):
+        return False  # jobs take longer than that, so only the newest requests can finish
+    return backlog.has_begun_fewer(queue.count_ahead(request, pool), since)
 
 
 def shed(request: Request, requests: Requests, now: float) -> None:
-    """Refuse a request because of overload. The queue holds about half a timeout of work."""
+    """Refuse a request because of overload. The queue holds at most half a timeout of work."""
     requests.refuse(request, Reason.QUEUE_FULL, now, OVERLOADED, request.timeout_s / 2)
-
-
-def _is_late(request: Request, starts_at: float) -> bool:
-    """Return True if a request that has not run yet begins after half of its time."""
-    return starts_at > request.arrived_at + request.timeout_s / 2 and not request.may_have_run

@@ -136,7 +136,7 @@ class Scheduler:
                 self._spoilt.has_readmitted = False
                 requests = dict.fromkeys([*self._queue.take_all(), *requests])
         for pool in self._pools:
-            end_backlog_if_idle(pool)
+            end_backlog_if_idle(pool, self._requests)
 
     def serve(self, member: Member, now: float, *, skip_deferred: bool = False) -> None:
         """Send waiting requests to this idle worker. A request without enough time left is refused
@@ -172,7 +172,7 @@ class Scheduler:
         if self._suspects.waiting and not skip_deferred:
             self._serve_behind_deferred(pool, now)
         if pool.backlog is not None and member.state is _IDLE:
-            end_backlog_if_idle(pool)
+            end_backlog_if_idle(pool, self._requests)
 
     def serve_all(self, pool: Pool, now: float) -> None:
         """Send waiting requests to the idle workers of the pool, as long as there are both."""
@@ -192,6 +192,8 @@ class Scheduler:
             return
         self._suspects.clear_troubles()
         for request in list(self._queue.all_in(pool)):
+            if self._spoilt.has_readmitted:
+                return  # all requests are about to be scheduled again, in their order
             if request.id in self._queue and self._may_run_now(request, pool, now):
                 if self.limits.batch_wait_s:
                     self.reschedule_all(now)  # alone, it would lose its place

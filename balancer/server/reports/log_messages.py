@@ -180,7 +180,7 @@ def overtime(slot: str, request: str) -> LogMessage:
 
 def overloaded() -> LogMessage:
     text = (
-        "the workers are overloaded: requests that would wait for half of their timeouts get 503; "
+        "the workers are overloaded: requests that would wait too long get 503; "
         "send fewer requests, or add workers"
     )
     return LogMessage("warning", text, {"event": "overloaded"})
