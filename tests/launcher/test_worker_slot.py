@@ -51,6 +51,7 @@ def new_slot(loop: Loop, log: Log, config: Config) -> WorkerSlot:
         config=config,
         directory=FullSystem(),
         restore_directories=lambda: None,
+        require_project=lambda: None,
         send_to_balancer=lambda message: None,
     )
     observer = SimpleNamespace(
