@@ -37,9 +37,10 @@ def end_forked_worker() -> None:
             ctypes.pythonapi.PyObject_CallFinalizer(ctypes.py_object(one))
     for file in sorted([*_template_files, *_files_among(own)], key=_layer):
         with suppress(Exception):  # closed, or in memory
-            file.flush()
-            if _layer(file) == 1 and file.writable() and file.fileno() > 2:
-                file.close()  # a compressed file writes its end only now
+            if _layer(file) != 1:
+                file.flush()
+            elif file.writable() and file.fileno() > 2:
+                file.close()  # its end goes out with its data, so other workers do not come between
 
 
 def _files_among(objects: list[Any]) -> list[Any]:

@@ -10,7 +10,7 @@ pytestmark = pytest.mark.system
 
 HARMFUL = [
     Mutant("never catches up", "scheduling/overload.py", " and pool.idle:", " and False:"),
-    Mutant("no tests", "pools/error_streak.py", "self.rounds >= ROUNDS", "self.length >= 3"),
+    Mutant("no tests", "pools/error_streak.py", "self.points >= SPOILT_FROM", "self.length >= 3"),
 ]
 
 
