@@ -1,19 +1,24 @@
 """The HTTP request and response that the gateway and the workers of an application exchange.
 
 Both are ordinary msgpack values. A response is the list ``[status, headers, body]``. If it is
-streamed, that list is the first chunk, and each further chunk has more bytes of the body.
+streamed, that list is the first chunk, and each further chunk has more bytes of the body. The
+chunk nil says that the body has ended, although the application has not.
+
+For a request of ``version`` 2, the list may have the text of the status as a fourth item.
 """
 
 import re
 from collections.abc import Sequence
-from typing import TypedDict
+from typing import NotRequired, TypedDict
+
+VERSION = 2
 
 Headers = Sequence[Sequence[bytes]]
 """The name and the value of each header, in order."""
 
 
 class HttpRequest(TypedDict):
-    """A whole HTTP request. All keys but ``body`` mean the same as in an ASGI scope."""
+    """A whole HTTP request. The keys that an ASGI scope has, too, mean the same."""
 
     method: str
     raw_path: bytes
@@ -24,11 +29,14 @@ class HttpRequest(TypedDict):
     server: tuple[str, int] | None
     headers: Headers
     body: bytes
+    version: NotRequired[int]
+    root_path: NotRequired[str]
+    """The prefix that a trusted proxy has named."""
 
 
 METHOD_AND_PATH_BYTES = 256
 _METHOD_AND_PATH = rb"(?s).\xa6method.([A-Z-]+)\xa8raw_path(?:\xc4.|\xc5..)([!-~]*)"
-_LIST_OF_3, _UINT_8, _UINT_16 = 0x93, 0xCC, 0xCD
+_LISTS_OF_3_OR_4, _UINT_8, _UINT_16 = (0x93, 0x94), 0xCC, 0xCD
 
 
 def method_and_path_of(request: bytes) -> str:
@@ -40,7 +48,7 @@ def method_and_path_of(request: bytes) -> str:
 
 def status_of(response: bytes | memoryview) -> int:
     """Return the status of a packed response without decoding its body; 200 for any other value."""
-    if len(response) < 4 or response[0] != _LIST_OF_3:
+    if len(response) < 4 or response[0] not in _LISTS_OF_3_OR_4:
         return 200
     if response[1] == _UINT_16:
         return response[2] << 8 | response[3]

@@ -16,7 +16,7 @@ from balancer.web.gateway.http_response import Refusal, to_response
 from balancer.web.gateway.request_body import BodyMemory, read_body
 from balancer.web.http_exchange import ResponseAborted
 from balancer.wire.client_request import encode_payload
-from balancer.wire.http_messages import HttpRequest
+from balancer.wire.http_messages import VERSION, HttpRequest
 from balancer.wire.reply import Reply
 
 IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})
@@ -72,7 +72,7 @@ class AppRequests:
                 share.release()
                 if first.status not in (ONE, CHUNK):
                     return self._error_response(first, scope["method"])
-                if type(first.body) is not list or len(first.body) != 3:
+                if type(first.body) is not list or len(first.body) not in (3, 4):
                     raise Refusal(502, NO_APP, "garbled", may_have_run=True)
                 if first.body[0] == 404 and health.is_probe(scope, health.SHORT_PATHS):
                     return await self._probes.response(scope["path"])
@@ -102,20 +102,26 @@ class AppRequests:
             server=scope["server"],
             headers=scope["headers"],
             body=body,  # type: ignore[typeddict-item]  # msgpack packs it as bytes
+            version=VERSION,
         )
+        if scope["root_path"]:
+            request["root_path"] = scope["root_path"]
         once = scope["method"] not in self._repeatable
         return GatewayRequest(encode_payload(request), self._paths.deadline_s, once)
 
 
 async def _send_response(first: Reply, stream: Stream, send: Send) -> None:
     """Send a whole response, or its chunks as fast as the client reads them."""
-    status, headers, chunk = first.body
-    await send({"type": "http.response.start", "status": status, "headers": headers})
+    status, headers, chunk, *text = first.body
+    start = {"type": "http.response.start", "status": status, "headers": headers}
+    await send({**start, "status_text": text[0]} if text else start)
     reply = first
-    while reply.status == CHUNK:
+    while reply.status == CHUNK and chunk is not None:
         await send({"type": "http.response.body", "body": chunk, "more_body": True})
         reply = await stream.next_reply()
-        chunk = reply.body or b""
-    if reply.status not in (ONE, END):
+        chunk = reply.body
+    if reply.status not in (ONE, CHUNK, END):
         raise ResponseAborted
-    await send({"type": "http.response.body", "body": chunk})
+    await send({"type": "http.response.body", "body": chunk or b""})
+    while reply.status == CHUNK:  # the application cleans up, and its worker is still busy
+        reply = await stream.next_reply()

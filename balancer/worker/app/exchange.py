@@ -21,7 +21,7 @@ CHUNK_BYTES_MAX = 256 * 1024
 """A slow client must be able to read one chunk within ``stream_idle``."""
 _FRAMING_BYTES = 16
 """The most that msgpack adds to a header, or to the status and the body."""
-_KEYS = HttpRequest.__annotations__.keys()
+_KEYS = HttpRequest.__required_keys__
 _is_name = re.compile(rb"[\w!#$%&'*+.^`|~-]+").fullmatch
 _has_control_character = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]").search
 

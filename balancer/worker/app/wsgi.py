@@ -4,7 +4,6 @@ The application runs in the worker's main thread, as in gunicorn's sync workers.
 other packages run it in a pool of threads beside an event loop, which a worker does not need.
 """
 
-import io
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator
@@ -16,6 +15,7 @@ from wsgiref.util import FileWrapper, is_hop_by_hop
 
 from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange
+from balancer.worker.app.request_body import body_bytes_of, open_body
 
 
 class WsgiExchange(Exchange):
@@ -92,7 +92,7 @@ def environ_of(request: HttpRequest) -> WSGIEnvironment:
         "REMOTE_ADDR": client[0],
         "REMOTE_PORT": str(client[1]),
         "wsgi.url_scheme": request["scheme"],
-        "wsgi.input": io.BytesIO(request["body"]),
+        "wsgi.input": open_body(request),
         "wsgi.errors": sys.stderr,
     }
     for name, value in request["headers"]:
@@ -102,7 +102,7 @@ def environ_of(request: HttpRequest) -> WSGIEnvironment:
                 text = f"{environ[key]}{'; ' if key == 'HTTP_COOKIE' else ','}{text}"
             environ[key] = text
     if environ.pop("HTTP_TRANSFER_ENCODING", None):  # Django reads only a body of known length
-        environ["CONTENT_LENGTH"] = str(len(request["body"]))
+        environ["CONTENT_LENGTH"] = str(body_bytes_of(request))
     return environ
 
 
