@@ -7,6 +7,7 @@ to Linux, and to processes that get no data from the launcher over their socket.
 for the socket to close works everywhere, but it needs the GIL.
 """
 
+import _thread
 import contextlib
 import os
 import select
@@ -57,13 +58,13 @@ def watch(fd: int) -> None:
 
     ``fd`` is a stream socket on which the launcher sends nothing. Data that arrives is dropped.
     """
-    thread = threading.Thread(target=_wait_for_end, args=(fd,), name="lifeline", daemon=True)
-    thread.start()
-
-
-def _wait_for_end(fd: int) -> None:
     poll = select.poll()
     poll.register(fd, select.POLLIN)
+    # Not ``threading``: gevent cannot patch a process in which that module knows a second thread.
+    _thread.start_new_thread(_wait_for_end, (poll, fd))
+
+
+def _wait_for_end(poll: "select.poll", fd: int) -> None:
     try:
         # Do not use a blocking read: while it waits, the kernel holds back the signal of
         # ``kill_group_on_hangup``.

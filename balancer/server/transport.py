@@ -92,7 +92,12 @@ class Transport:
             on_full=on_full,
         )
         self.links = Links(
-            self._context, limits.max_body_bytes, self.selector, self.emit, self.after
+            self._context,
+            limits.max_body_bytes,
+            self.selector,
+            self.emit,
+            self.after,
+            self.frontend.open_requests.__contains__,
         )
         self._numbers = count(1)
         self._events: list[Event] = []

@@ -37,6 +37,8 @@ PONG_EACH = [msgpack.packb({"batch": "each"})]
 PONG_WHOLE = [msgpack.packb({"batch": "whole"})]
 """Replies to a ping from a worker that supports batches. Its handler is called for each request, or
 once for the whole batch."""
+PONG_ALONE = [msgpack.packb({})]
+"""The reply to a ping from a worker that takes no batches."""
 EMPTY_REPLY = [b""]
 """The handler declined the request."""
 EXPIRED_REPLY = [msgpack.packb({"status": 504, "error": "expired before it began"}), b"\xc0"]
@@ -52,6 +54,10 @@ NEXT, CLOSE = "next", "close"
 CHUNK_HEADER = msgpack.packb({"stream": "piece"})
 END_REPLY = [msgpack.packb({"stream": "end"}), b"\xc0"]
 """The stream has ended, because the handler yields no more or because the client needs no more."""
+WAIT = "wait"
+WAIT_MESSAGE = [msgpack.packb({"stream": WAIT}), b"\xc0"]
+"""A worker's question whether the client of its request still waits. The balancer sends the same
+message for yes, and CLOSE_MESSAGE for no."""
 
 Packer = msgpack.Packer
 _pack_header = Packer().pack
@@ -241,7 +247,7 @@ def _task(
         raise WireError("expires_at must be of type float")
     if route is not None and type(route) is not str:
         raise WireError("route must be of type str")
-    if stream is not None and stream not in (BEGIN, NEXT, CLOSE):
+    if stream is not None and stream not in (BEGIN, NEXT, CLOSE, WAIT):
         raise WireError(f"stream must be {BEGIN}, {NEXT} or {CLOSE}")
     remaining_s = to_duration_s(remaining_ms, "remaining_ms")
     return Task(
@@ -267,9 +273,14 @@ def encode_value(value: Any, new_packer: Any = Packer) -> list[bytes]:
     represent it."""
     if type(value) is bytes and len(value) >= LARGE_BYTES:
         # The packer's result is the same, but it copies the value twice.
-        return [b"".join((_BIN_32, len(value).to_bytes(4, "big"), value))]
+        return [encode_bytes([value])]
     # Do not reuse a packer here: it would keep as much memory as the largest result took.
     return [new_packer().pack(value)]
+
+
+def encode_bytes(parts: Sequence[bytes | memoryview]) -> bytes:
+    """Encode the parts as one value of bytes."""
+    return b"".join((_BIN_32, sum(map(len, parts)).to_bytes(4, "big"), *parts))
 
 
 def encode_timed(reply: list[bytes], took_s: float) -> list[bytes]:
@@ -354,8 +365,8 @@ def time_limit_s(frames: Sequence[Blob]) -> float:
 
 
 def continues_stream(frames: Sequence[Blob]) -> bool:
-    """Return True if the message asks for the next chunk of a stream, or ends the stream."""
-    return len(frames) == 2 and _header(frames).get("stream") in (NEXT, CLOSE)
+    """Return True if the message is about the request that the worker has open."""
+    return len(frames) == 2 and _header(frames).get("stream") in (NEXT, CLOSE, WAIT)
 
 
 def _header(frames: Sequence[Blob]) -> dict[str, Any]:

@@ -20,7 +20,8 @@ import re
 import signal
 import sys
 import time
-from contextlib import ExitStack, closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import Any, NoReturn
 
@@ -37,7 +38,7 @@ from balancer.worker.handler import Handler, build, current_request, load, set_a
 from balancer.worker.loading.handler_import import UnguardedScript, UnknownHandler, import_handler
 from balancer.worker.loading.project_modules import HiddenModule, install
 from balancer.worker.recycling import RecycleLimits
-from balancer.worker.request_loop import serve
+from balancer.worker.request_loop import Listener, serve
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.sockets.rep_socket import RepSocket
 from balancer.worker.stop_signal import StopSignal, ignore_handled_signals, set_signal_handler
@@ -45,6 +46,10 @@ from balancer.worker.stop_signal import StopSignal, ignore_handled_signals, set_
 MAX_BODY_BYTES = 16 * 1024 * 1024
 ALARM_DELAY_S = 1.0
 """The balancer enforces the limit of a task. If it is down, an alarm does so this much later."""
+
+
+class CannotListen(Exception):
+    """Raised after the reason was reported to the launcher."""
 
 
 class Launcher:
@@ -86,6 +91,8 @@ def main() -> int:
     options = _parse_arguments()
     if options.key is not None and options.bind and options.private_dir is None:
         _become_supervisor(options)
+    if options.app:  # its import may change these
+        options.start = os.getcwd(), dict(os.environ), sys.orig_argv[1:]
     # SIGABRT is how a worker that hangs is asked for its stack, even where C code holds the GIL.
     faulthandler.enable(all_threads=True)
     _handle_signals(options)
@@ -95,8 +102,8 @@ def main() -> int:
     _look_first_in(options.import_path or [os.getcwd()])
     # User code that reads the command line when it is imported finds no option of ours.
     sys.argv = [options.handler.partition(":")[0]]
-    built, is_forked = None, options.fork_workers
-    if is_forked:
+    built = None
+    if options.fork_workers:
         options, built = _fork_from_template(options)
     _tie_to_launcher(options.launcher_fd, options.launcher_pid)
     launcher = Launcher(options.launcher_fd)
@@ -107,7 +114,7 @@ def main() -> int:
         began_at = time.monotonic()
         built = built or _build(options)
         options.load_ms = f"{(time.monotonic() - began_at) * 1000:.0f}"
-        handler = _load(options, built)
+        handler = None if options.app else load(options.handler, built)
     except (UnknownHandler, HiddenModule, UnguardedScript) as error:
         launcher.report("unknown_handler", f"error: {error}", error=str(error))
         return EXIT_UNKNOWN_HANDLER
@@ -116,26 +123,41 @@ def main() -> int:
         return _report_boot_error(launcher, error)
     if options.balancer_can_kill:
         current_request.set_task_timer = partial(set_alarm, delay_s=ALARM_DELAY_S)
-    if not is_forked:  # else the template has frozen what it loaded
-        _freeze_what_is_loaded()
-    return _run(handler, options, launcher)
+    # Not before user code was imported: a context does not survive a fork.
+    with zmq.Context() as context:
+        if handler is None:
+            return _run_app(built[0], context, options, launcher)
+        return _run_handler(handler, context, options, launcher)
 
 
 def _build(options: argparse.Namespace) -> tuple[Any, Any]:
     """Run the user's code that preloaded workers share: import the handler or the application."""
     if not options.app:
         return build(options.handler)
-    from balancer.worker.app.loading import import_app  # most workers need none of this
+    from balancer.worker.app import loading  # most workers need none of this
 
-    return import_app(options.handler), None
+    if options.import_in_loop:
+        return loading.import_in_event_loop(options.handler), None
+    try:
+        return loading.import_app(options.handler), None
+    except Exception as error:
+        if loading.lacks_event_loop(error) and not (options.template or options.fork_workers):
+            _start_again_in_event_loop(options)
+        raise
 
 
-def _load(options: argparse.Namespace, built: tuple[Any, Any]) -> Handler:
-    if not options.app:
-        return load(options.handler, built)
-    from balancer.worker.app.loading import load_app
+def _start_again_in_event_loop(options: argparse.Namespace) -> NoReturn:
+    """Exec this program again, so that nothing is left of the import that has failed.
 
-    return load_app(built[0], options.max_body, options.stop_grace)
+    The first import runs outside a loop, because ``asyncio.run`` and Django's queries need that.
+    """
+    sys.stdout.flush()
+    if options.launcher_fd is not None:
+        os.set_inheritable(options.launcher_fd, True)
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # as the launcher starts us
+    directory, environment, arguments = options.start
+    os.chdir(directory)
+    os.execve(sys.executable, [sys.executable, *arguments, "--import-in-loop"], environment)
 
 
 def _handle_signals(options: argparse.Namespace) -> None:
@@ -196,57 +218,109 @@ def _check(options: argparse.Namespace, launcher: Launcher) -> None:
     launcher.report("ready", text, import_ms=took_ms, **fields)
 
 
-def _run(handler: Handler, options: argparse.Namespace, launcher: Launcher) -> int:
+def _run_handler(
+    handler: Handler, context: zmq.SyncContext, options: argparse.Namespace, launcher: Launcher
+) -> int:
+    """Answer requests until the worker ends. Return the exit code."""
+    poll = _prepare_for(handler, has_alarm=handler.has_try_timeout and options.key is None)
+    try:
+        # The sockets close first: the balancer sees us gone before close() takes its time.
+        with closing(handler), _listen(handler, context, options, launcher, poll) as listener:
+            serve(listener, handler)
+            return _report_end(launcher)
+    except CannotListen:
+        return EXIT_BOOT_ERROR
+
+
+def _run_app(
+    app: Any, context: zmq.SyncContext, options: argparse.Namespace, launcher: Launcher
+) -> int:
+    """Answer HTTP requests until the worker ends. Return the exit code."""
+    from balancer.worker.app.lane import refuse
+    from balancer.worker.app.loading import serve_app
+
+    exit_code = None
+
+    @contextmanager
+    def listen(poll: Poll | None) -> Iterator[Listener]:
+        nonlocal exit_code
+        with _listen(Handler(refuse, None), context, options, launcher, poll) as listener:
+            exit_code = 0
+            yield listener
+            exit_code = _report_end(launcher)
+
+    try:
+        serve_app(app, listen, options.stop_grace)
+    except CannotListen:
+        return EXIT_BOOT_ERROR
+    except BaseException as error:
+        if exit_code is not None:
+            raise
+        return _report_boot_error(launcher, error)
+    return exit_code or 0
+
+
+@contextmanager
+def _listen(
+    handler: Handler,
+    context: zmq.SyncContext,
+    options: argparse.Namespace,
+    launcher: Launcher,
+    poll: Poll | None,
+) -> Iterator[Listener]:
+    """Open the worker's sockets, and report that it is ready. Raise CannotListen if that fails."""
+    if not options.template:  # else the template has frozen what it loaded
+        _freeze_what_is_loaded()
     stop_signals = {options.stop_signal}
     if options.launcher_fd is None:
         stop_signals.add(signal.SIGINT)
-    # Not before user code was imported: a context does not survive a fork.
-    with (
-        zmq.Context() as context,
-        closing(handler),
-        closing(StopSignal(*stop_signals)) as stop,
-        # Closed first: the balancer sees us gone before the handler's close() takes its time.
-        # The context then waits until the last reply has left.
-        ExitStack() as sockets,
-    ):
-        poll = _prepare_for(handler, has_alarm=handler.has_try_timeout and options.key is None)
-        max_body = options.max_body
+    with closing(StopSignal(*stop_signals)) as stop, ExitStack() as sockets:
+        inbox: Any
         if options.key is None:
             try:
-                rep = sockets.enter_context(closing(RepSocket(context, options.bind, max_body)))
-                inbox = Inbox(rep, options.stream, max_body, stop, poll)
+                rep = RepSocket(context, options.bind, options.max_body)
+                sockets.callback(rep.close)
+                inbox = Inbox(rep, options.stream, options.max_body, stop, poll)
             except (zmq.ZMQError, OSError) as error:
-                return _report_boot_error(launcher, error)
+                _report_boot_error(launcher, error)
+                raise CannotListen from error
             sockets.callback(inbox.close)
-            return _serve(inbox, rep.endpoint, handler, options, launcher)
-        from balancer.net.keys.curve import Unprotected  # most workers have no key
-        from balancer.net.keys.key_file import KeyFileError
-        from balancer.worker.sockets.keyed_inbox import KeyedInbox
+            address = rep.endpoint
+        else:
+            from balancer.worker.sockets.keyed_inbox import KeyedInbox  # most workers have no key
 
-        keyed = KeyedInbox(context, handler, options.private_dir, max_body, stop, poll)
-        sockets.callback(keyed.close)
-        try:
-            keyed.listen(options.key)
-        except (KeyFileError, Unprotected, zmq.ZMQError) as error:
-            launcher.report("boot_error", str(error), error=str(error), traceback=str(error))
-            return EXIT_BOOT_ERROR
-        return _serve(keyed, options.bind, handler, options, launcher)
+            inbox = KeyedInbox(context, handler, options.private_dir, options.max_body, stop, poll)
+            sockets.callback(inbox.close)
+            _listen_with_key(inbox, options.key, launcher)
+            address = options.bind
+        _report_ready(handler, options, launcher, address)
+        yield Listener(inbox, stop, options.max_body, _recycle_limits(options, launcher))
 
 
-def _serve(
-    inbox: Any, address: str, handler: Handler, options: argparse.Namespace, launcher: Launcher
-) -> int:
-    """Report that the worker is ready, and answer requests until it ends. Return the exit code."""
-    _report_ready(handler, options, launcher, address)
-    limits = None
-    if options.max_requests is not None or options.max_rss is not None:
-        limits = RecycleLimits(
-            options.max_requests,
-            options.max_rss,
-            launcher.request_recycling,
-            counts_shared=not options.template,
-        )
-    serve(inbox, handler, options.max_body, limits)
+def _listen_with_key(inbox: Any, key_path: str, launcher: Launcher) -> None:
+    from balancer.net.keys.curve import Unprotected
+    from balancer.net.keys.key_file import KeyFileError
+
+    try:
+        inbox.listen(key_path)
+    except (KeyFileError, Unprotected, zmq.ZMQError) as error:
+        launcher.report("boot_error", str(error), error=str(error), traceback=str(error))
+        raise CannotListen from error
+
+
+def _recycle_limits(options: argparse.Namespace, launcher: Launcher) -> RecycleLimits | None:
+    if options.max_requests is None and options.max_rss is None:
+        return None
+    return RecycleLimits(
+        options.max_requests,
+        options.max_rss,
+        launcher.request_recycling,
+        counts_shared=not options.template,
+    )
+
+
+def _report_end(launcher: Launcher) -> int:
+    """Report it if the handler has asked to be replaced. Return the exit code."""
     reason = current_request.spoilt_because
     if reason is None:
         return 0
@@ -277,7 +351,7 @@ def _prepare_for(handler: Handler, has_alarm: bool) -> Poll | None:
 
         for number in (signal.SIGABRT, signal.SIGALRM) if has_alarm else (signal.SIGABRT,):
             async_handlers.print_tasks_on(number)
-        poll = async_handlers.LoopPoll()
+        poll = async_handlers.poll_that_runs_the_loop()
     if has_alarm:
         # Print the stacks, then do what the signal did before: end the process.
         faulthandler.register(signal.SIGALRM, all_threads=True, chain=True)
@@ -344,6 +418,7 @@ def _parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument(
         "--stop-grace", type=_duration_s, default="25s", metavar="DURATION", help=help
     )
+    parser.add_argument("--import-in-loop", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--describe", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
     parser.add_argument("--max-requests", type=int, metavar="N", help=argparse.SUPPRESS)

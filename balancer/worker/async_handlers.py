@@ -9,20 +9,21 @@ import asyncio
 import atexit
 import faulthandler
 import os
-import selectors
 import signal
 import sys
 import threading
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable, Iterator
+import warnings
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import cache
 from inspect import isawaitable
-from select import poll
 from types import CoroutineType, FrameType, GeneratorType
 from typing import Any
 
 from balancer.text.printable_text import printable_line
 from balancer.worker.exception_text import describe
+from balancer.worker.sockets.polls import DescriptorSet
 
 TASKS_PRINTED_MAX = 10
 FRAMES_PRINTED_MAX = 15
@@ -86,25 +87,27 @@ class EventLoop:
             )
         return _in_thread(lambda: self._run(coroutine))
 
-    def start(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Make a task of the coroutine, for the current request. It runs whenever the loop does."""
-        self.request_task = task = self._loop.create_task(coroutine)
-        return task
+    def adopt_current(self) -> None:
+        """Go on with the loop that ``asyncio.get_event_loop()`` has given to user code."""
+        with suppress(RuntimeError), warnings.catch_warnings(action="ignore"):
+            current = asyncio.get_event_loop()
+            if current is not self._loop and not (current.is_closed() or current.is_running()):
+                self._loop.close()
+                self._loop = current
+        asyncio.set_event_loop(self._loop)
 
-    def run_until_readable(self, descriptors: Iterable[int], timeout_s: float) -> None:
-        """Run background tasks until a descriptor is readable, the time is up, or a task stops the
-        loop."""
+    def run_until_readable(self, descriptor: int, timeout_s: float) -> None:
+        """Run background tasks until the descriptor is readable, the time is up, or a task stops
+        the loop."""
         timer = self._loop.call_later(timeout_s, self._stop)
-        for descriptor in descriptors:
-            self._loop.add_reader(descriptor, self._stop)
+        self._loop.add_reader(descriptor, self._stop)
         try:
             self._loop.run_forever()
         except (SystemExit, KeyboardInterrupt) as error:
             _log_background_error(error)
         finally:
             timer.cancel()
-            for descriptor in descriptors:
-                self._loop.remove_reader(descriptor)
+            self._loop.remove_reader(descriptor)
 
     def tasks(self) -> list[asyncio.Task[Any]]:
         """Return the unfinished asyncio tasks, with that of the current request first."""
@@ -165,29 +168,9 @@ def _in_thread(call: Callable[[], Any]) -> Any:
         return thread.submit(call).result()
 
 
-class LoopPoll:
-    """A replacement for ``select.poll()`` that runs the event loop while it waits."""
-
-    def __init__(self) -> None:
-        self._poll = poll()
-        self._selector = selectors.DefaultSelector()
-        """Has the same descriptors, so that the event loop has to add and remove only this one."""
-
-    def register(self, source: Any, events: int) -> None:
-        self._poll.register(source, events)
-        self._selector.register(source, selectors.EVENT_READ)
-
-    def unregister(self, descriptor: int) -> None:
-        self._poll.unregister(descriptor)
-        self._selector.unregister(descriptor)
-
-    def poll(self, timeout_ms: int) -> list[tuple[int, int]]:
-        """Return the descriptors with events, after at most ``timeout_ms``."""
-        ready = self._poll.poll(0)
-        if ready or not timeout_ms:
-            return ready
-        process_loop().run_until_readable([self._selector.fileno()], timeout_ms / 1000)
-        return self._poll.poll(0)
+def poll_that_runs_the_loop() -> DescriptorSet:
+    """Return a replacement for ``select.poll()`` that runs the event loop while it waits."""
+    return DescriptorSet(process_loop().run_until_readable)
 
 
 def print_tasks_on(number: signal.Signals) -> None:

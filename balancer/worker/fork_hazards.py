@@ -36,20 +36,30 @@ def open_descriptors() -> dict[int, str]:
     return found
 
 
-def find_hazard(descriptors: Mapping[int, str], threads: Iterable[threading.Thread]) -> str:
+def thread_ids() -> set[int]:
+    """Return the kernel's ids of all threads of this process."""
+    return {*map(int, os.listdir("/proc/self/task"))}
+
+
+def find_hazard(
+    descriptors: Mapping[int, str], threads: Iterable[threading.Thread], own_ids: set[int]
+) -> str:
     """Return why this process cannot be forked safely, with the fix; empty if it can.
 
-    ``descriptors`` and ``threads`` are those that the handler has opened and started.
+    ``descriptors`` and ``threads`` are those that the handler has opened and started. ``own_ids``
+    are the threads that the process had before.
     """
-    return next(_hazards(descriptors, threads), "")
+    return next(_hazards(descriptors, threads, own_ids), "")
 
 
-def _hazards(descriptors: Mapping[int, str], threads: Iterable[threading.Thread]) -> Iterator[str]:
+def _hazards(
+    descriptors: Mapping[int, str], threads: Iterable[threading.Thread], own_ids: set[int]
+) -> Iterator[str]:
     cuda = sys.modules.get("torch.cuda")
     has_gpu = any(path.startswith(("/dev/nvidia", "/dev/kfd")) for path in descriptors.values())
     if has_gpu or (cuda is not None and cuda.is_initialized()):
         yield "CUDA is initialised; use the GPU only from setup() on"
-    if names := _native_threads():
+    if names := _native_threads(own_ids):
         yield (
             f"a native thread pool runs ({', '.join(sorted(set(names)))}: {len(names)}); "
             "load with one thread, and set more threads or create the session in setup()"
@@ -67,10 +77,9 @@ def _hazards(descriptors: Mapping[int, str], threads: Iterable[threading.Thread]
             yield f"it has opened {target} for writing; {MOVE_TO_SETUP}"
 
 
-def _native_threads() -> list[str]:
+def _native_threads(own_ids: set[int]) -> list[str]:
     """Return the names of the threads that Python has not started."""
-    others = {*map(int, os.listdir("/proc/self/task"))}
-    others -= {thread.native_id for thread in threading.enumerate()}
+    others = thread_ids() - own_ids - {thread.native_id for thread in threading.enumerate()}
     names = []
     for number in others:
         with suppress(OSError):  # it has ended

@@ -8,8 +8,10 @@ the 130 that a worker took beside its handler.
 
 import os
 import time
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from balancer.values.registry import NOT_PLAIN, new_packer
 from balancer.wire.binary_task import (
@@ -38,18 +40,31 @@ from balancer.worker.replies import (
     reply_to_too_large,
     reply_to_unpackable,
 )
-from balancer.worker.sockets.inbox import Inbox
+from balancer.worker.sockets.inbox import Inbox, Poll
+from balancer.worker.stop_signal import StopSignal
 from balancer.worker.streams import GENERATORS, first_reply
 
 if TYPE_CHECKING:  # most workers have no key
     from balancer.worker.sockets.keyed_inbox import KeyedInbox
 
 
-def serve(
-    inbox: "Inbox | KeyedInbox", handler: Handler, max_body_bytes: int, limits: RecycleLimits | None
-) -> None:
+class Listener(NamedTuple):
+    """The open sockets of a worker, and the limits of its service."""
+
+    inbox: "Inbox | KeyedInbox"
+    stop: StopSignal
+    max_body_bytes: int
+    limits: RecycleLimits | None
+
+
+Listen = Callable[[Poll | None], AbstractContextManager[Listener]]
+"""Opens the sockets and reports that the worker is ready. Takes a substitute for select.poll()."""
+
+
+def serve(listener: Listener, handler: Handler) -> None:
     """Answer messages until the stop signal, or until the handler has called ``replace_worker``.
     A request that has begun is still answered."""
+    inbox, _, max_body_bytes, limits = listener
     ping_reply, receive = pong(handler), inbox.receive
     while (message := receive()) is not None:
         requests = 1

@@ -30,6 +30,7 @@ from balancer.worker.fork_hazards import (
     MOVE_TO_SETUP,
     find_hazard,
     open_descriptors,
+    thread_ids,
 )
 
 HAZARD_CHECKS, HAZARD_CHECK_INTERVAL_S = 20, 0.05
@@ -55,6 +56,7 @@ class Template:
         """Call ``build``, which imports the handler and creates its instance. It may raise."""
         self._own_descriptors, began_at = open_descriptors(), time.monotonic()
         self._own_threads = threading.enumerate()
+        own_ids = thread_ids()
         with _watched_environment() as self._environment:
             self.built = build()
         self.load_s = time.monotonic() - began_at
@@ -62,7 +64,9 @@ class Template:
         for _ in range(HAZARD_CHECKS):
             _in_child(lambda: None)  # OpenBLAS, for example, stops its threads at a fork
             gc.collect()
-            self.hazard = find_hazard(self._opened_by_handler(), self._started_by_handler())
+            self.hazard = find_hazard(
+                self._opened_by_handler(), self._started_by_handler(), own_ids
+            )
             """Why no worker can be forked, with the fix; empty if they can."""
             if not self.hazard:
                 break

@@ -8,6 +8,7 @@ import json
 import os
 import signal
 import time
+from itertools import count
 from pathlib import Path
 from wsgiref.validate import validator
 
@@ -15,6 +16,7 @@ from balancer import current
 
 TEXT = [("Content-Type", "text/plain")]
 BLOCK = b"x" * 100_000
+NOTED_BLOCKS_MAX = 1000
 
 
 def note(file, line):
@@ -31,8 +33,9 @@ def wait_for(file):
 
 def endless(file):
     try:
-        while True:
-            note(file, "block")
+        for number in count():
+            if number < NOTED_BLOCKS_MAX:
+                note(file, "block")
             yield BLOCK
     finally:
         note(file, "closed")

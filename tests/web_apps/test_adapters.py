@@ -3,49 +3,46 @@
 import asyncio
 import io
 import sys
+import threading
 from contextlib import suppress
-from functools import partial
+from itertools import count
 from wsgiref.validate import validator
 
 import pytest
 
 from balancer import current
 from balancer.wire.encoding import unpack
-from balancer.wire.http_messages import status_of
+from balancer.wire.http_messages import VERSION, status_of
 from balancer.wire.worker_messages import encode_value
-from balancer.worker.app import asgi, loading, wsgi
+from balancer.worker.app import asgi, exchange, loading, wsgi
+from balancer.worker.app.asgi_call import scope_of
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX
-from balancer.worker.app.loading import import_app, load_app
-from balancer.worker.async_handlers import process_loop
-from balancer.worker.handler import Current, current_request
+from balancer.worker.app.loading import import_app
 from balancer.worker.loading.handler_import import UnknownHandler, import_handler
-from tests.support.waiting import NEVER_S, PATIENCE_S
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.web_apps.in_process import END, QUESTION, Failed, request, serving
 
 TEXT = [("Content-Type", "text/plain")]
 START = {"type": "http.response.start", "status": 200}
 
 
-def request(**fields):
-    usual = {
-        "method": "GET",
-        "raw_path": b"/",
-        "query_string": b"",
-        "http_version": "1.1",
-        "scheme": "http",
-        "client": ["127.0.0.1", 1],
-        "server": ["127.0.0.1", 80],
-        "headers": [[b"host", b"a"]],
-        "body": b"",
-    }
-    return usual | fields
+@pytest.fixture
+def no_hurry(monkeypatch):
+    """A complete body waits for the end of its application, however slow the machine is."""
+    monkeypatch.setattr(exchange, "HOLD_S", NEVER_S)
 
 
-def handler_of(app, stop_grace_s=NEVER_S):
-    return load_app(app, 1 << 20, stop_grace_s)
+@pytest.fixture
+def short_silence(monkeypatch):
+    for module in (exchange, asgi):
+        monkeypatch.setattr(module, "SILENCE_S", 0.001)
 
 
-def begin(app, **fields):
-    return handler_of(app).begin_stream(request(**fields))
+def response_of(app, **fields):
+    """Return the status, the headers and the body, from one reply or from a stream."""
+    with serving(app) as balancer:
+        status, headers, body, *text = balancer.begin(**fields)
+        return [status, headers, b"".join([body, *filter(None, balancer.rest())]), *text]
 
 
 def wsgi_of(headers, body, status="200 OK"):
@@ -90,29 +87,70 @@ def test_the_validator_accepts_the_variables_of_a_request():
     headers = [b"cookie: a=1", b"cookie: b=2", b"x-a: 1", b"x_a: 2", b"x-a: \xe9"]
     headers += [b"content-type: a/b", b"transfer-encoding: chunked"]
     fields = {"raw_path": b"/%C3%BC%2F", "query_string": b"a=%20", "method": "POST", "body": b"hi"}
-    assert begin(app, headers=[one.split(b": ") for one in headers], **fields)[2] == b"ok"
+    assert response_of(app, headers=[one.split(b": ") for one in headers], **fields)[2] == b"ok"
     expected = {"PATH_INFO": "/Ã¼/", "QUERY_STRING": "a=%20", "CONTENT_LENGTH": "2", "body": b"hi"}
     expected |= {"HTTP_COOKIE": "a=1; b=2", "HTTP_X_A": "1,é", "CONTENT_TYPE": "a/b"}
     assert {name: seen[name] for name in expected} == expected
 
 
-def test_each_block_is_sent_before_the_next_is_made_and_the_result_is_closed():
+def test_the_status_text_goes_only_to_a_gateway_that_knows_it():
+    app = wsgi_of([], [], "400 No such version")
+    assert response_of(app, version=VERSION) == [400, [], b"", b"No such version"]
+    assert response_of(app) == [400, [], b""]
+
+
+def test_a_generator_is_closed_when_its_client_has_left():
     steps = []
 
     def app(environ, start_response):
         try:
             yield b""
-            start_response("200 OK", [("Connection", "keep-alive")])(b"written ")
-            yield b"first"
-            steps.append("second")
-            yield b"second"
+            start_response("200 OK", [("Connection", "keep-alive")])(b"written")
+            while True:
+                yield b"more"
         finally:
             steps.append("closed")
 
-    chunks = begin(app)
-    assert (next(chunks), steps) == ([200, [], b"written first"], [])
-    chunks.close()
-    assert steps == ["closed"]
+    with serving(app) as balancer:
+        assert balancer.begin() == [200, [], b"written"]
+        assert (balancer.close(), steps) == (END, ["closed"])
+
+
+@pytest.mark.parametrize("method", ["GET", "HEAD"])
+def test_a_generator_runs_to_its_end_before_a_whole_response(method, no_hurry):
+    steps = []
+
+    def app(environ, start_response):
+        start_response("200 OK", [("Content-Length", "2")])
+        yield from (b"ok", b"too much")
+        steps.append("committed")
+
+    with serving(app) as balancer:
+        assert balancer.begin(method=method)[2] == (b"ok" if method == "GET" else b"")
+        assert (balancer.is_stream, steps) == (False, ["committed"])
+
+
+def test_a_complete_body_does_not_wait_for_a_slow_end_which_a_leaving_client_does_not_cut():
+    may_end, steps = threading.Event(), []
+
+    def app(environ, start_response):
+        start_response("200 OK", [("Content-Length", "2")])
+        yield b"ok"
+        may_end.wait(PATIENCE_S)
+        yield b"too much"
+        steps.append("committed")
+
+    with serving(app) as balancer:
+        assert (balancer.begin()[2], balancer.next(), steps) == (b"ok", None, [])
+        may_end.set()
+        assert (balancer.close(), steps) == (END, ["committed"])
+
+
+def test_an_endless_body_that_nobody_reads_is_stopped_after_the_time_of_its_request(capsys):
+    with serving(wsgi_of([], (b"x" for _ in count()))) as balancer:
+        balancer.begin(method="HEAD", remaining_s=0.01)
+        assert not balancer.is_stream or balancer.close() == END
+    assert "to a client that reads no more" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("has_begun", [False, True])
@@ -126,12 +164,11 @@ def test_an_error_replaces_the_head_only_before_the_body(has_begun):
             start_response("500 Oops", [], sys.exc_info())
         yield b"sorry"
 
-    chunks = begin(app)
     if has_begun:
-        with pytest.raises(KeyError):
-            list(chunks)
+        with pytest.raises(Failed, match="KeyError"):
+            response_of(app)
     else:
-        assert next(chunks) == [500, [], b"sorry"]
+        assert response_of(app) == [500, [], b"sorry"]
 
 
 @pytest.mark.parametrize(
@@ -151,30 +188,43 @@ def test_an_error_replaces_the_head_only_before_the_body(has_begun):
     ],
 )
 def test_an_invalid_response_is_an_error_of_the_application(app, error):
-    with pytest.raises((ValueError, RuntimeError, TypeError), match=error):
-        begin(app)
+    with pytest.raises(Failed, match=error):
+        response_of(app)
 
 
 def test_a_body_ends_at_its_content_length():
-    assert begin(wsgi_of([("Content-Length", "2")], iter([b"abc", b"d"])))[2] == b"ab"
-    assert begin(wsgi_of([("Content-Length", "2")], [b"ab"], "304 Not Modified"))[2] == b""
+    assert response_of(wsgi_of([("Content-Length", "2")], iter([b"abc", b"d"])))[2] == b"ab"
+    assert response_of(wsgi_of([("Content-Length", "2")], [b"ab"], "304 Not Modified"))[2] == b""
 
 
-def test_a_file_is_read_in_large_blocks_and_closed():
-    file = io.BytesIO(bytes(2 * CHUNK_BYTES_MAX))
+class Source:
+    """A file with nothing but ``read``."""
 
+    def __init__(self, content):
+        self.read = io.BytesIO(content).read
+
+
+@pytest.mark.parametrize(("kind", "block_bytes"), [(io.BytesIO, CHUNK_BYTES_MAX), (Source, 8192)])
+def test_only_a_stored_file_is_read_in_large_blocks(kind, block_bytes):
     def app(environ, start_response):
         start_response("200 OK", [])
-        return environ["wsgi.file_wrapper"](file, 8192)
+        return environ["wsgi.file_wrapper"](kind(bytes(2 * CHUNK_BYTES_MAX)), 8192)
 
-    first, *rest = begin(app)
-    assert [len(one) for one in (first[2], *rest) if one] == [CHUNK_BYTES_MAX] * 2
-    assert file.closed
+    with serving(app) as balancer:
+        assert len(balancer.begin()[2]) == block_bytes
 
 
-def test_a_large_body_goes_in_chunks_that_a_slow_client_can_read():
-    first, *rest = begin(wsgi_of([], [bytes(5 * CHUNK_BYTES_MAX)]))
-    assert [*map(len, (first[2], *rest))] == [CHUNK_BYTES_MAX] * 5
+def test_a_body_above_max_body_goes_in_chunks():
+    with serving(wsgi_of([], [bytes(5 * CHUNK_BYTES_MAX)])) as balancer:
+        chunks = [balancer.begin()[2], *balancer.rest()]
+    assert [*map(len, chunks)] == [CHUNK_BYTES_MAX] * 5
+
+
+def test_a_request_without_a_stream_gets_the_whole_response():
+    with serving(wsgi_of([], iter([b"a", b"b"]))) as balancer:
+        assert balancer.ask({}, request()) == [200, [], b"ab"]
+        with pytest.raises(Failed, match="send an HTTP request"):
+            balancer.ask({}, "hello")
 
 
 class FailsToClose(tuple):
@@ -183,23 +233,108 @@ class FailsToClose(tuple):
 
 
 def test_a_result_is_closed_and_an_exception_there_changes_no_response(capsys):
-    assert begin(wsgi_of([("Content-Length", "2")], FailsToClose([b"ok"])))[2] == b"ok"
-    with pytest.raises(TypeError):
-        begin(wsgi_of([], FailsToClose(["text"])))
+    assert response_of(wsgi_of([("Content-Length", "2")], FailsToClose([b"ok"])))[2] == b"ok"
+    with pytest.raises(Failed, match="TypeError"):
+        response_of(wsgi_of([], FailsToClose(["text"])))
     assert capsys.readouterr().err.count("KeyError: 'in close'") == 2
 
 
 @pytest.mark.parametrize(("path", "rest"), [(b"/shop/a", "/a"), (b"/shopping", "/shopping")])
 def test_the_script_name_is_no_part_of_the_path(monkeypatch, path, rest):
     monkeypatch.setattr(wsgi, "_SCRIPT_NAME", "/shop")
-    assert wsgi.environ_of(request(raw_path=path))["PATH_INFO"] == rest
+    assert wsgi.environ_of(request(raw_path=path), io.BytesIO())["PATH_INFO"] == rest
+
+
+@pytest.mark.parametrize("path", [b"/shop/a", b"/a"])
+def test_the_prefix_of_a_proxy_is_the_script_name_and_the_root_path(path):
+    sent = request(raw_path=path, root_path="/shop/")
+    environ, scope = wsgi.environ_of(sent, io.BytesIO()), scope_of(sent, {})
+    assert (environ["SCRIPT_NAME"], environ["PATH_INFO"]) == ("/shop", "/a")
+    assert (scope["root_path"], scope["path"], scope["raw_path"]) == (
+        "/shop",
+        "/shop/a",
+        b"/shop/a",
+    )
+
+
+# --- both kinds -----------------------------------------------------------------------------------
+
+
+def of_kind(kind, parts):
+    """Return an application that sends these parts. The ASGI one blocks its loop between them."""
+
+    async def app(scope, receive, send):
+        await asgi_of(START)(scope, receive, send)
+        for part in parts:
+            await send(body_message(part, more_body=True))
+        await send(body_message(b""))
+
+    return app if kind == "asgi" else wsgi_of([], parts)
+
+
+@pytest.mark.parametrize("kind", ["wsgi", "asgi"])
+def test_ready_parts_travel_together_and_wait_for_no_later_one(kind):
+    has_written, may_go_on = threading.Event(), threading.Event()
+
+    def parts():
+        yield from [b"x"] * 1000
+        has_written.set()
+        may_go_on.wait(NEVER_S)
+        yield b"last"
+
+    with serving(of_kind(kind, parts())) as balancer:
+        try:
+            assert balancer.begin()[2] == b"x"
+            assert has_written.wait(PATIENCE_S)
+            assert balancer.next() == b"x" * 999
+        finally:
+            may_go_on.set()
+        assert b"".join(filter(None, balancer.rest())) == b"last"
+
+
+@pytest.mark.parametrize("kind", ["wsgi", "asgi"])
+def test_an_application_is_never_more_than_a_chunk_ahead_of_its_reader(kind):
+    part, written = bytes(CHUNK_BYTES_MAX // 4), []
+
+    def parts():
+        for number in range(100):
+            written.append(number)
+            yield part
+
+    with serving(of_kind(kind, parts())) as balancer:
+        taken = len(balancer.begin()[2]) // len(part)
+        while taken < 90:
+            wait_until(lambda taken=taken: len(written) >= taken + 4)
+            assert len(written) == taken + 4
+            taken += len(balancer.next()) // len(part)
+        assert balancer.close() == END
+
+
+@pytest.mark.parametrize("kind", ["wsgi", "asgi"])
+def test_parts_before_an_error_are_delivered(kind):
+    def parts():
+        yield from (b"a", b"b", b"c")
+        raise KeyError
+
+    with serving(of_kind(kind, parts())) as balancer:
+        body = balancer.begin()[2]
+        while body != b"abc":
+            body += balancer.next()
+        with pytest.raises(Failed, match="KeyError"):
+            balancer.rest()
+
+
+@pytest.mark.parametrize("kind", ["wsgi", "asgi"])
+def test_the_ping_of_a_new_balancer_ends_a_stream(kind):
+    with serving(of_kind(kind, (bytes(1 << 16) for _ in count()))) as balancer:
+        balancer.begin()
+        assert balancer.ask({"op": "ping"}) == {}
 
 
 # --- ASGI -----------------------------------------------------------------------------------------
 
 
-def test_a_quiet_response_gets_empty_chunks_and_then_learns_of_the_disconnect(monkeypatch):
-    monkeypatch.setattr(asgi, "SILENCE_MAX_S", 0.001)
+def test_a_quiet_response_gets_empty_chunks_and_then_learns_of_the_disconnect(short_silence):
     received = []
 
     async def app(scope, receive, send):
@@ -207,12 +342,52 @@ def test_a_quiet_response_gets_empty_chunks_and_then_learns_of_the_disconnect(mo
         await send(START | {"headers": [(b"content-type", b"text/event-stream")]})
         received.extend([(await receive())["type"] for _ in range(2)])
 
-    handler = handler_of(app)
-    chunks = handler.begin_stream(request())
-    assert [next(chunks)[2], next(chunks), received] == [b"", b"", []]
-    chunks.close()
-    handler.close()
+    with serving(app) as balancer:
+        assert [balancer.begin()[2], balancer.next(), received] == [b"", b"", []]
+        assert balancer.close() == END
     assert received == ["http.request", "http.disconnect"]
+
+
+async def waits_for_disconnect(scope, receive, send):
+    assert scope["type"] == "http"
+    await receive()
+    with suppress(TimeoutError):
+        await asyncio.wait_for(receive(), float(scope["query_string"]))
+    await asgi_of(START, body_message(b"ok"))(scope, receive, send)
+
+
+def test_a_worker_asks_whether_its_client_waits_while_the_application_listens(short_silence):
+    with serving(waits_for_disconnect) as balancer:
+        assert balancer.begin(version=VERSION, query_string=b"%d" % NEVER_S) == QUESTION
+        assert balancer.ask({"stream": QUESTION}) == QUESTION
+        assert balancer.close() == END
+
+
+def test_an_older_balancer_is_not_asked(short_silence):
+    assert response_of(waits_for_disconnect, query_string=b"0.05") == [200, [], b"ok"]
+
+
+def test_an_application_that_does_not_listen_may_finish_after_its_client_has_left(
+    capsys, monkeypatch
+):
+    monkeypatch.setattr(exchange, "DROPPED_BYTES_MAX", 10)
+    has_left, steps = threading.Event(), []
+
+    async def app(scope, receive, send):
+        await asgi_of(START, body_message(b"a", more_body=True))(scope, receive, send)
+        await asyncio.to_thread(has_left.wait, PATIENCE_S)
+        await send(body_message(b"b", more_body=True))
+        steps.append("sent")
+        with pytest.raises(OSError, match="reads no more"):
+            await send(body_message(bytes(10), more_body=True))
+        steps.append("stopped")
+
+    with serving(app) as balancer:
+        balancer.begin()
+        assert balancer.close() == END
+        has_left.set()
+    assert steps == ["sent", "stopped"]
+    assert "is stopped" in capsys.readouterr().err
 
 
 def test_an_exception_after_the_response_is_logged(capsys):
@@ -220,21 +395,18 @@ def test_an_exception_after_the_response_is_logged(capsys):
         await asgi_of(START, body_message(b"ok"))(scope, receive, send)
         raise KeyError("late")
 
-    handler = handler_of(app)
-    assert handler.begin_stream(request()) == [200, [], b"ok"]
-    handler.close()
+    assert response_of(app) == [200, [], b"ok"]
     assert "KeyError: 'late'" in capsys.readouterr().err
 
 
-def test_the_head_of_another_response_waits_for_the_body(monkeypatch):
-    monkeypatch.setattr(asgi, "SILENCE_MAX_S", 0.001)
-
+def test_the_head_of_another_response_waits_for_the_body(short_silence):
     async def app(scope, receive, send):
         await asgi_of(START)(scope, receive, send)
         await asyncio.sleep(0.02)
         await send(body_message(b"late"))
 
-    assert begin(app) == [200, [], b"late"]
+    with serving(app) as balancer:
+        assert (balancer.begin(), balancer.is_stream) == ([200, [], b"late"], False)
 
 
 @pytest.mark.parametrize(("task_s", "stop_grace_s"), [(0.02, NEVER_S), (NEVER_S, 0.01)])
@@ -257,15 +429,12 @@ def test_background_tasks_keep_their_requests_and_end_before_the_shutdown(
         await asyncio.sleep(0.01)  # a cancelled task may clean up
         steps.append((current().id, scope["state"]["owner"]))
 
-    handler = handler_of(app, stop_grace_s)
-    for name in "ab":
-        monkeypatch.setattr(current_request, "make_current", partial(Current, name, 1, 0.0))
-        handler.begin_stream(request())
-    handler.close()
+    with serving(app, stop_grace_s) as balancer:
+        for name in "ab":
+            balancer.begin(name)
     assert steps[0::3] == ["lifespan.startup", "lifespan.shutdown"]
     assert sorted(steps[1:3]) == [("a", "a"), ("b", "b")]
     assert ("raise --stop-grace" in capsys.readouterr().err) == (task_s == NEVER_S)
-    assert not handler.begin_stream.args[0].__self__._calls
 
 
 @pytest.mark.parametrize("has_lifespan", [False, True])
@@ -275,7 +444,8 @@ def test_an_exception_in_a_lifespan_is_logged_if_the_application_has_one(has_lif
             await receive()
         raise KeyError("no model")
 
-    handler_of(app).close()
+    with serving(app):
+        pass
     assert ("KeyError: 'no model'" in capsys.readouterr().err) == has_lifespan
 
 
@@ -284,9 +454,8 @@ def test_a_failed_startup_is_raised():
         await receive()
         await send({"type": "lifespan.startup.failed", "message": "Traceback\nno database"})
 
-    with pytest.raises(RuntimeError, match="startup failed: no database"):
-        handler_of(app)
-    process_loop().run(asyncio.sleep(0))
+    with pytest.raises(RuntimeError, match="startup failed: no database"), serving(app):
+        pass
 
 
 # --- loading --------------------------------------------------------------------------------------
@@ -304,7 +473,7 @@ def test_a_failed_startup_is_raised():
 def test_the_kind_of_an_application_follows_from_its_signature(app, is_asgi, monkeypatch):
     monkeypatch.setattr(loading, "found", app, raising=False)
     assert import_app(f"{loading.__name__}:found") is app
-    assert handler_of(app).uses_event_loop == is_asgi
+    assert loading._is_asgi(app) == is_asgi
 
 
 @pytest.mark.parametrize("spec", ["workers.demo:echo", "os:sep", "os:getpid"])

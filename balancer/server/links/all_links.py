@@ -14,6 +14,7 @@ from balancer.core.events import (
     ForwardBatch,
     Kill,
     Released,
+    RequestId,
     WorkerId,
     WorkerLost,
 )
@@ -46,7 +47,10 @@ class Links:
         selector: selectors.BaseSelector,
         emit: Callable[[Event], None],
         after: Callable[[float, Callable[[], None]], None],
+        is_open: Callable[[RequestId], bool],
     ) -> None:
+        """``is_open`` tells whether the client of a request still waits."""
+        self._is_request_open = is_open
         self.open: dict[WorkerId, Link] = {}
         self.endpoints = Endpoints(self.dial, self._is_linked, selector, emit, after)
         self._pools_keeping_empty: set[str] = set()
@@ -68,6 +72,7 @@ class Links:
             self._configure(link)
 
     def _configure(self, link: Link) -> None:
+        link.is_open = self._is_request_open
         link.keeps_empty = link.worker.slot.rpartition("-")[0] in self._pools_keeping_empty
 
     # --- events -----------------------------------------------------------------------------------
@@ -123,6 +128,8 @@ class Links:
         link = self.open.get(action.worker)
         if link is None or not link.send_request(name, action, payload, route):
             self._report_undelivered(action.worker, link)
+        else:
+            link.request = action.request
 
     def forward_batch(
         self,

@@ -17,6 +17,7 @@ from balancer.core.events import (
     Event,
     Forward,
     ReplyArrived,
+    RequestId,
     WorkerConnected,
     WorkerLost,
     WorkerReady,
@@ -54,6 +55,12 @@ class Link:
         self.worker = target.worker
         self.keeps_empty = False
         """True if None and empty texts are results in the worker's pool."""
+        self.request = RequestId(0)
+        """The latest single request that the worker got."""
+        self.is_open: Callable[[RequestId], bool] = lambda request: True
+        """Tells whether the client of a request still waits."""
+        self._has_asked = False
+        """The worker has asked about its request, so it has read it."""
         self._is_ours = target.is_ours
         self._max_body_bytes = max_body_bytes
         self._is_new = False
@@ -174,6 +181,10 @@ class Link:
         """Decode a worker's reply into an event. Return None if the reply makes the worker
         unusable: an invalid answer to the first ping, or a batch that is left unanswered."""
         expected, self._expected_replies = self._expected_replies, 0
+        self._has_asked = len(frames) == 2 and frames[0] == worker_messages.WAIT_MESSAGE[0]
+        if self._has_asked and expected == 1 and not self._is_pinging:
+            self._answer_question()
+            return None
         if is_marked_as_last(frames):
             self.loss_cause = ASKED_FOR_REPLACEMENT  # its disconnect may have been seen first
             if expected > 1 and len(frames) == 2:
@@ -196,6 +207,11 @@ class Link:
         if took_s is None and reply.status in (CHUNK_STATUS, END_STATUS):
             return ChunkArrived(self.worker, reply)
         return ReplyArrived(self.worker, reply, took_s)
+
+    def _answer_question(self) -> None:
+        """Tell the worker whether its client still waits. Its attempt goes on either way."""
+        is_open = self.is_open(self.request)
+        self.send(worker_messages.WAIT_MESSAGE if is_open else worker_messages.CLOSE_MESSAGE)
 
     def _lose(self, cause: str) -> None:
         self.loss_cause = self.loss_cause or cause
@@ -227,8 +243,8 @@ class Link:
                     self._lose("its connection closed")
         if self.loss_cause is not None:
             yield from self._replies()
-            cause = self.loss_cause
-            yield WorkerLost(self.worker, cause, self._was_undelivered, is_silent=cause == SILENT)
+            cause, was_undelivered = self.loss_cause, self._was_undelivered and not self._has_asked
+            yield WorkerLost(self.worker, cause, was_undelivered, is_silent=cause == SILENT)
 
     def watch(self) -> None:
         """Process the socket's connect and disconnect events, so that ``send`` knows if the worker

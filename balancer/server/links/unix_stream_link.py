@@ -102,7 +102,7 @@ class StreamLink(Link):
                 # The usual case: a successful reply, complete and in one frame.
                 value = frame_of(chunk)
                 if value and len(value) <= self._max_body_bytes:
-                    self._expected_replies = 0
+                    self._expected_replies, self._has_asked = 0, False
                     return ReplyArrived(self.worker, WorkerReply(_ANSWER, 200, value))
             frames = stream.assemble(chunk)
         if frames is not None:

@@ -1,115 +1,273 @@
-"""Turn what an application writes into one reply, or into the chunks of a stream.
+"""Answer the balancer with what an application writes: in one reply, or in the chunks of a stream.
 
-A whole response frees the worker at once, and another worker can repeat it until then. So only a
-response that the application has not finished, or that is above ``max_body``, becomes a stream.
+Worker and balancer take turns. With its turn, the worker sends the first of these that it has:
+
+- The whole response, if the application has ended. That frees the worker at once, and until then
+  another worker can repeat the request. So a complete body waits HOLD_S for the application's end.
+- A chunk with all parts that are ready. The balancer answers when the client has room for more, or
+  has left. Parts that the application writes meanwhile make the next chunk.
+- The end of the stream, or the error that has ended it.
+- After a silence, an empty chunk. Before the response, a question whether the client still waits.
+
+The application's thread does this as it writes. If it is busy while parts wait, the ticker does.
 """
 
-import re
 import sys
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
-from contextlib import closing
-from typing import Any
+from math import inf
+from time import monotonic
+from typing import TYPE_CHECKING
 
-from balancer.errors.handler import BadRequest
+from balancer.errors.handler import Decline, Retry
 from balancer.text.printable_text import printable_block
-from balancer.wire.http_messages import Headers, HttpRequest
-from balancer.worker.exception_text import format_traceback
-from balancer.worker.handler import current_request
+from balancer.text.units import format_size_bytes
+from balancer.wire import worker_messages
+from balancer.wire.binary_task import Task
+from balancer.wire.http_messages import VERSION, HttpRequest
+from balancer.wire.worker_messages import CHUNK_HEADER, encode_bytes, encode_value
+from balancer.worker.app.response import Response
+from balancer.worker.app.ticker import TICK_S
+from balancer.worker.exception_text import describe, format_traceback
+from balancer.worker.handler import Current
+from balancer.worker.replies import current_for, reply_to_error, reply_to_too_large
 
-CHUNK_BYTES_MAX = 256 * 1024
-"""A slow client must be able to read one chunk within ``stream_idle``."""
-_FRAMING_BYTES = 16
-"""The most that msgpack adds to a header, or to the status and the body."""
-_KEYS = HttpRequest.__required_keys__
-_is_name = re.compile(rb"[\w!#$%&'*+.^`|~-]+").fullmatch
-_has_control_character = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]").search
+if TYPE_CHECKING:
+    from balancer.worker.app.lane import Lane
 
-
-class Exchange(ABC):
-    """One request to an application, and the response that it writes."""
-
-    def __init__(self, request: HttpRequest) -> None:
-        self.status = 0
-        """0 until the application has begun its response."""
-        self.headers: Headers = ()
-        self.head_bytes = _FRAMING_BYTES
-        self.is_complete = False
-        """True once ``read`` has returned the end of the body."""
-        self.make_current = current_request.make_current
-        self._is_head_request = request["method"] == "HEAD"
-        self._missing_bytes: int | None = None
-
-    @abstractmethod
-    def read(self) -> bytes:
-        """Run the application until it has written more of the body, and return that."""
-
-    @abstractmethod
-    def close(self) -> None:
-        """Tell the application that no more of its response is needed."""
-
-    def log_late_error(self, error: BaseException) -> None:
-        """Log an exception that can no longer change the response."""
-        name = self.make_current().id if self.make_current else ""
-        trace = printable_block(format_traceback(error))
-        print(f"request {name!r} failed after its response: {trace}", file=sys.stderr)
-
-    def _set_head(self, status: int, headers: Headers) -> None:
-        """Keep the status and the headers. Raise ValueError if HTTP does not allow them."""
-        if not 200 <= status <= 999:
-            raise ValueError(f"the status of a response must be from 200 to 999, not {status}")
-        length_bytes, head_bytes = None, _FRAMING_BYTES
-        for name, value in headers:
-            if not _is_name(name) or _has_control_character(value):
-                raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
-            if name.lower() == b"content-length":
-                if not value.strip().isdigit():
-                    raise ValueError(f"Content-Length must be a number, not {value!r}")
-                length_bytes = int(value)
-            head_bytes += len(name) + len(value) + _FRAMING_BYTES
-        has_no_body = self._is_head_request or status in (204, 304)
-        self.status, self.headers, self.head_bytes = status, headers, head_bytes
-        self._missing_bytes = 0 if has_no_body else length_bytes
-
-    def _counted(self, block: bytes, *, is_last: bool) -> bytes:
-        """Return as much of a block as the headers allow, and note whether the body is complete."""
-        if not self.status:
-            raise RuntimeError("the application has not begun a response")
-        self.is_complete = is_last
-        if self._missing_bytes is None:
-            return block
-        block = block[: self._missing_bytes]
-        self._missing_bytes -= len(block)
-        if is_last and self._missing_bytes:
-            raise RuntimeError(f"the body lacks {self._missing_bytes} bytes of its Content-Length")
-        self.is_complete = not self._missing_bytes
-        return block
+CHUNK_BYTES_MAX = 1024 * 1024
+"""An application waits while it is this far ahead of its client."""
+DROPPED_BYTES_MAX = 1024**3
+HOLD_S = TICK_S
+SILENCE_S = 0.25
+LOOK_INTERVAL_S = 0.001
+"""An application that writes many parts looks for the balancer's message only this often."""
+STOP_WAIT_S = 1.0
+"""How long a worker that stops waits for the answer to its question."""
 
 
-def respond(begin: Callable[[HttpRequest], Exchange], max_body_bytes: int, request: Any) -> object:
-    """Return the application's whole response to a request, or a generator of its chunks."""
-    if type(request) is not dict or not request.keys() >= _KEYS:
-        raise BadRequest("this worker serves a web application: send an HTTP request")
-    exchange = begin(request)  # type: ignore[arg-type]
-    try:
-        body = exchange.read()
-    except BaseException:
-        exchange.close()
-        raise
-    room_bytes = max_body_bytes - exchange.head_bytes
-    if not exchange.is_complete or len(body) > room_bytes:
-        return _chunks(exchange, body, max(1, min(room_bytes, CHUNK_BYTES_MAX)))
-    exchange.close()
-    return [exchange.status, exchange.headers, body]
+class NoReader(BrokenPipeError):
+    """Raised in an application that writes what nobody reads."""
 
 
-def _chunks(exchange: Exchange, block: bytes, size_bytes: int) -> Iterator[object]:
-    with closing(exchange):
-        yield [exchange.status, exchange.headers, block[:size_bytes]]
-        while True:
-            for start in range(size_bytes, len(block), size_bytes):
-                yield block[start : start + size_bytes]
-            if exchange.is_complete:
+class Exchange:
+    """One request to an application, from its arrival until the worker's last reply to it.
+
+    Call the methods that change it with the lane's lock.
+    """
+
+    client_has_left = False
+    is_stream = False
+    is_ended = False
+    """The application needs the worker no longer."""
+    is_over = False
+    """The last reply has been sent, or nobody is left to get it."""
+    is_refused = False
+    """The application has got NoReader, so its next exception is expected."""
+
+    _has_turn = True
+    _has_part = False
+    _has_told_end = False
+    _error_reply: list[bytes] | None = None
+    _held_until = inf
+    _look_at = 0.0
+    _drop_until = inf
+    _dropped_bytes = 0
+
+    def __init__(self, lane: "Lane", task: Task, request: HttpRequest, now: float) -> None:
+        self.request = request
+        self.response = Response(request["method"])
+        self.lock = lane.lock
+        self.tells_end_of_body = False
+        """True if the client is to be released before the application has ended."""
+        self._lane = lane
+        self._task = task
+        self._may_stream = task.stream is not None
+        self._turn_changed_at = self._began_at = now
+
+    def current(self) -> Current:
+        """Return the result of ``current()``. Each chunk has its own deadline."""
+        return current_for(self._task, self._began_at)
+
+    # --- the application --------------------------------------------------------------------------
+
+    def write(self, part: bytes) -> bool:
+        """Add a part to the body, and send what can be sent. Return False if the last look at the
+        lane was only a moment ago. Raise NoReader above the limits for parts that nobody reads."""
+        response, now = self.response, monotonic()
+        if response.is_complete or self.client_has_left:
+            self._drop(part, now)
+        else:
+            response.add(part)
+        if not self._has_part:
+            self._has_part = True
+            self._held_until = now + HOLD_S
+        is_due = self._has_turn or now >= self._look_at or self.is_full
+        if is_due:
+            self._look_at = now + LOOK_INTERVAL_S
+            self.advance()
+        self._lane.ticker.start()
+        return is_due
+
+    def _drop(self, part: bytes, now: float) -> None:
+        """Count a part that nobody reads. Without a limit, an endless body would never end."""
+        limit_s = self._task.remaining_s or inf
+        self._drop_until = min(self._drop_until, now + limit_s)
+        self._dropped_bytes += len(part)
+        if now > self._drop_until or self._dropped_bytes > DROPPED_BYTES_MAX:
+            is_late = now > self._drop_until
+            limit = f"for {limit_s:.0f} s" if is_late else format_size_bytes(DROPPED_BYTES_MAX)
+            problem = f"the application has written {limit} to a client that reads no more"
+            if not self.is_refused:
+                print(f"request {self._task.id!r} is stopped: {problem}", file=sys.stderr)
+            self.is_refused = True
+            raise NoReader(problem)
+
+    def hold(self) -> None:
+        """Send the complete body after HOLD_S, unless the application has ended by then."""
+        self._has_part = True
+        self._held_until = min(self._held_until, monotonic() + HOLD_S)
+        self.advance()
+        self._lane.ticker.start()
+
+    def fail(self, error: BaseException) -> None:
+        """Log an exception of the application. It ends a response that is not complete."""
+        if self.is_refused:
+            return
+        if self.is_ended or self.response.is_complete or self._error_reply is not None:
+            trace = printable_block(format_traceback(error))
+            print(f"request {self._task.id!r} failed after its response: {trace}", file=sys.stderr)
+            return
+        if self.is_stream and isinstance(error, Decline | Retry):
+            error = RuntimeError(f"{describe(error)} (raised after the first chunk)")
+        self._error_reply = reply_to_error(self._task, error)
+
+    def end(self) -> None:
+        """Note that the application needs the worker no longer, and send what can be sent."""
+        self.is_ended = True
+        self.advance()
+        if not self.is_over:
+            self._lane.ticker.start()
+
+    @property
+    def is_full(self) -> bool:
+        """True while the application must wait for its client."""
+        return self.is_stream and self.response.unsent_bytes >= CHUNK_BYTES_MAX
+
+    @property
+    def has_news(self) -> bool:
+        """True if something waits for the worker's turn, or for the end of HOLD_S."""
+        if self.is_over or self.client_has_left:
+            return False
+        is_held = self._has_part and not self.is_stream
+        return is_held or self.is_ended or self.response.unsent_bytes > 0 or self._must_tell_end()
+
+    @property
+    def awaits_balancer(self) -> bool:
+        return not self._has_turn and not self.is_over
+
+    # --- the balancer -----------------------------------------------------------------------------
+
+    def advance(self, timeout_ms: int = 0) -> None:
+        """Receive and reply until one side has nothing to say. Wait for one message at most."""
+        while not self.is_over and (self._has_turn or self._receive(timeout_ms)):
+            if (last := self._last_reply()) is not None:
+                self.is_over = True
+                self._lane.finish(last)
+            elif (chunk := self._next_chunk()) is not None:
+                self._send(chunk)
+            else:
                 return
-            block = exchange.read()
-            yield block[:size_bytes]
+            timeout_ms = 0
+
+    def break_silence(self, *, may_begin: bool = False, may_ask: bool = False) -> None:
+        """After SILENCE_S, give the balancer its turn, so that it can tell if the client has left.
+
+        A stream sends an empty chunk, which also starts its time limit again. With ``may_begin``
+        the head does so. Otherwise the worker can only ask, and the time limit stays.
+        """
+        is_silent = self._has_turn and monotonic() >= self._turn_changed_at + SILENCE_S
+        if not is_silent or self.is_over or self.client_has_left or not self._may_stream:
+            return
+        if self.is_stream or may_begin:
+            self._send(self._chunk())
+        elif may_ask and self.request.get("version", 1) >= VERSION:
+            self._send(worker_messages.WAIT_MESSAGE)
+        self.advance()
+
+    def _send(self, reply: list[bytes]) -> None:
+        self._has_turn, self._turn_changed_at = False, monotonic()
+        self._lane.send(reply)
+
+    def _receive(self, timeout_ms: int) -> bool:
+        """Take the balancer's message. Return True if that gives the worker its turn."""
+        task = self._lane.receive_continuation(timeout_ms)
+        now = monotonic()
+        if task is None:
+            has_waited = self.is_stream or now > self._turn_changed_at + STOP_WAIT_S
+            if self._lane.has_other_message or (self._lane.is_stopped and has_waited):
+                self._leave()
+                self.is_over = True
+                self._lane.finish(None)
+            return False
+        self._has_turn, self._turn_changed_at = True, now
+        if task.stream == worker_messages.CLOSE:
+            self._leave()
+        elif task.stream == worker_messages.NEXT:
+            self._task, self._began_at = self._task._replace(remaining_s=task.remaining_s), now
+        return True
+
+    def _leave(self) -> None:
+        self.client_has_left = True
+        self.response.take(self.response.unsent_bytes)
+
+    def _last_reply(self) -> list[bytes] | None:
+        """Return the reply that ends the exchange, if it is time for it."""
+        if not self.is_ended:
+            return None
+        if self.client_has_left:
+            return worker_messages.END_REPLY
+        if self.is_stream:
+            if self.response.unsent_bytes:
+                return None
+            return self._error_reply or worker_messages.END_REPLY
+        if self._error_reply is not None:
+            return self._error_reply
+        if self._fits():
+            return encode_value(self._with_head(self.response.unsent_bytes))
+        if self._may_stream:
+            return None
+        return reply_to_too_large(self._task, self.response.unsent_bytes, self._lane.max_body_bytes)
+
+    def _next_chunk(self) -> list[bytes] | None:
+        if self.client_has_left or not self._may_stream:
+            return None
+        if not self.is_stream:
+            is_held = self.response.is_complete and monotonic() < self._held_until and self._fits()
+            has_begun = self.is_ended or (self._has_part and self._error_reply is None)
+            return self._chunk() if has_begun and not is_held else None
+        if self.response.unsent_bytes:
+            return self._chunk()
+        if self._must_tell_end():
+            self._has_told_end = True
+            return [CHUNK_HEADER, *encode_value(None)]
+        return None
+
+    def _must_tell_end(self) -> bool:
+        return self.tells_end_of_body and self.response.is_complete and not self._has_told_end
+
+    def _fits(self) -> bool:
+        return self.response.head_bytes + self.response.unsent_bytes <= self._lane.max_body_bytes
+
+    def _chunk(self) -> list[bytes]:
+        room_bytes = self._lane.max_body_bytes - self.response.head_bytes
+        size_bytes = max(1, min(room_bytes, CHUNK_BYTES_MAX))
+        if self.is_stream:
+            return [CHUNK_HEADER, encode_bytes(self.response.take(size_bytes))]
+        self.is_stream = True
+        return [CHUNK_HEADER, *encode_value(self._with_head(size_bytes))]
+
+    def _with_head(self, size_bytes: int) -> list[object]:
+        response = self.response
+        value = [response.status, response.headers, b"".join(response.take(size_bytes))]
+        if response.status_text and self.request.get("version", 1) >= VERSION:
+            value.append(response.status_text)
+        return value

@@ -1,16 +1,16 @@
-"""Import a web application, find out whether it is ASGI or WSGI, and make a handler of it."""
+"""Import a web application, find out whether it is ASGI or WSGI, and serve it."""
 
 import inspect
+import signal
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
-from balancer.worker.app.exchange import respond
-from balancer.worker.app.wsgi import WsgiExchange
-from balancer.worker.handler import Handler, collecting
+from balancer.worker.app import wsgi
 from balancer.worker.loading.handler_import import UnknownHandler, import_object
+from balancer.worker.request_loop import Listen
 
 App = Callable[..., Any]
+_WITHOUT_LOOP = ("no running event loop", "no current event loop")
 
 
 def import_app(spec: str) -> App:
@@ -35,19 +35,36 @@ def import_app(spec: str) -> App:
     return app
 
 
-def load_app(app: App, max_body_bytes: int, stop_grace_s: float) -> Handler:
-    """Start the application, and return the handler that passes HTTP requests to it."""
-    is_asgi, close = _is_asgi(app), None
-    begin: Callable[[Any], Any] = partial(WsgiExchange, app)
-    if is_asgi:
-        from balancer.worker.app.asgi import AsgiServer  # It takes 50 ms to import asyncio.
+def lacks_event_loop(error: BaseException | None) -> bool:
+    """Return True if asyncio has raised this exception, or its cause, because no loop runs."""
+    if error is None:
+        return False
+    is_own = isinstance(error, RuntimeError) and any(text in str(error) for text in _WITHOUT_LOOP)
+    return is_own or lacks_event_loop(error.__context__)
 
-        server = AsgiServer(app, stop_grace_s)
-        begin, close = server.begin, server.close
-    call = partial(respond, begin, max_body_bytes)
-    handler = Handler(collecting(call), close, uses_event_loop=is_asgi)
-    handler.begin_stream = call
-    return handler
+
+def import_in_event_loop(spec: str) -> App:
+    """Call ``import_app`` on the event loop that will serve the requests."""
+    from balancer.worker.async_handlers import process_loop
+
+    async def run_import() -> App:
+        return import_app(spec)
+
+    process_loop().adopt_current()
+    app: App = process_loop().run(run_import())
+    return app
+
+
+def serve_app(app: App, listen: Listen, stop_grace_s: float) -> None:
+    """Start the application, and answer HTTP requests until the worker stops."""
+    if not _is_asgi(app):
+        return wsgi.serve(app, listen)
+    from balancer.worker.app import asgi  # It takes 50 ms to import asyncio.
+    from balancer.worker.async_handlers import print_tasks_on, process_loop
+
+    print_tasks_on(signal.SIGABRT)
+    process_loop().adopt_current()
+    process_loop().run(asgi.serve(app, listen, stop_grace_s))
 
 
 def _is_factory(target: Any) -> bool:

@@ -4,85 +4,127 @@ The application runs in the worker's main thread, as in gunicorn's sync workers.
 other packages run it in a pool of threads beside an event loop, which a worker does not need.
 """
 
+import io
 import os
+import stat
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import lru_cache
-from typing import Any
+from typing import Any, BinaryIO
 from urllib.parse import unquote_to_bytes
 from wsgiref.types import WSGIApplication, WSGIEnvironment
 from wsgiref.util import FileWrapper, is_hop_by_hop
 
 from balancer.wire.http_messages import HttpRequest
-from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange
+from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange, NoReader
+from balancer.worker.app.lane import Lane
 from balancer.worker.app.request_body import body_bytes_of, open_body
+from balancer.worker.handler import current_request
+from balancer.worker.request_loop import Listen
+from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
+from balancer.worker.sockets.polls import poll_for_main_thread
 
 
-class WsgiExchange(Exchange):
+def serve(app: WSGIApplication, listen: Listen) -> None:
+    """Answer HTTP requests until the worker stops."""
+    with listen(poll_for_main_thread()) as listener:
+        lane = Lane(listener)
+        while not lane.is_stopped:
+            if (exchange := lane.begin_exchange(POLL_TIMEOUT_MS)) is not None:
+                WsgiCall(exchange).run(app)
+
+
+class WsgiCall:
     """One call of a WSGI application."""
 
-    def __init__(self, app: WSGIApplication, request: HttpRequest) -> None:
-        super().__init__(request)
-        self._written: list[bytes] = []
-        self._is_head_sent = False
-        self._result = app(environ_of(request), self._start_response)
-        self._blocks: Iterator[bytes] | None = None
+    def __init__(self, exchange: Exchange) -> None:
+        self._exchange = exchange
+        self._response = exchange.response
+        self._has_written = False
+        exchange.tells_end_of_body = True
+
+    def run(self, app: WSGIApplication) -> None:
+        """Run the application to its end, and send its response."""
+        exchange = self._exchange
+        current_request.make_current = exchange.current
+        try:
+            with open_body(exchange.request) as body:
+                self._respond(app(environ_of(exchange.request, body), self._start_response))
+        except BaseException as error:
+            exchange.fail(error)
+        current_request.make_current = None
+        with exchange.lock:
+            exchange.end()
+            while not exchange.is_over:
+                exchange.advance(POLL_TIMEOUT_MS)
+
+    def _respond(self, result: Iterable[bytes]) -> None:
+        exchange = self._exchange
+        try:
+            self._write_all(result)
+            with exchange.lock:
+                self._response.end()
+                if hasattr(result, "close"):
+                    exchange.hold()
+        except BaseException as error:
+            exchange.fail(error)
+        if hasattr(result, "close"):
+            result.close()
+
+    def _write_all(self, result: Iterable[bytes]) -> None:
+        if type(result) is list and not self._has_written:
+            for part in filter(None, result):
+                self._response.add(part)
+            return
+        for part in result:
+            if part or self._has_written:
+                self._write(part or b"")
+            if self._response.is_complete and type(result) is FileWrapper:
+                return
 
     def _start_response(
         self, status: str, headers: Iterable[tuple[str, str]], exc_info: Any = None
     ) -> Callable[[bytes], object]:
-        if exc_info and (self._is_head_sent or self._written):
+        if exc_info and self._has_written:
             raise exc_info[1].with_traceback(exc_info[2])
-        if self.status and not exc_info:
+        if self._response.status and not exc_info:
             raise RuntimeError("start_response() was called twice")
         encoded = [
             (name.encode("latin-1"), value.strip(" \t").encode("latin-1"))
             for name, value in headers
             if not is_hop_by_hop(name)
         ]
-        self._set_head(int(status.partition(" ")[0]), encoded)
-        return self._written.append
+        number, _, text = status.partition(" ")
+        self._response.start(int(number), encoded, text.encode("latin-1", "replace"))
+        return self._write
 
-    def read(self) -> bytes:
-        written = self._written
-        if is_last := type(self._result) is list:
-            written += self._result
-        else:
-            is_last = not self._write_next_block()
-        block = b"".join(written)
-        written.clear()
-        self._is_head_sent = True
-        return self._counted(block, is_last=is_last)
-
-    def _write_next_block(self) -> bool:
-        """Take one block from the application. Return False if it has no more."""
-        if self._blocks is None:
-            self._blocks = iter(self._result)
-        for block in self._blocks:
-            if block:
-                self._written.append(block)
-            if self._written or self._is_head_sent:
-                return True
-        return False
-
-    def close(self) -> None:
-        try:
-            if hasattr(self._result, "close"):
-                self._result.close()
-        except Exception as error:
-            self.log_late_error(error)
+    def _write(self, part: bytes) -> None:
+        """Send a part of the body. Wait while the client is too far behind."""
+        exchange = self._exchange
+        with exchange.lock:
+            if exchange.client_has_left and not self._response.is_complete:
+                exchange.is_refused = True
+                raise NoReader("the client has left")
+            if exchange.write(part):
+                exchange.break_silence()
+            self._has_written = True
+            while exchange.is_full:
+                exchange.advance(POLL_TIMEOUT_MS)
 
 
-def environ_of(request: HttpRequest) -> WSGIEnvironment:
+def environ_of(request: HttpRequest, body: BinaryIO) -> WSGIEnvironment:
     """Return the WSGI variables of a request."""
     client, server = request["client"] or ("", 0), request["server"] or ("localhost", 0)
     raw_path, query = request["raw_path"].decode("latin-1"), request["query_string"]
     path = unquote_to_bytes(request["raw_path"]).decode("latin-1") if "%" in raw_path else raw_path
-    if _SCRIPT_NAME and f"{path}/".startswith(f"{_SCRIPT_NAME}/"):
-        path = path.removeprefix(_SCRIPT_NAME)
+    prefix = request.get("root_path", _SCRIPT_NAME).rstrip("/")
+    if prefix and f"{path}/".startswith(f"{prefix}/"):
+        path = path.removeprefix(prefix)
     environ: WSGIEnvironment = {
         **_CONSTANT,
         "REQUEST_METHOD": request["method"],
+        "SCRIPT_NAME": prefix,
         "PATH_INFO": path,
         "QUERY_STRING": query.decode("latin-1"),
         "RAW_URI": f"{raw_path}?{query.decode('latin-1')}" if query else raw_path,
@@ -92,7 +134,7 @@ def environ_of(request: HttpRequest) -> WSGIEnvironment:
         "REMOTE_ADDR": client[0],
         "REMOTE_PORT": str(client[1]),
         "wsgi.url_scheme": request["scheme"],
-        "wsgi.input": open_body(request),
+        "wsgi.input": body,
         "wsgi.errors": sys.stderr,
     }
     for name, value in request["headers"]:
@@ -116,14 +158,16 @@ def _variable_of(header: bytes) -> str:
     return name if name in ("CONTENT_TYPE", "CONTENT_LENGTH") else f"HTTP_{name}"
 
 
-def _file_wrapper(file: Any, block_size: int = 0) -> FileWrapper:
-    """Read a file in large blocks, because each block passes through the balancer."""
-    return FileWrapper(file, CHUNK_BYTES_MAX)
+def _file_wrapper(file: Any, block_size: int = 8192) -> FileWrapper:
+    """Read a stored file in large blocks. Any other source may make a large read wait."""
+    is_stored = isinstance(file, io.BytesIO)
+    with suppress(AttributeError, OSError, ValueError):
+        is_stored = is_stored or stat.S_ISREG(os.fstat(file.fileno()).st_mode)
+    return FileWrapper(file, CHUNK_BYTES_MAX if is_stored else block_size)
 
 
-_SCRIPT_NAME = os.environ.get("SCRIPT_NAME", "").rstrip("/")
+_SCRIPT_NAME = os.environ.get("SCRIPT_NAME", "")
 _CONSTANT = {
-    "SCRIPT_NAME": _SCRIPT_NAME,
     "SERVER_SOFTWARE": "failover-cluster",
     "wsgi.version": (1, 0),
     "wsgi.multithread": False,

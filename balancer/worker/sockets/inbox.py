@@ -62,8 +62,9 @@ class Inbox:
             if source is not None:
                 self._poll.register(source, POLLIN)
 
-    def receive(self) -> bytes | Sequence[Blob] | None:
+    def receive(self, timeout_ms: int | None = None) -> bytes | Sequence[Blob] | None:
         """Wait for a message or the stop signal. Return the message, or None after the signal.
+        With ``timeout_ms``, ignore the signal, and return None if no message has come by then.
 
         Bytes are the start of a message from the stream, almost always all of it. ``assemble``
         makes frames of them.
@@ -72,8 +73,11 @@ class Inbox:
             # Only part of a reply may have been sent. Closing tells the balancer at once that no
             # more will follow.
             self._close_stream()
-        while not self._stop.is_given:
-            events = self._poll.poll(0 if self._must_check_rep else POLL_TIMEOUT_MS)
+        wait_ms = POLL_TIMEOUT_MS if timeout_ms is None else timeout_ms
+        while not self._stop.is_given or timeout_ms is not None:
+            events = self._poll.poll(0 if self._must_check_rep else wait_ms)
+            if not events and timeout_ms is not None and not self._must_check_rep:
+                break
             stream = self._stream
             is_only_stream = events == self._only_stream_ready and not self._must_check_rep
             if is_only_stream and stream is not None and not stream.has_begun:
@@ -91,6 +95,8 @@ class Inbox:
                 self._rep.refusals.write()
             if self._listener is not None and self._listener.fileno() in ready:
                 self._accept(self._listener)
+            if timeout_ms is not None:
+                break
         return None
 
     def send(self, reply: bytes | list[bytes]) -> None:

@@ -16,8 +16,10 @@ from balancer.net.keys.curve import Authenticator, protect_server, prove_protect
 from balancer.net.keys.key_file import KeyFile
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import (
+    CHUNK_HEADER,
     CLEANUP_TIMEOUT_S,
     KEY_REMOVED_REPLY,
+    WAIT_MESSAGE,
     continues_stream,
     time_limit_s,
 )
@@ -49,10 +51,12 @@ class KeyedInbox:
         stop: StopSignal,
         poll: Poll | None,
     ) -> None:
-        self.receive = partial(next, self._messages(stop), None)
-        """Waits for a message and returns it. Returns None after the stop signal."""
+        self._stop = stop
+        self._incoming = self._messages(stop)
+        self._wait_ms = KEY_CHECK_MS
         self._context = context
-        self._handler = handler
+        self._awaits_balancer = False
+        """True if the last reply has left its request open."""
         self._directory = directory
         self._max_body_bytes = max_body_bytes
         self._poll: Poll = select.poll() if poll is None else poll
@@ -73,12 +77,23 @@ class KeyedInbox:
         prove_protection(self._context, self._authenticator, self._secrets[0])
         self._follow_key_file()
 
-    def _messages(self, stop: StopSignal) -> Iterator[Sequence[Blob]]:
+    def receive(self, timeout_ms: int | None = None) -> Sequence[Blob] | None:
+        """Wait for a message or the stop signal, as ``Inbox.receive`` does."""
+        if timeout_ms is not None:
+            self._wait_ms = min(timeout_ms, KEY_CHECK_MS)
+            return next(self._incoming)
+        while not self._stop.is_given:
+            if (frames := next(self._incoming)) is not None:
+                return frames
+        return None
+
+    def _messages(self, stop: StopSignal) -> Iterator[Sequence[Blob] | None]:
+        """Yield each message, and None after a wait without any or with the stop signal."""
         stop_fd, authenticator_fd = stop.fileno(), self._authenticator.fileno()
         callbacks = {stop_fd: stop.clear, authenticator_fd: self._authenticator.answer}
         for descriptor in callbacks:
             self._poll.register(descriptor, select.POLLIN)
-        while not stop.is_given:
+        while True:
             if monotonic() >= self._check_keys_at:
                 self._follow_key_file()
             has_more = False
@@ -88,14 +103,18 @@ class KeyedInbox:
                 if secret in self._removed_at and not continues_stream(frames):
                     rep.send(KEY_REMOVED_REPLY)
                 else:
-                    self._given_up_at = monotonic() + time_limit_s(frames) + HANG_GRACE_S
+                    if frames != WAIT_MESSAGE:
+                        self._given_up_at = monotonic() + time_limit_s(frames) + HANG_GRACE_S
                     self._request.deadline, self._request.sender = self._given_up_at, rep.sender
                     self._sender = rep
                     yield frames
                 has_more |= rep.has_message()
-            for descriptor, _ in self._poll.poll(0 if has_more else KEY_CHECK_MS):
+            events = self._poll.poll(0 if has_more else self._wait_ms)
+            for descriptor, _ in events:
                 if descriptor in callbacks:
                     callbacks[descriptor]()
+            if stop.is_given or not (events or has_more):
+                yield None
 
     def _set_task_timer(self, seconds: float) -> None:
         """Have the supervisor end this process at the ``try_timeout`` of a task; 0 cancels that."""
@@ -104,6 +123,7 @@ class KeyedInbox:
     def send(self, reply: bytes | list[bytes]) -> None:
         """Send the reply to the sender of the last message."""
         assert isinstance(reply, list)
+        self._awaits_balancer = reply[0] in (CHUNK_HEADER, WAIT_MESSAGE[0])
         self._request.clear()
         self._sender.send(reply)
 
@@ -120,7 +140,7 @@ class KeyedInbox:
             self._poll.register(rep, select.POLLIN)
         removed = self._sockets.keys() - self._secrets
         self._removed_at = {secret: self._removed_at.get(secret, now) for secret in removed}
-        grace_s = REMOVED_KEY_STREAM_GRACE_S if self._handler.stream else REMOVED_KEY_GRACE_S
+        grace_s = REMOVED_KEY_STREAM_GRACE_S if self._awaits_balancer else REMOVED_KEY_GRACE_S
         for secret in removed:
             if now >= self._removed_at[secret] + grace_s:
                 self._poll.unregister(self._sockets[secret].fileno())

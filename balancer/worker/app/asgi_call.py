@@ -1,0 +1,147 @@
+"""Pass an HTTP request to an ASGI application."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, BinaryIO
+from urllib.parse import quote, unquote
+
+from balancer.wire.http_messages import HttpRequest
+from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange
+from balancer.worker.app.lifespan import AsgiApp, Message
+from balancer.worker.app.request_body import body_bytes_of, open_body
+from balancer.worker.handler import own_request
+
+
+class AsgiCall:
+    """One call of an ASGI application."""
+
+    _body: BinaryIO
+    _has_given_body = False
+    _has_ended_response = False
+    _awaits_disconnect = False
+    _changed: asyncio.Event | None = None
+
+    def __init__(self, exchange: Exchange, max_body_bytes: int, look: Callable[[], None]) -> None:
+        """``look`` makes the lane take its messages, which it must do after each reply."""
+        self._exchange = exchange
+        self._look = look
+        self._unread_bytes = body_bytes_of(exchange.request)
+        is_small = self._unread_bytes <= max_body_bytes
+        self._read_bytes = self._unread_bytes if is_small else CHUNK_BYTES_MAX
+
+    @property
+    def has_released_worker(self) -> bool:
+        return self._exchange.is_ended
+
+    async def run(self, app: AsgiApp, state: dict[str, Any]) -> None:
+        """Run the application to its end."""
+        exchange = self._exchange
+        own_request.set(exchange.current)
+        try:
+            with open_body(exchange.request) as self._body:
+                await app(scope_of(exchange.request, state), self._receive, self._send)
+            if not (exchange.response.is_complete or exchange.client_has_left):
+                raise RuntimeError("the application returned without completing its response")
+        except BaseException as error:
+            if not (exchange.is_ended and isinstance(error, asyncio.CancelledError)):
+                exchange.fail(error)
+        if not exchange.is_ended:
+            self._end()
+
+    def advance(self) -> None:
+        """Take the balancer's message, and wake the application if it waits for that."""
+        exchange = self._exchange
+        exchange.advance()
+        if exchange.client_has_left and exchange.is_stream:
+            exchange.end()
+        self._wake()
+
+    def break_silence(self) -> None:
+        """Keep a silent response open, and find out whether its client has left."""
+        headers = self._exchange.response.headers
+        is_events = any(value.startswith(b"text/event-stream") for _, value in headers)
+        with self._exchange.lock:
+            self._exchange.break_silence(may_begin=is_events, may_ask=self._awaits_disconnect)
+
+    async def _receive(self) -> Message:
+        while not (self._has_ended_response or self._exchange.client_has_left):
+            if not self._has_given_body:
+                return self._read_body()
+            self._awaits_disconnect = True
+            await self._wait()
+        return {"type": "http.disconnect"}
+
+    def _read_body(self) -> Message:
+        body = self._body.read(self._read_bytes)
+        self._unread_bytes -= len(body)
+        self._has_given_body = not (body and self._unread_bytes)
+        return {"type": "http.request", "body": body, "more_body": not self._has_given_body}
+
+    async def _send(self, message: Message) -> None:
+        exchange, response, kind = self._exchange, self._exchange.response, message["type"]
+        if self._has_ended_response:
+            raise RuntimeError(f"the ASGI message {kind} was sent after the end of the response")
+        expected = "http.response.body" if response.status else "http.response.start"
+        if kind != expected:
+            raise RuntimeError(f"expected the ASGI message {expected}, not {kind}")
+        if not response.status:
+            headers = [(bytes(name), bytes(value)) for name, value in message.get("headers", ())]
+            response.start(int(message["status"]), headers)
+        elif message.get("more_body"):
+            await self._write(message.get("body", b""))
+        else:
+            with exchange.lock:
+                if not exchange.client_has_left:
+                    response.add(message.get("body", b""))
+                    response.end()
+            self._has_ended_response = True
+            self._end()
+
+    async def _write(self, part: bytes) -> None:
+        exchange = self._exchange
+        with exchange.lock:
+            has_looked = exchange.write(part)
+        if has_looked:
+            self._look()
+            await asyncio.sleep(0)  # an application that never waits must not block the loop
+        while exchange.is_full:
+            await self._wait()
+
+    def _end(self) -> None:
+        with self._exchange.lock:
+            self._exchange.end()
+        self._look()
+        self._wake()
+
+    async def _wait(self) -> None:
+        self._changed = self._changed or asyncio.Event()
+        await self._changed.wait()
+
+    def _wake(self) -> None:
+        if self._changed is not None:
+            self._changed.set()
+            self._changed = None
+
+
+def scope_of(request: HttpRequest, state: dict[str, Any]) -> dict[str, Any]:
+    """Return the ASGI scope of a request. Its path begins with its ``root_path``."""
+    client, server, raw_path = request["client"], request["server"], request["raw_path"]
+    path = unquote(raw_path.decode(errors="replace"))
+    prefix = request.get("root_path", "").rstrip("/")
+    if prefix and not f"{path}/".startswith(f"{prefix}/"):  # the proxy has removed it
+        path, raw_path = prefix + path, quote(prefix).encode() + raw_path
+    return {
+        "type": "http",
+        "asgi": {"version": "3.0", "spec_version": "2.3"},
+        "http_version": request["http_version"],
+        "method": request["method"],
+        "scheme": request["scheme"],
+        "path": path,
+        "raw_path": raw_path,
+        "query_string": request["query_string"],
+        "root_path": prefix,
+        "headers": [*map(tuple, request["headers"])],
+        "client": client and tuple(client),
+        "server": server and tuple(server),
+        "state": state.copy(),
+    }

@@ -1,0 +1,130 @@
+"""The sockets on which a worker takes one HTTP request at a time."""
+
+import os
+from _thread import RLock
+from collections.abc import Callable, Sequence
+from time import monotonic
+from typing import TYPE_CHECKING, Any, cast
+
+from balancer.errors.handler import BadRequest
+from balancer.values.payloads import unpack_value
+from balancer.wire import worker_messages
+from balancer.wire.binary_task import Task
+from balancer.wire.encoding import Blob, WireError
+from balancer.wire.http_messages import HttpRequest
+from balancer.worker import fork_guard
+from balancer.worker.app.exchange import Exchange
+from balancer.worker.app.ticker import Ticker
+from balancer.worker.handler import Handler, current_request
+from balancer.worker.handler_calls import answer, last_reply
+from balancer.worker.request_loop import Listener
+
+if TYPE_CHECKING:
+    from balancer.worker.sockets.inbox import Inbox
+
+_KEYS = HttpRequest.__required_keys__
+
+
+def refuse(request: Any) -> None:
+    """The handler of an application's worker. It gets only what is no HTTP request."""
+    raise BadRequest("this worker serves a web application: send an HTTP request")
+
+
+class Lane:
+    """Receives HTTP requests and the messages that continue them. Answers all other messages."""
+
+    def __init__(self, listener: Listener, on_tick: Callable[[], object] = lambda: None) -> None:
+        """``on_tick`` is called in the ticker's thread, after that has advanced an exchange."""
+        self.max_body_bytes = listener.max_body_bytes
+        self.lock = RLock()
+        """Held by the thread that uses the sockets or changes the exchange."""
+        self.ticker = Ticker(self._tick)
+        self.exchange: Exchange | None = None
+        self._inbox, self._stop, self._limits = listener.inbox, listener.stop, listener.limits
+        self._handler = Handler(refuse, None)
+        self._on_tick = on_tick
+        self._other_message: Sequence[Blob] | None = None
+        self._is_for_balancer = True
+        self._is_spoilt = False
+
+    @property
+    def is_stopped(self) -> bool:
+        """True if the worker is to take no further request."""
+        return self._stop.is_given or self._is_spoilt
+
+    @property
+    def has_other_message(self) -> bool:
+        """True if a new balancer has sent a message, so that the open exchange has no reader."""
+        return self._other_message is not None
+
+    def begin_exchange(self, timeout_ms: int) -> Exchange | None:
+        """Return the exchange of the next HTTP request, or None if none has come."""
+        while not self.is_stopped:
+            frames, self._other_message = self._other_message or self._receive(timeout_ms), None
+            if frames is None:
+                return None
+            self._is_for_balancer = len(frames) > 1
+            if (exchange := self._exchange_of(frames)) is not None:
+                self.exchange = exchange
+                return exchange
+        return None
+
+    def _exchange_of(self, frames: Sequence[Blob]) -> Exchange | None:
+        """Return the exchange that a message begins. Answer the message if it begins none."""
+        try:
+            task = worker_messages.decode_task(frames)
+            request = None if task.is_ping else unpack_value(task.payload)
+        except WireError as error:
+            self._inbox.send(worker_messages.encode_error(400, str(error)))
+            return None
+        now = monotonic()
+        if task.is_ping:
+            self._inbox.send(worker_messages.PONG_ALONE)
+        elif type(request) is not dict or not request.keys() >= _KEYS:
+            self._inbox.send(answer(frames, self._handler, self.max_body_bytes))
+        elif task.expires_at is not None and now >= task.expires_at:
+            self._inbox.send(worker_messages.EXPIRED_REPLY)
+        else:
+            return Exchange(self, task, cast(HttpRequest, request), now)
+        return None
+
+    def receive_continuation(self, timeout_ms: int) -> Task | None:
+        """Return the balancer's next message about the open exchange, or None if none has come."""
+        frames = self._receive(timeout_ms)
+        if frames is None or not worker_messages.continues_stream(frames):
+            self._other_message = frames
+            return None
+        return worker_messages.decode_task(frames)
+
+    def _receive(self, timeout_ms: int) -> Sequence[Blob] | None:
+        message = self._inbox.receive(timeout_ms)
+        if isinstance(message, bytes):
+            return cast("Inbox", self._inbox).assemble(message)
+        return message
+
+    def send(self, reply: list[bytes]) -> None:
+        if not fork_guard.is_original[0]:
+            os._exit(0)  # the application returned in a child that it forked
+        self._inbox.send(reply)
+
+    def finish(self, reply: list[bytes] | None) -> None:
+        """End the open exchange with its last reply, if anybody waits for one."""
+        self.exchange = None
+        self._is_spoilt = current_request.spoilt_because is not None
+        if reply is not None and self._is_spoilt:
+            reply = last_reply(reply, is_for_balancer=self._is_for_balancer)
+        if reply is not None:
+            self.send(reply)
+        if self._limits is not None:
+            self._limits.record_requests(1)
+
+    def _tick(self) -> bool:
+        if self.exchange is None:
+            return False
+        with self.lock:
+            exchange = self.exchange
+            if exchange is None or not exchange.has_news:
+                return False
+            exchange.advance()
+            self._on_tick()
+            return True

@@ -1,0 +1,56 @@
+"""Run the startup and the shutdown of an ASGI application."""
+
+import asyncio
+import sys
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+from balancer.text.printable_text import printable_block
+from balancer.worker.exception_text import format_traceback
+
+Message = Mapping[str, Any]
+AsgiApp = Callable[..., Awaitable[None]]
+
+
+class Lifespan:
+    """The call of an application that lasts from its startup to its shutdown."""
+
+    def __init__(self, app: AsgiApp) -> None:
+        self.state: dict[str, Any] = {}
+        self._events = asyncio.Queue[Message]()
+        self._results = asyncio.Queue[Message]()
+        self._task = asyncio.create_task(self._run(app))
+
+    async def announce(self, event: str) -> None:
+        """Run the "startup" or the "shutdown". Raise RuntimeError if that fails."""
+        if self._task.done():
+            return
+        self._events.put_nowait({"type": f"lifespan.{event}"})
+        result = await self._results.get()
+        if result["type"].endswith(".failed"):
+            details = result.get("message", "").strip()
+            last_line = details.rpartition("\n")[2]
+            error = RuntimeError(f"the application's {event} failed: {last_line}")
+            error.add_note(details)
+            raise error
+
+    async def _run(self, app: AsgiApp) -> None:
+        versions = {"version": "3.0", "spec_version": "2.0"}
+        scope = {"type": "lifespan", "asgi": versions, "state": self.state}
+        has_lifespan = False
+
+        async def receive() -> Message:
+            nonlocal has_lifespan
+            has_lifespan = True
+            return await self._events.get()
+
+        try:
+            await app(scope, receive, self._results.put)
+        except Exception as error:
+            # An application without a lifespan raises at once. ``announce`` raises a reported
+            # failure. After any other exception, the specification has the server go on.
+            if has_lifespan and self._results.empty():
+                trace = printable_block(format_traceback(error))
+                print(f"the application's lifespan raised: {trace}", file=sys.stderr)
+        finally:
+            self._results.put_nowait({"type": "ended"})

@@ -1,0 +1,89 @@
+"""The response that an application writes: its head, and the bytes that have not been sent."""
+
+import re
+from collections import deque
+
+from balancer.wire.http_messages import Headers
+
+_FRAMING_BYTES = 16
+"""The most that msgpack adds to a header, or to the status and the body."""
+_is_name = re.compile(rb"[\w!#$%&'*+.^`|~-]+").fullmatch
+_has_control_character = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]").search
+
+
+class Response:
+    """Checks what an application writes, and keeps it until it is taken."""
+
+    status = 0
+    """0 until the application has given one."""
+    status_text = b""
+    headers: Headers = ()
+    head_bytes = 0
+    unsent_bytes = 0
+    is_complete = False
+    """True if the client needs no more bytes: the body has ended, or has its Content-Length."""
+
+    _missing_bytes: int | None = None
+
+    def __init__(self, method: str) -> None:
+        self._method = method
+        self._unsent: deque[bytes | memoryview] = deque()
+
+    def start(self, status: int, headers: Headers, text: bytes = b"") -> None:
+        """Keep the status and the headers. Raise ValueError if HTTP does not allow them."""
+        if not 200 <= status <= 999:
+            raise ValueError(f"the status of a response must be from 200 to 999, not {status}")
+        if _has_control_character(text):
+            raise ValueError(f"the status {text!r} has a character that HTTP does not allow")
+        length_bytes, head_bytes = None, _FRAMING_BYTES + len(text)
+        for name, value in headers:
+            if not _is_name(name) or _has_control_character(value):
+                raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
+            if name.lower() == b"content-length":
+                if not value.strip().isdigit():
+                    raise ValueError(f"Content-Length must be a number, not {value!r}")
+                length_bytes = int(value)
+            head_bytes += len(name) + len(value) + _FRAMING_BYTES
+        self.status, self.status_text = status, text
+        self.headers, self.head_bytes = headers, head_bytes
+        has_no_body = self._method == "HEAD" or status in (204, 304)
+        self._missing_bytes = 0 if has_no_body else length_bytes
+
+    def add(self, part: bytes) -> None:
+        """Keep as much of a part of the body as the head allows."""
+        if not self.status:
+            raise RuntimeError("the application has not begun a response")
+        if type(part) is not bytes:
+            part = bytes(memoryview(part))  # the application may use its buffer again
+        if self._missing_bytes is not None:
+            part = part[: self._missing_bytes]
+            self._missing_bytes -= len(part)
+            self.is_complete = not self._missing_bytes
+        if part:
+            self._unsent.append(part)
+            self.unsent_bytes += len(part)
+
+    def end(self) -> None:
+        """Note the end of the body. Raise RuntimeError if it is shorter than announced."""
+        if not self.status:
+            raise RuntimeError("the application has not begun a response")
+        if self._missing_bytes:
+            raise RuntimeError(f"the body lacks {self._missing_bytes} bytes of its Content-Length")
+        self.is_complete = True
+
+    def take(self, size_bytes: int) -> list[bytes | memoryview]:
+        """Remove the oldest unsent parts, up to this size, and return them."""
+        if self.unsent_bytes <= size_bytes:
+            parts, self.unsent_bytes = [*self._unsent], 0
+            self._unsent.clear()
+            return parts
+        parts = []
+        self.unsent_bytes -= size_bytes
+        while size_bytes:
+            part = self._unsent.popleft()
+            if len(part) > size_bytes:
+                self._unsent.appendleft(memoryview(part)[size_bytes:])
+                part = memoryview(part)[:size_bytes]
+            parts.append(part)
+            size_bytes -= len(part)
+        return parts

@@ -1,0 +1,31 @@
+"""A thread that does short work while an application keeps the worker's main thread busy."""
+
+# Not ``threading``: an application may make gevent turn those threads into greenlets.
+from _thread import allocate_lock, start_new_thread
+from collections.abc import Callable
+from time import sleep
+
+TICK_S = 0.01
+
+
+class Ticker:
+    """After ``start``, calls ``tick`` every TICK_S until that returns False."""
+
+    def __init__(self, tick: Callable[[], bool]) -> None:
+        self._tick = tick
+        self._has_thread = False
+        self._asleep = allocate_lock()
+
+    def start(self) -> None:
+        """Begin to tick. Only the main thread may call this."""
+        if not self._has_thread:
+            start_new_thread(self._run, ())
+            self._has_thread = True
+        elif self._asleep.locked():
+            self._asleep.release()
+
+    def _run(self) -> None:
+        while self._asleep.acquire():
+            sleep(TICK_S)
+            while self._tick():
+                sleep(TICK_S)

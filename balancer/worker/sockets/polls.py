@@ -1,0 +1,48 @@
+"""Substitutes for ``select.poll()``: an event loop or greenlets run while the worker waits."""
+
+import select
+from collections.abc import Callable
+from select import poll  # before user code makes gevent or eventlet replace these
+from selectors import EVENT_READ, DefaultSelector
+from typing import Any
+
+from balancer.worker.sockets.inbox import Poll
+
+_select = select.select
+
+
+class DescriptorSet:
+    """A poll object with a descriptor of its own, which is readable while a registered one is."""
+
+    def __init__(self, wait: Callable[[int, float], object] = lambda *_: None) -> None:
+        """``wait`` takes that descriptor and the seconds for which to wait for it."""
+        self._wait = wait
+        self._poll = poll()
+        self._selector = DefaultSelector()
+
+    def fileno(self) -> int:
+        return int(self._selector.fileno())
+
+    def register(self, source: Any, events: int) -> None:
+        self._poll.register(source, events)
+        self._selector.register(source, EVENT_READ)
+
+    def unregister(self, descriptor: int) -> None:
+        self._poll.unregister(descriptor)
+        self._selector.unregister(descriptor)
+
+    def poll(self, timeout_ms: int) -> list[tuple[int, int]]:
+        """Return the descriptors with events, after at most ``timeout_ms``."""
+        ready = self._poll.poll(0)
+        if ready or not timeout_ms:
+            return ready
+        self._wait(self.fileno(), timeout_ms / 1000)
+        return self._poll.poll(0)
+
+
+def poll_for_main_thread() -> Poll:
+    """Return a poll object that any thread may use without a timeout. If gevent or eventlet has
+    patched ``select``, greenlets run while the main thread waits."""
+    if select.select is _select:
+        return poll()
+    return DescriptorSet(lambda descriptor, wait_s: select.select([descriptor], [], [], wait_s))
