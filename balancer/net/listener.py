@@ -118,24 +118,15 @@ class Listener:
         self._socket.setblocking(False)
 
     def _bind_ipc(self, path: str, mode: int) -> socket.socket:
-        if _is_taken(path):
-            raise CannotBind(f"ipc://{path} is in use: give --bind another path")
-        listener = socket.socket(socket.AF_UNIX)
-        is_abstract = path.startswith("@")
-        before = os.umask(0o777 & ~mode)
         try:
-            if not is_abstract:
-                with suppress(FileNotFoundError):
-                    os.unlink(path)
-            listener.bind("\0" + path[1:] if is_abstract else path)
-            listener.listen(_BACKLOG)
-            if not is_abstract:
-                self.path, self._file = os.path.abspath(path), os.lstat(path)
-        except BaseException:
-            listener.close()
+            listener = listen_unix(path, mode)
+        except OSError as error:
+            if error.errno in (errno.EADDRINUSE, errno.ENOTSOCK):
+                raise CannotBind(f"ipc://{path} is in use: give --bind another path") from None
             raise
-        finally:
-            os.umask(before)
+        if not path.startswith("@"):
+            self._file = SocketFile(path)
+            self.path = self._file.path
         return listener
 
     def bind_again(self) -> None:
@@ -177,15 +168,32 @@ class Listener:
         return connection
 
     def close(self) -> None:
-        with suppress(OSError):
-            # After a removal, the path may belong to another listener.
-            if self.path and os.path.samestat(self._file, os.lstat(self.path)):
-                os.unlink(self.path)
+        if self.path:
+            self._file.remove()
         self._socket.close()
+
+
+class SocketFile:
+    """The file of a Unix socket that this process has just bound."""
+
+    def __init__(self, path: str) -> None:
+        self.path = os.path.abspath(path)
+        self._status = os.lstat(path)
+
+    def remove(self) -> None:
+        """Remove the file, unless the path has come to belong to another listener."""
+        with suppress(OSError):
+            if os.path.samestat(self._status, os.lstat(self.path)):
+                os.unlink(self.path)
 
 
 def _set_options(connection: socket.socket) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    set_keepalive(connection)
+
+
+def set_keepalive(connection: socket.socket) -> None:
+    """Let the kernel end a silent TCP connection whose peer no longer exists."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in _KEEPALIVE.items():
         if hasattr(socket, name):
@@ -210,17 +218,33 @@ def listen_tcp(host: str, port: int) -> socket.socket:
     return listener
 
 
-def _is_taken(path: str) -> bool:
-    """Return True if a Unix socket's path is in use: by a listening process or another file."""
+def listen_unix(path: str, mode: int) -> socket.socket:
+    """Return a Unix socket that listens at this path, or at ``@NAME``, with these permissions.
+
+    The file of a socket that nobody listens on is replaced. Raise OSError if binding fails: with
+    EADDRINUSE if a process may listen there, and with ENOTSOCK if another kind of file is there.
+    """
     is_abstract = path.startswith("@")
-    if not is_abstract and os.path.lexists(path) and not Path(path).is_socket():
-        return True
+    if not is_abstract and os.path.lexists(path):
+        _remove_stale_socket(path)
+    listener = socket.socket(socket.AF_UNIX)
+    before = os.umask(0o777 & ~mode)
+    try:
+        listener.bind("\0" + path[1:] if is_abstract else path)
+        listener.listen(_BACKLOG)
+    except BaseException:
+        listener.close()
+        raise
+    finally:
+        os.umask(before)
+    return listener
+
+
+def _remove_stale_socket(path: str) -> None:
+    if not Path(path).is_socket():
+        raise OSError(errno.ENOTSOCK, os.strerror(errno.ENOTSOCK))
     with socket.socket(socket.AF_UNIX) as probe:
         probe.setblocking(False)
-        try:
-            probe.connect("\0" + path[1:] if is_abstract else path)
-        except BlockingIOError:
-            return True  # a process listens there, but its backlog is full
-        except OSError:
-            return False
-        return True
+        # A full backlog or a missing permission does not show that nobody listens.
+        if probe.connect_ex(path) == errno.ECONNREFUSED:
+            Path(path).unlink(missing_ok=True)

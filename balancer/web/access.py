@@ -15,6 +15,8 @@ from balancer.net.log_throttle import LogThrottle
 
 REREAD_INTERVAL_S = 0.25
 KNOWN_TOKENS_MAX = 16
+UNIX_PEER = "the Unix socket"
+"""What the log names in place of the host of a client that has no address."""
 
 _HOW = "send a token of the token file as 'Authorization: Bearer TOKEN', or as the password"
 MISSING = f"the token is missing: {_HOW}"

@@ -17,7 +17,7 @@ from typing import Any
 from starlette.types import ASGIApp
 
 from balancer.process.descriptor_limit import raise_descriptor_limit
-from balancer.web.access import Access
+from balancer.web.access import UNIX_PEER, Access
 from balancer.web.http_exchange import ServerState
 from balancer.web.http_protocol import PROGRESS_BYTES, HttpProtocol
 from balancer.web.tls_acceptor import PAUSE_S, TlsAcceptor, until_readable
@@ -93,7 +93,7 @@ class Server:
         while True:
             await self._wait_for_room()
             try:
-                connection, (host, *_) = listener.accept()
+                connection, peer = listener.accept()
             except BlockingIOError:
                 await until_readable(listener)  # asyncio's sock_accept fails if it is cancelled
                 continue
@@ -103,7 +103,7 @@ class Server:
                 continue
             connection.setblocking(False)
             if tls is not None:
-                await tls.add(connection, host)
+                await tls.add(connection, peer[0] if isinstance(peer, tuple) else UNIX_PEER)
             else:
                 self._connecting.add(task := loop.create_task(self._connect(connection)))
                 task.add_done_callback(self._connecting.discard)
@@ -203,7 +203,7 @@ class LimitedProtocol(HttpProtocol):
         if self._unanswered:
             self._unanswered[0].flush_head()
         if self._is_half_closed:
-            self._end_if_reset()
+            self._end_if_gone()
         if self._delivered_bytes != self._written_bytes and self._check_reader(now):
             return
         waited_s = now - self.waiting_since
@@ -239,7 +239,10 @@ class LimitedProtocol(HttpProtocol):
 
     def _check_reader(self, now: float) -> bool:
         """Close the connection if its client has stopped reading. Return True if data waits."""
-        unsent_bytes = self._transport.get_write_buffer_size() + _unsent_bytes(self._socket)
+        unsent_bytes = self._transport.get_write_buffer_size()
+        # What a Unix socket has taken is delivered. Its count only shows a slow reader's progress.
+        if unsent_bytes or self._socket.family != socket.AF_UNIX:
+            unsent_bytes += _unsent_bytes(self._socket)
         delivered_bytes = self._written_bytes - unsent_bytes
         if not unsent_bytes:
             self._delivered_bytes, self._stalled_since = delivered_bytes, None

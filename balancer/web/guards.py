@@ -19,7 +19,7 @@ from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from balancer.web.access import Access, Tokens, WarningLog
+from balancer.web.access import UNIX_PEER, Access, Tokens, WarningLog
 from balancer.web.http_exchange import ResponseAborted
 
 _CHALLENGE = {"www-authenticate": 'Basic realm="failover-cluster"'}
@@ -207,7 +207,7 @@ class _TokenGuard:
         if scope["path"] in self.probes:
             await self.app(scope, receive, _closing(send))
         elif cause := self.tokens.refusal(token):
-            self.log.refused((scope["client"] or ["an unknown address"])[0], cause)
+            self.log.refused((scope["client"] or [UNIX_PEER])[0], cause)
             await self.refuse(401, cause, _CHALLENGE)(scope, receive, send)
         elif scope["method"] == "GET":
             await self._serve_while_valid(token, scope, receive, send)

@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import lru_cache
 from http import HTTPStatus
@@ -12,7 +11,9 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Scope
 
 PIECE_BYTES = 64 * 1024
-"""A body is read ahead, and written, in pieces of this size."""
+"""A request's body is read ahead by this much. A response waits while more than this is unsent."""
+WRITE_BYTES = 256 * 1024
+"""A response is written in pieces of this size. What the kernel does not take of one is copied."""
 
 _PHRASES = {status.value: status.phrase.encode() for status in HTTPStatus}
 _STATUS_LINES = {n: b"HTTP/1.1 %d %b" % (n, _PHRASES.get(n, b"")) for n in range(100, 1000)}
@@ -46,7 +47,7 @@ class Connection(Protocol):
     state: ServerState
     writable: asyncio.Event | None
 
-    def write(self, data: bytes) -> None: ...
+    def write(self, data: bytes | memoryview) -> None: ...
     def resume_reading(self) -> None: ...
     def set_reset_on_close(self, resets: bool) -> None: ...
     def finish_response(self) -> None: ...
@@ -66,8 +67,8 @@ class Exchange:
     has_more_pieces = False
     """A part of the body that the application has sent is not written yet."""
     is_chunked = False
-    ends_with_connection = False
-    """The response has no framing, so only a reset can mark it as incomplete."""
+    needs_reset = False
+    """Only a reset can mark the response as incomplete, for example because it has no framing."""
     held_head = b""
     """The head of the response, while it waits to be written together with the body."""
     unread_bytes = 0
@@ -121,10 +122,14 @@ class Exchange:
         """Stop the application, because its response can no longer be sent."""
         if not self.is_over:
             self.is_over = True
+            self._unread.clear()
             self._notify()
-            if self.task is not None:
-                self.task.cancel()
-                self.task.add_done_callback(self._connection.state.tasks.discard)
+            # A cancelled task keeps its frames, and so the response. In a reference cycle with this
+            # object, they would stay until the next full garbage collection.
+            task, self.task = self.task, None
+            if task is not None:
+                task.cancel()
+                task.add_done_callback(self._connection.state.tasks.discard)
 
     # --- the request ----------------------------------------------------------------------------
 
@@ -171,21 +176,23 @@ class Exchange:
         if message["type"] != ("http.response.body" if self.is_started else "http.response.start"):
             raise RuntimeError(f"the ASGI message {message['type']} is out of order")
         if not self.is_started:
-            self.held_head = self._head(message["status"], message.get("headers", ()))
+            self.held_head = self._head(message)
             self.is_started = True
-            if self.ends_with_connection:
-                self._connection.set_reset_on_close(True)
+            if self._has_body and self._missing_bytes is None and not self.is_chunked:
+                self.reset_unless_completed()
             if self._missing_bytes is None:  # the first chunk of a stream may take long
                 self.flush_head()
             return
         connection, body = self._connection, message.get("body", b"") if self._has_body else b""
         has_more = message.get("more_body", False)
-        for start in range(0, len(body) or 1, PIECE_BYTES):
+        if len(body) > WRITE_BYTES:
+            body = memoryview(body)  # its slices are not copied
+        for start in range(0, len(body) or 1, WRITE_BYTES):
             if connection.writable is not None:
                 await connection.writable.wait()
             if self.is_over:
                 return
-            end = start + PIECE_BYTES
+            end = start + WRITE_BYTES
             self.has_more_pieces = end < len(body)
             is_last = not has_more and not self.has_more_pieces
             self._write_piece(body[start:end], is_last)
@@ -196,29 +203,34 @@ class Exchange:
             self._notify()
             if self._has_body and self._missing_bytes:
                 self.keeps_alive = False
-            if self.ends_with_connection:
+            if self.needs_reset:
                 connection.set_reset_on_close(False)
             connection.finish_response()
+
+    def reset_unless_completed(self) -> None:
+        self.needs_reset = True
+        self._connection.set_reset_on_close(True)
 
     def flush_head(self) -> None:
         if self.held_head:
             self._connection.write(self.held_head)
             self.held_head = b""
 
-    def _write_piece(self, piece: bytes, is_last: bool) -> None:
+    def _write_piece(self, piece: bytes | memoryview, is_last: bool) -> None:
         if self._missing_bytes is not None:
             piece = piece[: self._missing_bytes]  # the rest would be read as the next response
             self._missing_bytes -= len(piece)
         elif self.is_chunked:
-            piece = b"%x\r\n%b\r\n" % (len(piece), piece) if piece else b""
-            piece += b"0\r\n\r\n" if is_last else b""
-        self._connection.write(self.held_head + piece)
+            end = b"0\r\n\r\n" if is_last else b""
+            piece = b"".join((b"%x\r\n" % len(piece), piece, b"\r\n", end)) if piece else end
+        self._connection.write(self.held_head + piece if self.held_head else piece)
         self.held_head = b""
 
-    def _head(self, status: int, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
+    def _head(self, start: Message) -> bytes:
         """Return the head of the response, and choose the framing of its body."""
-        lines, length, has_date = [_STATUS_LINES[status]], None, False
-        for name, value in headers:
+        status, length, has_date = start["status"], None, False
+        lines = [_status_line(status, start.get("status_text"))]
+        for name, value in start.get("headers", ()):
             name, line = _header_line(name, value)
             if name in _NOTED_HEADERS:
                 if name == b"content-length":
@@ -244,7 +256,6 @@ class Exchange:
         self._has_body = status not in _WITHOUT_BODY and self.scope["method"] != "HEAD"
         is_open_ended = self._has_body and length is None
         self.is_chunked = is_open_ended and self.scope["http_version"] == "1.1"
-        self.ends_with_connection = is_open_ended and not self.is_chunked
         if status < 200 or not (self.is_received or self._is_rest_small()):
             self.keeps_alive = False
         lines = [b"transfer-encoding: chunked"] if self.is_chunked else []
@@ -255,6 +266,15 @@ class Exchange:
         the connection."""
         length = dict(self.scope["headers"]).get(b"content-length", b"inf")
         return float(length) <= PIECE_BYTES and not self.expects_continue
+
+
+def _status_line(status: int, text: object) -> bytes:
+    """Return the first line of a response. A text that HTTP does not allow gives way to the usual
+    one."""
+    usual = _STATUS_LINES[status]
+    if not isinstance(text, bytes) or _CONTROL.search(text):
+        return usual
+    return b"HTTP/1.1 %d %b" % (status, text)
 
 
 @lru_cache(maxsize=256)

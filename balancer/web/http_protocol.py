@@ -5,6 +5,7 @@ refusal, sends chunks to HTTP/1.0 clients, and has no limits for heads and slow 
 """
 
 import asyncio
+import os
 import socket
 import struct
 from collections import deque
@@ -15,6 +16,7 @@ from typing import Any
 
 from starlette.types import ASGIApp, Scope
 
+from balancer.net.listener import set_keepalive
 from balancer.web.guards import refuse_in_plain_text
 from balancer.web.http_exchange import PIECE_BYTES, Exchange, ServerState
 from balancer.web.request_parser import BadRequest, RequestParser
@@ -38,7 +40,7 @@ class HttpProtocol(asyncio.Protocol):
     """The latest request. It may still arrive although its response is complete."""
     _closing_since: float | None = None
     _needs_reset = False
-    """A response without framing is incomplete. A normal close would make it look complete."""
+    """A response is incomplete, and a normal close would make it look complete."""
     _is_paused = False
     _is_half_closed = False
     _written_bytes = 0
@@ -68,12 +70,13 @@ class HttpProtocol(asyncio.Protocol):
         with suppress(OSError):  # macOS refuses options after a reset
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        name = transport.get_extra_info("sockname")
         self._scope: Scope = {
             "type": "http",
             "asgi": {"version": "3.0", "spec_version": "2.3"},
             "http_version": "1.1",
             "scheme": "https" if self._is_tls else "http",
-            "server": _host_and_port(transport.get_extra_info("sockname")),
+            "server": (name, None) if isinstance(name, str) else _host_and_port(name),
             "client": _host_and_port(transport.get_extra_info("peername")),
             "root_path": "",
         }
@@ -137,24 +140,31 @@ class HttpProtocol(asyncio.Protocol):
     def eof_received(self) -> bool:
         """Keep the connection if the client may still wait for a response, as ``nc -N`` does.
 
-        Only a write shows whether it has closed one direction or both. So bytes that come next in
-        any case are written early. A client that has left answers them with a reset.
-        """
+        Only a write shows whether it has closed one direction or both."""
         if self._is_tls or not self._unanswered:  # asyncio cannot keep half of a TLS connection
             return False
         if self._is_in_request() and not self._parser.is_done:
             self._refuse(400, "the connection ended in the middle of the request")
         self._is_half_closed = True
         if self._unanswered:
-            first = self._unanswered[0]
-            if not first.is_started:
-                self.write(_RESPONSE_PREFIX)
-                self._written_ahead_bytes = len(_RESPONSE_PREFIX)
-            elif first.is_chunked:
-                self.write(b"0")  # the size of a chunk may have leading zeros
-            first.flush_head()
-            self._end_if_reset()
+            if self._socket.family != socket.AF_UNIX:  # there, an empty write is enough
+                self._write_ahead(self._unanswered[0])
+            self._end_if_gone()
         return bool(self._unanswered)
+
+    def _write_ahead(self, exchange: Exchange) -> None:
+        """Write bytes that come next in any case. A client that has left answers with a reset."""
+        if not exchange.is_started:
+            self.write(_RESPONSE_PREFIX)
+            self._written_ahead_bytes = len(_RESPONSE_PREFIX)
+        elif exchange.is_chunked:
+            # The size of a chunk may have leading zeros. But some clients take a zero before a
+            # normal close for the last chunk.
+            exchange.reset_unless_completed()
+            self.write(b"0")
+        exchange.flush_head()
+        with suppress(OSError):  # for when there is nothing to write, or the client leaves later
+            set_keepalive(self._socket)
 
     def _is_in_request(self) -> bool:
         return self._parser.is_in_head or (self._last is not None and not self._last.is_received)
@@ -183,7 +193,7 @@ class HttpProtocol(asyncio.Protocol):
         self._last = Exchange(self, self.refusal(status, error, headers), scope, keeps_alive=False)
         self._enqueue(self._last)
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes | memoryview) -> None:
         if self._written_ahead_bytes:
             data, self._written_ahead_bytes = data[self._written_ahead_bytes :], 0
         if not self._transport.is_closing():
@@ -212,7 +222,10 @@ class HttpProtocol(asyncio.Protocol):
     def abort_response(self) -> None:
         """Send what was written, and end the connection so that the response is incomplete."""
         if self._unanswered:
-            self._unanswered[0].flush_head()
+            first = self._unanswered[0]
+            first.flush_head()
+            if first.is_chunked and first.needs_reset:
+                self.write(b"1")  # the zero is not the last chunk, even if a tunnel hides the reset
         self._close()
 
     # --- closing --------------------------------------------------------------------------------
@@ -253,22 +266,28 @@ class HttpProtocol(asyncio.Protocol):
         if not self._transport.is_closing():  # asyncio cannot abort TLS after a second close
             self._transport.close()
 
-    def _end_if_reset(self) -> None:
-        with suppress(OSError):  # it is closed already
-            if self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-                self.drop()
+    def _end_if_gone(self) -> None:
+        """End the connection if the kernel knows that the client reads no more."""
+        try:
+            os.write(self._socket.fileno(), b"")
+        except BlockingIOError:
+            pass
+        except OSError:
+            self.drop()
 
     def drop(self) -> None:
         """End the connection at once."""
         self._connections.discard(self)
         self._cancel_requests()
+        if self._transport.get_write_buffer_size():  # the end of a response is lost
+            self.set_reset_on_close(True)
         self._transport.abort()
 
     def _cancel_requests(self) -> None:
         self._parser.is_done = True
         while self._unanswered:
             exchange = self._unanswered.pop()
-            self._needs_reset |= exchange.ends_with_connection
+            self._needs_reset |= exchange.needs_reset
             exchange.cancel()
 
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from unittest.mock import Mock
 
 from balancer.net.keys.certificate import Certificate
-from balancer.net.listener import listen_tcp
+from balancer.net.listener import listen_tcp, listen_unix
 from balancer.web import connection_limits, http_protocol, tls_acceptor
 from balancer.web.connection_limits import Server
 from balancer.web.gateway.http_connection import GatewayProtocol
@@ -19,7 +19,7 @@ from tests.support.waiting import NEVER_S, PATIENCE_S
 class Served(ExitStack):
     """Serves ``self.app``. ``errors`` has what the event loop would have logged."""
 
-    def __init__(self, monkeypatch, files=None, protocol=GatewayProtocol):
+    def __init__(self, monkeypatch, files=None, protocol=GatewayProtocol, path=None):
         super().__init__()
         self.app, self.files, self.now, self.errors = None, files, 0.0, []
         self._clients = []
@@ -28,7 +28,9 @@ class Served(ExitStack):
         monkeypatch.setattr(tls_acceptor, "HANDSHAKE_TIMEOUT_S", NEVER_S)
         self._server = Server(self._call_app, protocol)
         self.connections = self._server.state.connections
-        self._listener = self.enter_context(listen_tcp("127.0.0.1", 0))
+        self.path = path
+        listener = listen_unix(path, 0o600) if path else listen_tcp("127.0.0.1", 0)
+        self._listener = self.enter_context(listener)
         runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
         self._loop = runner.get_loop()
         self._loop.set_exception_handler(lambda loop, error: self.errors.append(error))
@@ -58,14 +60,17 @@ class Served(ExitStack):
             self.now += seconds
             self._server.check_limits()
 
-        for client in self._clients:
+        for client in () if self.path else self._clients:
             if client.fileno() >= 0:  # a delayed acknowledgement would take all of this time
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
         asyncio.run_coroutine_threadsafe(move(), self._loop).result(PATIENCE_S)
 
     def connect(self, data=b""):
-        client = socket.create_connection(self._listener.getsockname(), PATIENCE_S)
-        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        client = socket.socket(self._listener.family)
+        client.settimeout(PATIENCE_S)
+        client.connect(self._listener.getsockname())
+        if not self.path:
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if self.files:
             context = ssl.create_default_context(cafile=self.files["tls_cert"])
             client = context.wrap_socket(

@@ -1,20 +1,24 @@
 """What real clients send, with and without TLS, to any application."""
 
 import asyncio
+import gc
 import http.client
 import queue
+import random
 import socket
 import ssl
 import threading
+import weakref
 from unittest.mock import Mock
 
 import pytest
 from starlette.responses import Response
 
+from balancer.net import listener
 from balancer.web import connection_limits
 from balancer.web.gateway.http_connection import GatewayProtocol
 from balancer.web.guards import require_known_host, require_token
-from balancer.web.http_exchange import ResponseAborted
+from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, ResponseAborted
 from balancer.web.request_parser import HEAD_BYTES_MAX
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until, wait_until_async
 from tests.web.conftest import write_files
@@ -26,7 +30,8 @@ LIMIT_S = 60
 LARGE = bytes(8_000_000)
 CLOSE = "Connection: close"
 OLD = head(first="GET / HTTP/1.0")
-without_tls = pytest.mark.parametrize("server", ["plain"], indirect=True)
+without_tls = pytest.mark.parametrize("server", ["plain", "unix"], indirect=True)
+only_tcp = pytest.mark.parametrize("server", ["plain"], indirect=True)
 
 
 class FewConnections(GatewayProtocol):
@@ -38,9 +43,11 @@ def files(tmp_path_factory):
     return write_files(tmp_path_factory.mktemp("tls"))
 
 
-@pytest.fixture(params=["plain", "tls"])
-def server(request, monkeypatch, files):
-    with Served(monkeypatch, files if request.param == "tls" else None, FewConnections) as served:
+@pytest.fixture(params=["plain", "tls", "unix"])
+def server(request, monkeypatch, files, tmp_path_factory):
+    path = f"{tmp_path_factory.mktemp('unix')}/http" if request.param == "unix" else None
+    files = files if request.param == "tls" else None
+    with Served(monkeypatch, files, FewConnections, path) as served:
         served.app = served.counter = Counter()
         yield served
     assert served.errors == []
@@ -311,6 +318,57 @@ def test_any_status_and_one_date(server, headers):
         assert (response.status, date == "then") == (999, bool(headers))
 
 
+@only_tcp
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        (b"Sold out \xe9", b"HTTP/1.1 404 Sold out \xe9"),
+        (b"", b"HTTP/1.1 404 "),
+        *[(text, b"HTTP/1.1 404 Not Found") for text in (b"a\r\nb: c", b"a\n", b"\0", "a", None)],
+    ],
+)
+def test_the_status_text_is_written_if_http_allows_it(server, text, line):
+    async def app(scope, receive, send):
+        await send({"type": "http.response.start", "status": 404, "status_text": text})
+        await send({"type": "http.response.body"})
+
+    server.app = app
+    assert read_all(server.connect(OLD)).startswith(line + b"\r\ndate: ")
+
+
+@pytest.mark.parametrize("headers", [[], [(b"content-length", b"%d" % (6 * WRITE_BYTES))]])
+def test_large_parts_arrive_unchanged(server, headers):
+    sizes = (WRITE_BYTES - 1, WRITE_BYTES, WRITE_BYTES + 1, 3 * WRITE_BYTES)
+    parts = [random.Random(size).randbytes(size) for size in sizes]
+    server.app = responding(*parts, headers=headers)
+    assert answer(server.connect(head())) == (200, b"".join(parts))
+
+
+@without_tls
+def test_little_is_buffered_for_a_slow_reader(server):
+    server.app = Response(LARGE)
+    server.connect(head())
+    wait_until(lambda: any(one.writable for one in list(server.connections)))
+    server.pass_time(0)
+    [connection] = server.connections
+    assert connection._transport.get_write_buffer_size() <= PIECE_BYTES + WRITE_BYTES
+
+
+@only_tcp
+def test_a_response_without_framing_whose_end_is_dropped_is_incomplete(server):
+    async def app(scope, receive, send):
+        [connection] = server.connections
+        connection._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body", "body": bytes(WRITE_BYTES)})
+
+    server.app = app
+    with begin(server.connect(OLD)) as response:
+        wait_until(lambda: server.pass_time(LIMIT_S) or not server.connections)
+        with pytest.raises(ConnectionResetError):
+            response.read()
+
+
 @without_tls
 @pytest.mark.parametrize("header", [(b"a", b"b\r\nc: d"), (b"a: b", b"c")])
 def test_an_invalid_header_gives_a_500(server, header):
@@ -333,6 +391,10 @@ def test_an_aborted_response_is_flushed_and_incomplete(server, sent, headers):
     async def abort():
         raise ResponseAborted
 
+    if server.path and sent == OLD and not headers:
+        server.app = responding(LARGE, then=abort)
+        assert answer(server.connect(sent)) == (200, LARGE)  # a Unix socket has no reset
+        return
     server.app = responding(LARGE, headers=headers, then=abort)
     with begin(server.connect(sent)) as response:
         assert response.read(len(LARGE)) == LARGE
@@ -419,6 +481,57 @@ def test_a_client_that_closes_its_half_gets_the_response(server, is_streaming):
 
 
 @without_tls
+@pytest.mark.parametrize("ending", ["error", "stop"])
+def test_a_stream_that_breaks_after_its_client_closed_a_half_is_incomplete(server, ending):
+    async def fail():
+        await server.counter.wait()
+        raise ResponseAborted
+
+    server.app, server.counter.is_open = responding(b"a", then=fail), False
+    with begin(client := server.connect(head())) as response:
+        assert response.read(1) == b"a"
+        client.shutdown(socket.SHUT_WR)
+        wait_until(lambda: all(one._is_half_closed for one in list(server.connections)))
+        if ending == "stop":
+            server.stop()
+        server.counter.is_open = True
+        with pytest.raises((http.client.IncompleteRead, ConnectionResetError)):
+            response.read()
+
+
+@without_tls
+@pytest.mark.parametrize("headers", [[], [(b"content-length", b"2")]])
+def test_a_client_that_closes_one_half_and_later_the_other_is_noticed(server, headers, monkeypatch):
+    monkeypatch.setitem(listener._KEEPALIVE, "TCP_KEEPIDLE", 1)
+    monkeypatch.setitem(listener._KEEPALIVE, "TCP_KEEPINTVL", 1)
+    server.counter.is_open = False
+    server.app = responding(b"a", headers=headers, then=server.counter.wait)
+    with server.connect(head()) as client:
+        with begin(client) as response:
+            assert response.read(1) == b"a"
+        client.shutdown(socket.SHUT_WR)
+        wait_until(lambda: all(one._is_half_closed for one in list(server.connections)))
+        if not server.path:  # else this kernel would answer for the closed socket for a minute
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_LINGER2, 1)
+            assert headers or client.recv(100).endswith(b"0")
+    wait_until(lambda: server.pass_time(0) or server.counter.cancelled)
+
+
+def test_an_abandoned_response_is_freed_without_the_garbage_collector(server, request):
+    async def app(scope, receive, send):
+        response = Response(LARGE)
+        responses.append(weakref.ref(response))
+        await response(scope, receive, send)
+
+    server.app, responses = app, []
+    gc.disable()
+    request.addfinalizer(gc.enable)
+    with server.connect(head()) as client:
+        client.recv(1)
+    wait_until(lambda: responses[0]() is None)
+
+
+@without_tls
 def test_half_of_a_request_gets_a_400(server):
     client = server.connect(head("Content-Length: 2") + b"x")
     client.shutdown(socket.SHUT_WR)
@@ -448,7 +561,7 @@ def test_a_stop_refuses_an_upload_that_has_begun(server):
     assert b'"reason": "draining"' in text
 
 
-@without_tls
+@only_tcp
 def test_a_stop_leaves_a_response_without_framing_incomplete(server):
     server.app = responding(b"a", then=asyncio.Event().wait)
     with begin(server.connect(OLD)) as response:
