@@ -1,0 +1,47 @@
+"""What the headers of a proxy change, and whose headers count."""
+
+import asyncio
+
+import pytest
+
+from balancer.web.trusted_proxies import TrustedProxies
+
+pytestmark = pytest.mark.system
+
+HEADERS = [
+    (b"x-forwarded-for", b"192.0.2.1"),
+    (b"x-forwarded-proto", b"https"),
+    (b"script_name", b"/shop"),
+]
+
+
+def seen(networks, client, headers):
+    async def app(scope, receive, send):
+        scopes.append(scope)
+
+    scopes = []
+    scope = {"type": "http", "scheme": "http", "root_path": "", "client": client}
+    asyncio.run(TrustedProxies(app, networks)({**scope, "headers": headers}, None, None))
+    return scopes[0]["client"], scopes[0]["scheme"], scopes[0]["root_path"]
+
+
+@pytest.mark.parametrize(
+    ("networks", "client"),
+    [("10.0.0.0/8", ("10.1.2.3", 5)), ("*", ("::1", 5)), ("127.0.0.1/32", None), ("*", None)],
+)
+def test_a_trusted_peer_is_believed(networks, client):
+    assert seen(networks, client, HEADERS) == (("192.0.2.1", 0), "https", "/shop")
+    assert seen(networks, client, []) == (client, "http", "")
+
+
+@pytest.mark.parametrize("client", [("127.0.0.1", 5), None])
+def test_another_peer_is_not_believed_even_if_it_names_a_trusted_one(client):
+    assert seen("192.0.2.1/32", client, HEADERS) == (client, "http", "")
+
+
+@pytest.mark.parametrize(
+    ("header", "prefix"),
+    [(b"/a/b/", "/a/b"), (b"/", ""), (b"shop", ""), (b"/caf%C3%A9", "/café")],
+)
+def test_the_prefix_has_the_form_of_a_path(header, prefix):
+    assert seen("*", None, [(b"script_name", header)])[2] == prefix
