@@ -168,11 +168,17 @@ class _Parser(argparse.ArgumentParser):
 
 
 _OF_WEB_SERVERS = {
-    "-b": "write --http HOST:PORT",
+    "-b": "write --http HOST:PORT or --http unix:PATH",
+    "--uds": "write --http unix:PATH",
+    **dict.fromkeys(("-m", "--umask"), "--ipc-access says who may use the socket of --http"),
+    **dict.fromkeys(
+        ("--root-path", "--forwarder-headers"),
+        "let the proxy send the header SCRIPT_NAME, and write --trusted-proxies",
+    ),
     "-c": "write --config FILE",
     "--timeout": "write --try-timeout for each worker, and a longer --deadline for the request",
     "--factory": "--app calls a factory without it",
-    "--forwarded-allow-ips": "write --trusted-proxies",
+    **dict.fromkeys(("--forwarded-allow-ips", "--proxy-headers"), "write --trusted-proxies"),
     **dict.fromkeys(("-k", "--worker-class", "--threads"), "a worker takes one request at a time"),
     **dict.fromkeys(("--chdir", "--app-dir"), "start the cluster in that directory"),
     **dict.fromkeys(("--env", "--env-file"), "workers inherit the environment"),

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from balancer.cli.arguments import OK, parse_cluster
 from balancer.cli.cluster_commands import STOP_MARGIN_S
+from balancer.config.addresses import unix_path_of
 from balancer.config.cluster import Config, load
 from balancer.config.config_error import ConfigError
 from balancer.config.options import VARIABLES
@@ -62,7 +63,8 @@ def _instructions(config: Config, is_for_user: bool) -> list[str]:
 def _runtime_directories(config: Config) -> list[str]:
     """Return the RuntimeDirectory= lines for the cluster's directories in /run, which only root can
     create. systemd removes them at the end, so those of other programs are left out."""
-    paths = (config.bind.removeprefix("ipc://"), f"{config.runtime_dir}/")
+    http = unix_path_of(config.http or "")
+    paths = (config.bind.removeprefix("ipc://"), f"{config.runtime_dir}/", http)
     names = {found[1] for path in paths if (found := re.match(r"/run/([\w.-]+)/[^/]*$", path))}
     return [
         f"RuntimeDirectory={name}"

@@ -13,7 +13,8 @@ def read_address(text: str) -> str:
     scheme, separator, rest = text.partition("://")
     if not separator or scheme not in ("tcp", "ipc") or not text.isprintable():
         fix = "write tcp://127.0.0.1:5555 or ipc:///path/to/socket"
-        fix += "; the address for HTTP is --http" if re.fullmatch(r"[\w.]*:\d+", text) else ""
+        is_for_http = re.fullmatch(r"[\w.]*:\d+|unix:.*", text)
+        fix += "; the address for HTTP is --http" if is_for_http else ""
         raise ValueError(f"{text!r} is not an address; {fix}")
     if scheme == "ipc":
         _check_ipc_path(text, rest)
@@ -49,12 +50,16 @@ def read_engine(text: str) -> str:
 
 
 def _check_ipc_path(text: str, path: str) -> None:
-    size_bytes = len(os.fsencode(path))
     if path in ("", "*", "@") or path.endswith("/"):
         raise ValueError(f"{text!r} names no socket; write ipc:///path/to/socket")
+    _check_length("ipc", path)
+
+
+def _check_length(kind: str, path: str) -> None:
+    size_bytes = len(os.fsencode(path))
     if size_bytes > IPC_PATH_BYTES_MAX:
         raise ValueError(
-            f"the ipc path is {size_bytes} bytes long; the system's limit is "
+            f"the {kind} path is {size_bytes} bytes long; the system's limit is "
             f"{IPC_PATH_BYTES_MAX}, choose a shorter path"
         )
 
@@ -81,8 +86,30 @@ def _is_port(text: str) -> bool:
     return re.fullmatch(r"[0-9]{1,5}", text) is not None and 1 <= int(text) <= 65535
 
 
+def unix_path_of(address: str) -> str:
+    """Return the path of an address ``unix:PATH``, and an empty text for any other."""
+    return address.removeprefix("unix:") if address.startswith("unix:") else ""
+
+
+def read_http_address(text: str) -> str:
+    """Return a valid HOST:PORT or unix:PATH, else raise ValueError. gunicorn's ``unix://PATH``
+    means the same."""
+    if re.fullmatch(r"[^:]*(/[^:]*|\.sock)|ipc://.*", text):
+        raise ValueError(f"{text!r} is not an address; for a Unix socket write unix:PATH")
+    if not text.startswith("unix:"):
+        return read_web_address(text)
+    path = os.path.expanduser(unix_path_of(text).removeprefix("//"))
+    # An abstract socket, @NAME, would be open to every user.
+    if not os.path.basename(path) or path.startswith("@") or not path.isprintable():
+        raise ValueError(f"{text!r} names no file; write it like unix:/run/shop/http.sock")
+    _check_length("socket's", path)
+    return f"unix:{path}"
+
+
 def read_web_address(text: str) -> str:
     """Return the text if it is a valid HOST:PORT, else raise ValueError."""
+    if text.startswith("unix:"):
+        raise ValueError("only http can listen on a Unix socket; write it like 127.0.0.1:8080")
     host, _, port = text.rpartition(":")
     if not _is_port(port):
         raise ValueError(f"{text!r} is not an address; write it like 127.0.0.1:8080")

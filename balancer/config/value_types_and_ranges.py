@@ -11,8 +11,10 @@ from balancer.config.addresses import (
     read_endpoint,
     read_engine,
     read_hosts,
+    read_http_address,
     read_web_address,
 )
+from balancer.text.app_names import split_app, without_arguments
 from balancer.text.units import (
     format_duration_s,
     format_size_bytes,
@@ -102,6 +104,11 @@ def _read_handler(text: str, what: str = "a handler", example: str = "workers.de
     parts = [*module.split("."), *attribute.split(".")]
     if colon and all(part.isidentifier() for part in parts):
         return text
+    if "(" in text.removesuffix("()"):
+        raise ValueError(
+            f"{what} takes no arguments; write {without_arguments(text)!r}, "
+            "and give the call of a factory to --app"
+        )
     if "," in text:
         fix = "give each as an argument or list item of its own, without commas"
         raise ValueError(f"{text!r} is not {what}; {fix}")
@@ -112,12 +119,12 @@ def _read_handler(text: str, what: str = "a handler", example: str = "workers.de
 
 
 def _read_app(text: str) -> str:
-    """Read an application's name, also in gunicorn's forms ``module`` and ``module:make()``."""
-    if "(" in text.removesuffix("()"):
-        raise ValueError(f"{text!r} has arguments; name a function that needs none")
-    if ":" not in text and not text.endswith(".py"):
-        text += ":application"
-    return _read_handler(text.removesuffix("()"), "an application", "main:app")
+    """Read an application's name, also in gunicorn's forms ``module`` and ``module:make(1)``."""
+    name, call = split_app(text)
+    if call is None and ":" not in name and not name.endswith(".py"):
+        name += ":application"
+    _read_handler(name, "an application", "main:app")
+    return name if call is None else text
 
 
 def _read_networks(text: str) -> str:
@@ -180,6 +187,7 @@ ADDRESS = ValueType("ADDRESS", read_address, str)
 ENDPOINT = ValueType("ADDRESS", read_endpoint, str)
 ENGINE = ValueType("ENGINE", read_engine, str)
 WEB_ADDRESS = ValueType("HOST:PORT", read_web_address, str)
+HTTP_ADDRESS = ValueType("HOST:PORT|unix:PATH", read_http_address, str)
 DIRECTORY = ValueType("DIR", read_directory, str)
 HOSTS = ValueType("HOST,...", read_hosts, str)
 DURATION = duration()

@@ -8,6 +8,7 @@ from balancer.launcher.context import LauncherContext
 from balancer.process.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.process.event_loop import ResettableTimer
 from balancer.text.number_format import plural
+from balancer.web.address import describe_address
 
 QUIET_START_S = 2.0
 """The log is held back for this long, unless a worker gets ready or a traceback is logged. A start
@@ -61,7 +62,9 @@ class Announcements:
             self.is_ready = True
             self._context.console.release()
             config = self._context.config
-            address = f"{config.web_scheme}://{config.http}" if config.app else config.bind
+            address = config.bind
+            if config.app and config.http:
+                address = describe_address(config.web_scheme, config.http)
             text = f"ready on {address}"
             self._context.console.write("cluster", text, event="cluster", is_ready=True)
             _notify_ready(self.notify_address)

@@ -3,13 +3,15 @@ names that it accepts."""
 
 import contextlib
 import errno
+import os
 import re
 import socket
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from balancer.config.addresses import unix_path_of
 from balancer.net.listener import CannotBind as CannotBind
-from balancer.net.listener import listen_tcp
+from balancer.net.listener import SocketFile, listen_tcp, listen_unix
 
 
 class Address(NamedTuple):
@@ -22,6 +24,43 @@ class Address(NamedTuple):
     def origin(self) -> str:
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{host}:{self.port}"
+
+
+class WebListener:
+    """The listening socket of a web server, at HOST:PORT or unix:PATH."""
+
+    def __init__(self, address: str, flag: str, *, is_protected: bool, unix_mode: int) -> None:
+        """Bind the address. Raise CannotBind, whose text names the ``flag`` that sets it."""
+        self._file: SocketFile | None = None
+        if path := unix_path_of(address):
+            try:
+                self.socket = listen_unix(path, unix_mode)
+                self._file = SocketFile(path)
+            except OSError as error:
+                advice = _advice_for_path(error, path, flag)
+                raise CannotBind(f"cannot listen on {address}: {advice}") from None
+        else:
+            self.socket = listen(parse_address(address, is_protected=is_protected), flag)
+
+    def url(self, scheme: str) -> str:
+        """Return where clients connect, for the log."""
+        if self._file is not None:
+            return describe_address(scheme, f"unix:{self._file.path}")
+        return f"{scheme}://{Address(*self.socket.getsockname()[:2]).origin}/"
+
+    def close(self) -> None:
+        """Close the socket, and remove its file."""
+        if self._file is not None:
+            self._file.remove()
+            self._file = None  # a later file may get the same inode
+        self.socket.close()
+
+
+def describe_address(scheme: str, address: str) -> str:
+    """Return the URL of HOST:PORT. A Unix socket has none, so return its address."""
+    if not unix_path_of(address):
+        return f"{scheme}://{address}"
+    return f"{address} with TLS" if scheme == "https" else address
 
 
 def parse_address(text: str, *, is_protected: bool = False) -> Address:
@@ -70,15 +109,18 @@ def receive_listener(launcher: socket.socket) -> socket.socket:
     return socket.socket(fileno=descriptors[0])
 
 
-def known_hosts(address: Address, others: Sequence[str]) -> frozenset[str]:
+def known_hosts(listener: socket.socket, others: Sequence[str]) -> frozenset[str]:
     """Return the values that the ``Host`` header of a request may have.
 
     ``others`` are the names under which a proxy forwards requests, with or without a port.
     """
-    names = {"localhost", "127.0.0.1", "[::1]", address.origin.rpartition(":")[0]}
-    ours = {f"{name}:{address.port}" for name in names}
-    if address.port == 80:
-        ours |= names
+    ours = names = {"localhost", "127.0.0.1", "[::1]"}
+    if listener.family != socket.AF_UNIX:
+        address = Address(*listener.getsockname()[:2])
+        names.add(address.origin.rpartition(":")[0])
+        ours = {f"{name}:{address.port}" for name in names}
+        if address.port == 80:
+            ours |= names
     return frozenset(host.lower() for host in (*ours, *others))
 
 
@@ -88,6 +130,19 @@ def _is_loopback(host: str) -> bool:
     with contextlib.suppress(ValueError):
         return ipaddress.ip_address(host).is_loopback
     return False
+
+
+def _advice_for_path(error: OSError, path: str, flag: str) -> str:
+    directory = os.path.dirname(os.path.abspath(path))
+    reasons: dict[int | None, str] = {
+        errno.EADDRINUSE: "another process or user has this socket; stop that server",
+        errno.ENOTSOCK: "a file that is no socket is there; remove it",
+        errno.ENOENT: f"the directory {directory} does not exist; create it",
+        errno.EACCES: f"this user may not write to {directory}; allow that",
+    }
+    if error.errno in reasons:
+        return f"{reasons[error.errno]}, or choose another path with {flag}"
+    return f"{error.strerror or error}; choose another path with {flag}"
 
 
 def _advice(error: OSError, flag: str) -> str:

@@ -24,7 +24,7 @@ from balancer.process.memory_allocator import keep_freed_memory
 from balancer.process.parent_death import attach_to_launcher
 from balancer.text.run_and_install_commands import how_to_install
 from balancer.web.access import Access
-from balancer.web.address import Address, known_hosts, receive_listener
+from balancer.web.address import known_hosts, receive_listener
 
 EXIT_CANNOT_SERVE = 3
 
@@ -46,7 +46,7 @@ def run(flag: str, load: Callable[[], Serve]) -> int:
     keep_freed_memory()  # asyncio allocates 256 KiB for each read
     listener = receive_listener(launcher)
     configuration = read_first_message(launcher)
-    hosts = known_hosts(Address(*listener.getsockname()[:2]), configuration["hosts"])
+    hosts = known_hosts(listener, configuration["hosts"])
     try:
         serve, access = load(), Access(configuration, hosts, launcher)
     except ModuleNotFoundError as error:

@@ -32,7 +32,7 @@ def test_plain_http_beyond_loopback_takes_one_option(app):
         ([{"handler": "main:app", "routes": ["a"]}], {"app": "main:app"}, "remove routes"),
         ([], {"app": "main:app", "http": "off"}, "write --http"),
         ([], {"app": "main.py"}, "write module:attribute, for example 'main:app'"),
-        ([], {"app": "main:make(1)"}, "name a function that needs none"),
+        ([], {"app": "main:make(x)"}, "must be Python literals"),
         ([], {"app": "main:app", "trusted_proxies": "nginx"}, "write it like 127.0.0.1"),
         ([], {"retry_post": True}, "add --app"),
     ],
@@ -43,7 +43,15 @@ def test_an_error_names_the_fix(pools, options, fix):
 
 
 @pytest.mark.parametrize(
-    ("words", "fix"), [("--threads 4", "one request at a time"), ("--bind :8000", "is --http")]
+    ("words", "fix"),
+    [
+        ("--threads 4", "one request at a time"),
+        ("--bind :8000", "is --http"),
+        ("--bind unix:shop.sock", "is --http"),
+        ("--uds shop.sock", "write --http unix:PATH"),
+        ("--umask 007", "--ipc-access"),
+        ("--root-path /shop", "header SCRIPT_NAME"),
+    ],
 )
 def test_a_flag_of_gunicorn_gets_a_hint(words, fix):
     assert fix in command_here("--app", "main:app", *words.split()).stderr

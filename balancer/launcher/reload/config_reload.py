@@ -168,9 +168,10 @@ def refuse_what_cannot_change(old: Config, new: Config) -> None:
     for name in _FIXED_OPTIONS:
         before, after = map(attrgetter(_FIELDS.get(name, name)), (old, new))
         if before != after:
+            # The arguments of an application's factory may be secret.
+            change = "" if name == "app" else f" (from {before} to {after})"
             raise ConfigError(
-                f"{name} cannot change while the cluster runs (from {before} to {after}): "
-                "stop it and start it again"
+                f"{name} cannot change while the cluster runs{change}: stop it and start it again"
             )
     if new.limits.client_limit > old.limits.client_limit:
         # The ROUTER's limit for unread replies is fixed when it binds; later changes have no

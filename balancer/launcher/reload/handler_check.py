@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from balancer.config.cluster import Config
 from balancer.launcher.workers.arguments_and_environment import (
     template_environment,
+    what_to_load,
     why_not_preloaded,
     worker_environment,
 )
@@ -81,8 +82,9 @@ class HandlersCheck:
                     self._not_preloaded[handler] = why
                 else:
                     environment, template = template_environment(environment), ["--template"]
+            arguments = [what_to_load(config, handler), *options, *template]
             return Process(
-                [*python("balancer.worker", executable), handler, *options, *template],
+                [*python("balancer.worker", executable), *arguments],
                 loop.selector,
                 lambda line: on_output(handler, line),
                 environment=environment,

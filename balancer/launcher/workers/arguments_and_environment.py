@@ -23,13 +23,19 @@ SET_AFTER_FORK = (*_ONE_THREAD, "WORKER_NUMBER")
 """The variables in which a preloaded worker differs from its template."""
 
 
+def what_to_load(config: Config, handler: str) -> str:
+    """Return the first argument of a worker. Only it has the arguments of an application's factory.
+    A pool's handler lacks them, because it is shown in the log."""
+    return config.app or handler
+
+
 def worker_arguments(
     config: Config, name: str, handler: str, endpoint: str, stream_path: str
 ) -> list[str]:
     """Return the arguments for ``balancer.worker``. The worker binds ``endpoint`` for ZeroMQ and
     ``stream_path`` for the Unix stream."""
-    arguments = [handler, "--name", name, "--bind", endpoint, "--stream", stream_path]
-    arguments.append("--balancer-can-kill")
+    arguments = [what_to_load(config, handler), "--name", name, "--bind", endpoint]
+    arguments += ["--stream", stream_path, "--balancer-can-kill"]
     return [*arguments, "--stop-signal", str(int(STOP_SIGNAL)), *common_arguments(config)]
 
 

@@ -13,6 +13,7 @@ from balancer.launcher.workers.arguments_and_environment import (
     SET_AFTER_FORK,
     STOP_SIGNAL,
     template_environment,
+    what_to_load,
     why_not_preloaded,
 )
 from balancer.process.child_process import Process, python
@@ -87,8 +88,9 @@ class TemplateProcess(SupervisedProcess):
         options = ["--fork-workers", f"--stop-signal={int(STOP_SIGNAL)}"]
         options += [f"--import-path={folder}" for folder in self._context.worker_import_path]
         options += ["--app"] if self._context.config.app else []
+        spec = what_to_load(self._context.config, self.handler)
         return Process(
-            [*python("balancer.worker", executable), self.handler, *options],
+            [*python("balancer.worker", executable), spec, *options],
             self._context.loop.selector,
             self._on_output,
             outlives_sigterm=True,
