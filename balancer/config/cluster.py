@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, fields
 from typing import Any
 
-from balancer.config.addresses import check_is_local, is_loopback
+from balancer.config.addresses import check_is_local, is_loopback, unix_path_of
 from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
 from balancer.config.options import APP_ADDRESS, FILE_KINDS, OPTIONS, Settings
@@ -17,6 +17,7 @@ from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy
 from balancer.net.keys.key_file import read_secrets
 from balancer.net.keys.token_file import read_tokens
+from balancer.text.app_names import without_arguments
 from balancer.text.units import format_duration_s
 
 
@@ -150,7 +151,8 @@ def _build(
     drafts: Sequence[Mapping[str, Any]], settings: Mapping[str, Any], workers: int | None = None
 ) -> Config:
     if settings.get("app") is not None:
-        drafts, settings = drafts or [{"handler": settings["app"]}], _with_app_defaults(settings)
+        drafts = drafts or [{"handler": without_arguments(settings["app"])}]
+        settings = _with_app_defaults(settings)
     config = Config(
         pools=build_pools(drafts, workers, settings),
         limits=_limits(settings),
@@ -265,11 +267,12 @@ def _check_app(config: Config) -> None:
         return
     if config.http is None:
         raise ConfigError(f"app needs an address: write --http {APP_ADDRESS}")
+    name = without_arguments(config.app)
     for pool in config.pools:
-        if pool.handler not in (None, config.app):
+        if pool.handler not in (None, name):
             raise ConfigError(
                 f"a cluster with app serves nothing else: remove {pool.handler}, or write "
-                f"{config.app} in its place"
+                f"{name} in its place"
             )
         if pool.routes:
             raise ConfigError(f"{pool.name}: the application has its own paths; remove routes")
@@ -281,7 +284,7 @@ def _check_web_access(config: Config) -> None:
     for flag, address in (("--http", config.http), ("--dashboard", config.dashboard)):
         host, _, port = (address or "").rpartition(":")
         missing = " ".join(f"{name} FILE" for name in config.missing_protection(flag))
-        if address and missing and not is_loopback(host):
+        if address and missing and not is_loopback(host) and not unix_path_of(address):
             needs = "TLS" if flag == "--http" and config.app else "TLS and a token"
             plain = "; in a container, add --allow-plain-http" if flag == "--http" else ""
             raise ConfigError(

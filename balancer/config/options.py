@@ -14,6 +14,7 @@ from balancer.config.value_types_and_ranges import (
     ENGINE,
     FILE,
     HOSTS,
+    HTTP_ADDRESS,
     KEY_FILE,
     NAME,
     NETWORKS,
@@ -174,7 +175,7 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option(
             "ipc_access",
             choice({"user": 0o600, "group": 0o660, "everyone": 0o666}),
-            "which users of this machine may connect if bind is an ipc address",
+            "which users of this machine may connect if bind is ipc:// or http is unix:",
         ),
         Option(
             "req_rep_only",
@@ -197,8 +198,8 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         ),
         Option(
             "http",
-            or_off(WEB_ADDRESS),
-            "answer HTTP requests on this address",
+            or_off(HTTP_ADDRESS),
+            "answer HTTP requests on this address: HOST:PORT or unix:PATH",
             f"off; with app {APP_ADDRESS}",
         ),
         Option("app", or_off(APP), "serve this ASGI or WSGI application on http, like main:app"),
@@ -210,8 +211,8 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option(
             "trusted_proxies",
             or_off(NETWORKS),
-            "believe X-Forwarded-For and X-Forwarded-Proto from these addresses or networks, "
-            "separated by commas; * for all",
+            "believe X-Forwarded-For, X-Forwarded-Proto and SCRIPT_NAME from these addresses or "
+            "networks, separated by commas; * for all",
         ),
         Option(
             "allow_plain_http",

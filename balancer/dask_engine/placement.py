@@ -64,7 +64,7 @@ class PlacedWorker:
             "start",
             version=self.version.id,
             import_path=self.version.import_path,
-            arguments=[pool.handler, "--name", self.name, *common_arguments(config)],
+            arguments=[config.app or pool.handler, "--name", self.name, *common_arguments(config)],
             variables=pool.variables_of(self.number) | {"WORKER_NUMBER": str(self.number)},
             stop_grace_s=config.stop_grace_s,
         )

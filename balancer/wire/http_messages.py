@@ -26,7 +26,7 @@ class HttpRequest(TypedDict):
     http_version: str
     scheme: str
     client: tuple[str, int] | None
-    server: tuple[str, int] | None
+    server: tuple[str, int | None] | None
     headers: Headers
     body: bytes
     version: NotRequired[int]

@@ -4,7 +4,6 @@ import asyncio
 import socket
 
 from starlette.types import ASGIApp
-from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
 
 from balancer.control.channel import Message
 from balancer.web.access import Access
@@ -18,6 +17,7 @@ from balancer.web.gateway.health import RESERVED_PATHS, SHORT_PATHS, Health
 from balancer.web.gateway.http_connection import GatewayProtocol, refuse
 from balancer.web.guards import guarded, require_known_host, require_token
 from balancer.web.server_process import Commands
+from balancer.web.trusted_proxies import TrustedProxies
 
 
 async def serve(
@@ -64,6 +64,6 @@ def _for_app(
     health = Health(configuration["name"], paths)
     app: ASGIApp = AppRequests(clients, paths, health, access.log, configuration["retry_post"])
     if proxies := configuration["trusted_proxies"]:
-        app = ProxyHeadersMiddleware(app, proxies)  # type: ignore[arg-type,assignment]
+        app = TrustedProxies(app, proxies)
     app = require_known_host(require_token(app, access, refuse), access.hosts, refuse)
     return health.before(app, RESERVED_PATHS)
