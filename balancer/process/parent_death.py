@@ -7,14 +7,15 @@ to Linux, and to processes that get no data from the launcher over their socket.
 for the socket to close works everywhere, but it needs the GIL.
 """
 
-import _thread
 import contextlib
 import os
-import select
 import signal
 import sys
 import threading
+from _thread import start_new_thread
 from collections.abc import Callable
+from os import read
+from select import POLLIN, poll
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # the workers of an Executor start faster without it
@@ -58,17 +59,18 @@ def watch(fd: int) -> None:
 
     ``fd`` is a stream socket on which the launcher sends nothing. Data that arrives is dropped.
     """
-    poll = select.poll()
-    poll.register(fd, select.POLLIN)
     # Not ``threading``: gevent cannot patch a process in which that module knows a second thread.
-    _thread.start_new_thread(_wait_for_end, (poll, fd))
+    # The functions are imported by name, because a template may have been patched already.
+    start_new_thread(_wait_for_end, (fd,))
 
 
-def _wait_for_end(poll: "select.poll", fd: int) -> None:
+def _wait_for_end(fd: int) -> None:
+    poller = poll()
+    poller.register(fd, POLLIN)
     try:
         # Do not use a blocking read: while it waits, the kernel holds back the signal of
         # ``kill_group_on_hangup``.
-        while poll.poll() and os.read(fd, 4096):
+        while poller.poll() and read(fd, 4096):
             pass
     except OSError:
         pass  # reset, not closed: the launcher died with unread data from this process

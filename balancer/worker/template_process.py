@@ -15,6 +15,7 @@ import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from os import fork, waitpid  # those of gevent would start its event loop, and may hang
 from typing import Any, NamedTuple
 
 from balancer.control.channel import Message, decode_message, encode_message
@@ -185,7 +186,7 @@ def _fork_orphan() -> bool:
     def fork_and_wait_for_adoption() -> bool:
         nonlocal is_worker
         intermediate = os.getpid()
-        is_worker = os.fork() == 0
+        is_worker = fork() == 0
         while is_worker and os.getppid() == intermediate:
             time.sleep(0.0005)
         return is_worker
@@ -199,9 +200,9 @@ def _in_child(work: Callable[[], bool | None]) -> None:
     """Call ``work`` in a forked process, and wait for its end. If ``work`` returns True, the
     process in which it did so goes on."""
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # about threads
-        if pid := os.fork():
+        if pid := fork():
             with suppress(ChildProcessError):  # the handler may ignore SIGCHLD
-                os.waitpid(pid, 0)
+                waitpid(pid, 0)
             return
         with suppress(BaseException):
             if work():

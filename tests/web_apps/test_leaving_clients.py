@@ -1,0 +1,80 @@
+"""An ASGI application learns that its client has left, also before its response."""
+
+import asyncio
+import os
+import signal
+import subprocess
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from balancer.worker.app.exchange import SILENCE_S
+from tests.http_gateway.running import gateway
+from tests.support.cluster import LONG_TIMEOUTS, command_here, run_cluster_command
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
+from tests.web_apps.bare import note
+from tests.web_apps.servers import cluster
+
+pytestmark = pytest.mark.system
+
+APP = f"{__name__}:app"
+
+
+async def app(scope, receive, send):
+    assert scope["type"] == "http"
+    file = scope["query_string"].decode()
+    await receive()
+    if scope["path"] == "/listens":
+        note(file, "begun")
+        note(file, (await receive())["type"])
+    elif scope["path"] == "/dies" and note(file, "run") == 1:
+        await die_with_an_unread_answer(receive)
+    await send({"type": "http.response.start", "status": 200})
+    await send({"type": "http.response.body", "body": b"%d" % os.getpid()})
+
+
+async def die_with_an_unread_answer(receive):
+    from balancer.worker.app.lane import Lane
+
+    Lane.receive_continuation = lambda *_: None
+    with suppress(TimeoutError):
+        await asyncio.wait_for(receive(), 4 * SILENCE_S)
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+@contextmanager
+def with_remote_worker(tmp_path):
+    address, key, config = free_address(), tmp_path / "key", tmp_path / "cluster.toml"
+    key.write_text(command_here("key").stdout)
+    key.chmod(0o600)
+    config.write_text(f'app = "{APP}"\nkey = "{key}"\n[[pool]]\nendpoints = ["{address}"]\n')
+    command = run_cluster_command("worker", "--app", APP, "--bind", address, "--key", str(key))
+    with subprocess.Popen(command, cwd=PROJECT) as worker:
+        try:
+            with gateway("--config", str(config), *LONG_TIMEOUTS, workers=1) as server:
+                yield server
+        finally:
+            worker.terminate()
+
+
+@pytest.mark.parametrize("link", ["stream", "req-rep", "key"])
+def test_the_application_gets_a_disconnect_and_its_worker_stays(link, tmp_path):
+    file, options = tmp_path / "steps", ["--req-rep-only"] * (link == "req-rep")
+    local = cluster(APP, *LONG_TIMEOUTS, *options, workers=1)
+    with with_remote_worker(tmp_path) if link == "key" else local as server:
+        pid = server.get("/").text
+        with server.connect() as client:
+            client.sendall(f"POST /listens?{file} HTTP/1.1\r\nHost: a\r\n\r\n".encode())
+            wait_until(file.exists)
+        assert server.get("/").text == pid
+        assert file.read_text().split() == ["begun", "http.disconnect"]
+
+
+@pytest.mark.parametrize(("method", "status", "runs"), [("GET", 200, 2), ("POST", 503, 1)])
+def test_a_worker_that_dies_after_asking_fails_over_like_any_other(method, status, runs, tmp_path):
+    with cluster(APP, *LONG_TIMEOUTS) as server:
+        assert server.request(method, f"/dies?{tmp_path}/runs").status == status
+    assert len(Path(tmp_path, "runs").read_text().split()) == runs
