@@ -101,6 +101,9 @@ class Request:
     """Further header fields, such as those of a stream."""
     stream: OpenStream | None = None
     """The stream that the request begins, continues or closes."""
+    exclusive: bool = False
+    """True if the request must not run beside itself. It ends when its connection is lost, because
+    a worker may still run it."""
     wants_types: ClassVar[bool] = True
     waits_for_next_cluster: ClassVar[bool] = True
     """If a stopping cluster refuses the request, the client reconnects and sends it again."""
@@ -226,6 +229,7 @@ class Call(Generic[Owner]):
             timeout_ms=round((self.deadline - now) * 1000) or 1,
             try_timeout_ms=try_timeout_s and max(1, int(try_timeout_s * 1000)),
             once=request.once or None,
+            exclusive=request.exclusive or None,
             priority=request.priority,
             route=request.route,
             key=request.key,
@@ -240,7 +244,8 @@ class Call(Generic[Owner]):
         reply = read_drain_refusal(answer)
         if reply is None or not self.request.waits_for_next_cluster or self.request.only_dealer:
             return False
-        if reply.may_have_run and (self.request.once or self.losses >= self.request.losses_max):
+        may_not_overlap = self.request.once or self.request.exclusive
+        if reply.may_have_run and (may_not_overlap or self.losses >= self.request.losses_max):
             return False
         self.refusal = answer
         self.losses += reply.may_have_run

@@ -19,6 +19,9 @@ from balancer.net.keys.key_file import read_secrets
 from balancer.net.keys.token_file import read_tokens
 from balancer.text.units import format_duration_s
 
+_SLOW_WORKER_OPTIONS = ("try_timeout", "hang_kill_after", "overtime")
+"""An application keeps its slow workers unless one of these is set, even to its default."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config(Settings):
@@ -101,7 +104,9 @@ def to_toml(config: Config) -> str:
     for option in OPTIONS:
         if option.field:
             text = option.kind.write(option.value_in(config))
-            lines.append(f"{option.name} = {text if option.kind.is_bare else quote(text)}")
+            is_unset = config.limits.keeps_slow_workers and option.name in _SLOW_WORKER_OPTIONS
+            line = f"{option.name} = {text if option.kind.is_bare else quote(text)}"
+            lines.append(f"# {line}" if is_unset else line)
     plain = Pool(name="", handler=None)
     optional = ("routes", "weight", "policy", "overflow", "on_empty")
     for pool in config.pools:
@@ -184,6 +189,8 @@ def _with_app_defaults(settings: Mapping[str, Any]) -> Mapping[str, Any]:
 
 def _limits(settings: Mapping[str, Any]) -> Limits:
     chosen, default = _chosen(settings, Limits), Limits()
+    are_unset = settings.keys().isdisjoint(_SLOW_WORKER_OPTIONS)
+    chosen["keeps_slow_workers"] = are_unset and settings.get("app") is not None
     # Both options already say what happens to a worker that takes too long.
     chosen.setdefault("overtime", not {"try_timeout_s", "hang_kill_after_s"} & chosen.keys())
     deadline_s = chosen.get("deadline_s", default.deadline_s)

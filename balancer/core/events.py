@@ -162,6 +162,8 @@ class RequestArrived:
     """Tells apart the clients of one connection, if that is a proxy's."""
     key: str | None = None
     """Requests with the same key go to the same worker, if possible."""
+    exclusive: bool = False
+    """True if the request may run again, but only after its earlier run has ended."""
 
 
 @record
@@ -525,6 +527,8 @@ class CloseStream:
     WorkerLost."""
 
     worker: WorkerId
+    remaining_s: float | None = None
+    """The time until the worker is given up. None: its supervisor has a fixed limit."""
 
 
 @record

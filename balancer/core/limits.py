@@ -17,6 +17,9 @@ class Limits:
     """Whether a worker that takes longer may finish, as long as the request's deadline lasts.
     Another process takes its slot meanwhile. Does not apply to requests with their own
     ``try_timeout_s``."""
+    keeps_slow_workers: bool = False
+    """Whether a worker with ``overtime`` keeps its slot for as long as a whole request may take,
+    even if no client waits for it any more. For web applications, which keep state in memory."""
     try_start_min_s: float = 0.001
     """An attempt starts only if the request has at least this much time left."""
     queue_limit: int = 1024
@@ -70,6 +73,14 @@ class Limits:
     def reclaim_after_s(self) -> float:
         """Return how long a worker may be busy or silent before it is replaced."""
         return self.try_timeout_s + self.hang_kill_after_s
+
+    @property
+    def first_ping_timeout_s(self) -> float:
+        """Return how long a worker may take to answer its first ping. It may still be busy with a
+        request of an earlier balancer."""
+        if self.keeps_slow_workers:
+            return self.deadline_s + self.hang_kill_after_s
+        return self.reclaim_after_s
 
     @property
     def grace_s(self) -> float:

@@ -39,6 +39,8 @@ class Header:
     """An id for logs and traces, such as the X-Request-Id of an HTTP request."""
     begins_stream: bool = False
     """The request begins a stream whose id is the first frame of its message."""
+    exclusive: bool = False
+    """The request must not run on two workers at the same time."""
 
 
 @record
@@ -98,7 +100,8 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
 
 _TOO_MANY_FRAMES = "too many frames: send a payload, or a header and a payload"
 _HEADER_KEYS = {
-    *("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "caller_id")
+    *("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "caller_id"),
+    "exclusive",
 }
 
 
@@ -155,6 +158,7 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
         hello=read_field(fields, "hello", bool, False),
         caller_id=read_field(fields, "caller_id", str, None),
         begins_stream=fields.get("stream") is True,
+        exclusive=read_field(fields, "exclusive", bool, False),
     )
 
 

@@ -15,6 +15,7 @@ def test_the_defaults_are_the_documented_ones() -> None:
         "deadline_max_s": 300.0,
         "try_timeout_s": 10.0,
         "overtime": False,
+        "keeps_slow_workers": False,
         "try_start_min_s": 0.001,
         "queue_limit": 1024,
         "queue_limit_bytes": 64 * 1024 * 1024,

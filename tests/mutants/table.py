@@ -10,6 +10,7 @@ from tests.mutants.table_of_overtime import OVERTIME
 from tests.mutants.table_of_requests import REQUESTS
 from tests.mutants.table_of_scheduling import SCHEDULING
 from tests.mutants.table_of_sessions import SESSIONS
+from tests.mutants.table_of_slow_requests import SLOW_REQUESTS
 from tests.mutants.table_of_spoilt_workers import SPOILT_WORKERS
 from tests.mutants.table_of_workers import WORKERS
 
@@ -27,7 +28,7 @@ class Mutant:
 _TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOW)
 MUTANTS = tuple(
     Mutant(name, file, old, new)
-    for table in (*_TABLES, OVERLOAD, SPOILT_WORKERS)
+    for table in (*_TABLES, OVERLOAD, SPOILT_WORKERS, SLOW_REQUESTS)
     for file, slips in table.items()
     for name, (old, new) in slips.items()
 )

@@ -126,8 +126,8 @@ BATCHES: dict[str, Slips] = {
             "not self.overrun",
         ),
         "once travels in company": (
-            "        self.must_run_alone = arrived.once\n",
-            "        self.must_run_alone = False\n",
+            "self.must_run_alone = arrived.once or",
+            "self.must_run_alone = False or",
         ),
         "company is sought again after a death": (
             "        self.must_run_alone = self.must_run_alone or self.may_have_run\n",

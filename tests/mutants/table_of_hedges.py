@@ -44,8 +44,8 @@ HEDGES: dict[str, Slips] = {
     },
     "requests/request_lifecycle.py": {
         "a once request is hedged": (
-            "or self.has_hung or self.once)",
-            "or self.has_hung)",
+            "or self.has_hung or self.once or",
+            "or self.has_hung or",
         ),
         "a request with a key is hedged": (
             "is_harmless and self.affinity is None and",

@@ -49,6 +49,7 @@ class Clients:
 
     def start(self) -> None:
         world, lane, period_s = self._world, self._lane, self._scenario.period_s
+        world.faults[Fault.KEPT] += self._scenario.limits.keeps_slow_workers
         for _ in lane.repeat(1, _BURSTS_MAX):
             delay_s = lane.duration_s(0.0, period_s)
             client, size = lane.choice(self._names), lane.choice(self._scenario.bursts)
@@ -101,7 +102,15 @@ class Clients:
             arrived = letter(RequestId(self.sent), client)
             if isinstance(arrived, RequestArrived) and client in self._names[1::2]:  # a proxy
                 arrived = replace(arrived, sender=b"other" if self.sent % 4 else b"one")
+            if isinstance(arrived, RequestArrived) and self._is_exclusive():
+                arrived = replace(arrived, exclusive=True)
             self._world.mail.append(arrived)
+
+    def _is_exclusive(self) -> bool:
+        """Two of three requests are. That takes no dice, so that all other draws stay the same."""
+        is_exclusive = Fault.EXCLUSIVE in self._scenario.faults and self.sent % 3 > 0
+        self._world.faults[Fault.EXCLUSIVE] += is_exclusive
+        return is_exclusive
 
     def _letter(self) -> Letter:
         lane = self._lane

@@ -61,7 +61,8 @@ def _note_harm(ledger: "Ledger", case: Case, attempt: Attempt, action: ev.TryFai
         case.may_have_run = True
         if attempt.pool not in case.declined_pools:  # else it was a copy of what is done
             case.done_by = None
-        case.is_final = case.arrived.once
+        is_cut_off = case.arrived.exclusive and is_host_lost(ledger.event)
+        case.is_final = case.arrived.once or is_cut_off
     if is_alone and why is Why.TIMEOUT:
         case.excluded_slots |= {action.worker.slot}
     if is_alone and why is Why.DIED:

@@ -21,7 +21,13 @@ from balancer.core.events import (
 )
 from tests.simulation.launcher import Launcher
 from tests.simulation.processes import Process
-from tests.simulation.scenario import Fault, Scenario, draw_hedging, draw_limits
+from tests.simulation.scenario import (
+    Fault,
+    Scenario,
+    draw_hedging,
+    draw_limits,
+    keeping_slow_workers,
+)
 from tests.simulation.tasks import Reply, Task, belongs_to, value_of
 from tests.simulation.world import World
 
@@ -153,6 +159,8 @@ class FaultInjector:
         scenario, lane = self._scenario, self._world.lane("configuration")
         limits = draw_limits(lane, is_lasting=scenario.is_lasting)
         limits = draw_hedging(lane, limits)
+        if Fault.KEPT in scenario.faults and limits.overtime:
+            limits = keeping_slow_workers(limits)
         # Seconds that are forgotten do not come back: a window is not compared with another.
         limits = replace(limits, retry_budget_window_s=scenario.limits.retry_budget_window_s)
         pools = list(scenario.pools)

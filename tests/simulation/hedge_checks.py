@@ -43,7 +43,7 @@ def check_hedge(ledger: Ledger, now: float, action: ev.Hedge) -> None:
 def _may_have_another(case: Case) -> bool:
     """Nobody else has or had it during this try, it may run twice, and did no harm so far."""
     is_alone = not case.overdue and Why.HEDGED not in {one.why for one in case.failed}
-    harmless = not (case.strikes or case.has_hung)
+    harmless = not (case.strikes or case.has_hung or case.arrived.exclusive)
     return is_alone and harmless and not case.arrived.once and case.arrived.key is None
 
 

@@ -31,6 +31,8 @@ class LongMemory:
 
 def times_out_at(case: Case, limits: Limits, memory: LongMemory, now: float) -> float:
     """When a try that begins now is over."""
+    if case.arrived.exclusive:
+        return case.deadline
     try_timeout_s = case.try_timeout_s
     if limits.overtime and case.own_try_timeout_s is None:
         try_timeout_s = max(try_timeout_s, memory.try_timeout_s(now))
@@ -45,6 +47,10 @@ def begin(
     may_run_over = limits.overtime and own_s is None
     patience_s = usual_s if own_s is None else min(usual_s, own_s)
     kill_at = now + patience_s + limits.hang_kill_after_s
+    is_kept = limits.keeps_slow_workers and own_s is None
+    if is_kept:
+        longest_s = max(limits.deadline_s, *[case.deadline - case.arrived_at for case in cases])
+        kill_at = now + longest_s + limits.hang_kill_after_s
     if not may_run_over and patience_s == usual_s:
         kill_at = max(kill_at, ends_at + limits.hang_kill_after_s)
     return Attempt(
@@ -57,6 +63,8 @@ def begin(
         is_full=ends_at >= now + usual_s - TINY_S,
         usual_s=usual_s,
         may_run_over=may_run_over,
+        is_kept=is_kept,
+        is_remembered=not (limits.keeps_slow_workers and cases[0].arrived.exclusive),
         look_at=kill_at,
         look_every_s=_LOOK_EVERY_S,
     )

@@ -51,6 +51,8 @@ def check_replace(ledger: Ledger, now: float, action: ev.Replace) -> None:
     attempt = worker.attempt if worker is not None else None
     if worker is None or attempt is None or action.requests != attempt.requests:
         raise Violation("replace", f"{action}, but it is {worker}")
+    if attempt.is_kept:
+        raise Violation("slow is not dead", f"{action} of a worker that keeps its slot")
     if not attempt.may_run_over or attempt.is_replaced or not _may_be_replaced(worker):
         raise Violation("replace", f"{action} is not called for: {worker}")
     if now < attempt.kill_at - TINY_S:

@@ -81,6 +81,10 @@ class Attempt:
     """The time that a try usually has."""
     may_run_over: bool = False
     """The worker may finish when its time has passed, as long as a client waits for it."""
+    is_kept: bool = False
+    """The worker keeps its slot for as long as a whole request may take."""
+    is_remembered: bool = True
+    """If it takes long, later tries of its pool get more time."""
     look_at: float = NEVER
     """When another process is asked for in the worker's slot, if it may run over."""
     look_every_s: float = 0.0
@@ -215,7 +219,7 @@ class Case:
     @property
     def must_go_alone(self) -> bool:
         """It may run but once, or something went wrong with it that may be its own fault."""
-        return self.arrived.once or self.may_have_run
+        return self.arrived.once or self.arrived.exclusive or self.may_have_run
 
 
 @dataclass(slots=True)

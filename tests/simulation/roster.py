@@ -142,7 +142,9 @@ class Roster:
             return
         self._latest[slot] = incarnation
         is_ours = slot not in self._static
-        patience_s = self.limits.try_timeout_s + self.limits.hang_kill_after_s
+        limits = self.limits
+        busy_s = limits.deadline_s if limits.keeps_slow_workers else limits.try_timeout_s
+        patience_s = busy_s + limits.hang_kill_after_s
         worker = Worker(event.worker, pool, is_ours, now + patience_s if is_ours else NEVER)
         worker.host = event.host
         if event.beside_older and slot in self.workers:
@@ -244,7 +246,7 @@ class Roster:
             times_s = [2 * one.mean_s for one in others if one is not worker]
             slow_s = max(*times_s, elapsed_s / len(attempt.requests), worker.mean_s)
             worker.mean_s = min(slow_s, attempt.usual_s)
-        if elapsed_s > attempt.usual_s:
+        if elapsed_s > attempt.usual_s and attempt.is_remembered:
             self.memories[worker.pool].note(elapsed_s, now)
         if worker.state is State.DRAINING:
             self._remove(worker)

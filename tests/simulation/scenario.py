@@ -86,6 +86,8 @@ class Fault(StrEnum):
     OVERLOAD = "overload"
     SPOILT = "spoilt process"
     LOST_HOST = "lost host"
+    EXCLUSIVE = "exclusive"
+    KEPT = "slow workers are kept"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,7 +123,13 @@ class Scenario:
     """The routes, weights and overflows of the pools that have some."""
 
 
-LATER_FAULTS = {Fault.OVERLOAD: 0.06, Fault.SPOILT: 0.05, Fault.LOST_HOST: 0.12}
+LATER_FAULTS = {
+    Fault.OVERLOAD: 0.06,
+    Fault.SPOILT: 0.05,
+    Fault.LOST_HOST: 0.12,
+    Fault.EXCLUSIVE: 0.15,
+    Fault.KEPT: 0.15,
+}
 """They have dice of their own, so that seeds without them are the same as ever."""
 _RATES = dict.fromkeys([fault for fault in Fault if fault not in LATER_FAULTS], 0.3) | {
     Fault.DRAIN: 0.15,
@@ -165,7 +173,14 @@ def draw(lane: Lane) -> Scenario:
 def with_later_faults(scenario: Scenario, tape: Tape) -> Scenario:
     lane = tape.lane("later", is_apart=True)
     later = {fault for fault, rate in LATER_FAULTS.items() if lane.chance(rate)}
-    return replace(scenario, faults=scenario.faults | later)
+    if scenario.is_lasting:  # a worker that hangs would hold its slot for the long deadline
+        later -= {Fault.EXCLUSIVE, Fault.KEPT}
+    limits = keeping_slow_workers(scenario.limits) if Fault.KEPT in later else scenario.limits
+    return replace(scenario, faults=scenario.faults | later, limits=limits)
+
+
+def keeping_slow_workers(limits: Limits) -> Limits:
+    return replace(limits, keeps_slow_workers=True, overtime=True)
 
 
 def _draw_settings(lane: Lane, pools: tuple[str, ...]) -> dict[str, PoolSettings]:

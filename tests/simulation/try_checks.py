@@ -61,6 +61,8 @@ def check_forward(
 
 def check_untried(ledger: Ledger, case: Case, worker: Worker) -> None:
     request = case.arrived.request
+    if case.arrived.exclusive:
+        _check_runs_nowhere(ledger, case)
     if any(attempt.worker == worker.id for attempt in case.attempts):
         raise Violation("P4 untried", f"{request} goes to {worker.id} once more")
     if worker.id.slot in case.excluded_slots or worker.pool in case.declined_pools:
@@ -69,6 +71,12 @@ def check_untried(ledger: Ledger, case: Case, worker: Worker) -> None:
         raise Violation("P6 once", f"{request} may have run and goes to {worker.id}")
     if case.is_poison:
         raise Violation("P7 poison", f"{request} has {case.strikes} strikes already")
+
+
+def _check_runs_nowhere(ledger: Ledger, case: Case) -> None:
+    for worker in ledger.roster.all():
+        if worker.attempt in case.attempts:
+            raise Violation("exclusive", f"{worker.id} still runs {case.arrived.request}")
 
 
 def check_times(ledger: Ledger, now: float, case: Case, worker: Worker, action: ev.Forward) -> None:

@@ -390,13 +390,14 @@ class Connection(Generic[Owner]):
 
     def _end_or_requeue(self, call: Call[Owner]) -> None:
         """Queue a call again after its connection was lost. End it instead if it must not run
-        twice and the cluster cannot tell whether it has run, or if it continues a stream."""
+        twice and the cluster cannot tell whether it has run, if it must not run beside itself, or
+        if it continues a stream."""
         call.dealer = None
         call.losses += 1
         can_recognize = call.cluster_run_id and call.request.request_id is not None
         if call.request.only_dealer is not None:
             self._end(call, STREAM_LOST)
-        elif call.request.once and not can_recognize:
+        elif call.request.exclusive or (call.request.once and not can_recognize):
             self._end(call, lost_reply(call.may_have_run, LOST))
         else:
             self._queue.add(call)

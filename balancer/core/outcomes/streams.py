@@ -195,7 +195,7 @@ class Streams:
         held.alarm = member.try_alarm = None
         update_record(member, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
         elapsed_s = now - held.started_at
-        if elapsed_s > held.limits.try_timeout_s:
+        if elapsed_s > held.limits.try_timeout_s and held.teaches_timeout:
             member.pool.learned_timeout.record(elapsed_s, now)
         self._pools.move(member, Signal.YIELDED)
 
@@ -220,18 +220,21 @@ class Streams:
         """Have the worker end its stream. If that takes too long, the worker is killed."""
         assert member.held is not None
         limits, before = self._requests.limits, member.held
+        kept_for_s = limits.deadline_s if limits.keeps_slow_workers else 0.0
         member.held = Assignment(
             before.requests,
             now,
-            now + limits.try_timeout_s,
+            now + (kept_for_s or limits.try_timeout_s),
             limits,
             before.is_last_resort,
             counts_as_sample=False,
+            kept_for_s=kept_for_s,
+            teaches_timeout=not kept_for_s,
             is_replaced=before.is_replaced,
         )
         timeout = TryTimedOut(member.worker)
         member.try_alarm = self._deadlines.set(member.held.expires_at, timeout)
-        self._actions.append(CloseStream(member.worker))
+        self._actions.append(CloseStream(member.worker, kept_for_s or None))
 
 
 def stream_of(request: Request | None) -> StreamId | None:

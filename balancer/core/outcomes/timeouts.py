@@ -147,6 +147,6 @@ class Timeouts:
         usual_s = member.pool.learned_timeout.longest_s
         is_unneeded = False
         if held is not None and held.has_overtime and now < held.task_ends_at:
-            is_unneeded = now - held.started_at <= usual_s
+            is_unneeded = now - held.started_at <= usual_s and not held.kept_for_s
         self._workers.kill(member, why, now, is_unneeded=is_unneeded)
         self._scheduler.must_reschedule = True

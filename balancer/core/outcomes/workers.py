@@ -83,7 +83,7 @@ class Workers:
         member.takes_kill_orders = event.takes_kill_orders
         self._pools.move(member, Signal.CONNECTED)
         if member.is_ours:
-            ends_at = now + self.limits.reclaim_after_s
+            ends_at = now + self.limits.first_ping_timeout_s
             member.alarm = self._deadlines.set(ends_at, HangConfirmed(event.worker))
         self._scheduler.reschedule_all(now)
 
@@ -249,7 +249,7 @@ class Workers:
             # A worker that is not our own program may report a wrong time.
             needed_s = elapsed_s if took_s is None or took_s > elapsed_s else took_s
         member.pool.service.record(needed_s, len(held.requests), elapsed_s)
-        if elapsed_s > held.limits.try_timeout_s:
+        if elapsed_s > held.limits.try_timeout_s and held.teaches_timeout:
             member.pool.learned_timeout.record(elapsed_s, now)
         if member.pool.hedge_rules is not None and len(held.requests) == 1:
             member.pool.hedge_rules.record(elapsed_s)

@@ -26,6 +26,10 @@ class Assignment:
     """The timeout of an attempt that the requests name themselves, if they do."""
     task_timeout_s: float = inf
     """The ``try_timeout`` of the task that runs. Nothing extends it, and it has no grace period."""
+    kept_for_s: float = 0.0
+    """How long the worker keeps its slot, with ``keeps_slow_workers``. Otherwise 0."""
+    teaches_timeout: bool = True
+    """False if a long duration must not delay the failover of the pool's later requests."""
     is_replaced: bool = False
     """True if another process was requested for the worker's slot. The worker may finish."""
     timer_late_s: float = 0.0
@@ -56,7 +60,7 @@ class Assignment:
         A client that waits for less than a usual attempt does not make this earlier. A client that
         names its own timeout for the attempt does.
         """
-        usual_s, own_s = self.limits.try_timeout_s, self.own_try_timeout_s
+        usual_s, own_s = self.kept_for_s or self.limits.try_timeout_s, self.own_try_timeout_s
         ends_at = self.started_at + (usual_s if own_s is None else min(usual_s, own_s))
         if own_s is None or own_s > usual_s:
             ends_at = ends_at if self.has_overtime else max(ends_at, self.expires_at)

@@ -46,6 +46,8 @@ def explain_empty_result(worker: str) -> str:
 
 def explain_last_attempt(request: Request) -> str:
     """Return the hint for a request that has no worker left to try, or an empty string."""
+    if request.is_final and not request.once:
+        return f"{request.tried[-1].worker} was cut off and may still run it: not sent to another"
     if request.is_final:
         return "marked once: not sent to another worker"
     if request.returned_nothing:
@@ -59,6 +61,8 @@ def explain_last_attempt(request: Request) -> str:
 def explain_missed_deadline(request: Request, limits: Limits) -> str:
     """Return what would have helped the request to meet its deadline, or an empty string."""
     if request.tried and request.tried[-1].why is Why.TIMEOUT:
+        if limits.keeps_slow_workers:
+            return "a worker was busy with it: if requests need this long, raise --deadline"
         longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
         if request.deadline >= request.arrived_at + limits.deadline_max_s:
             return f"a worker was busy with it: no call gets more time than {longest}"

@@ -110,6 +110,7 @@ class Request:
         "has_hung",
         "id",
         "is_deferred",
+        "is_exclusive",
         "is_final",
         "killed_at",
         "lost_hosts",
@@ -157,6 +158,8 @@ class Request:
         self.pools = pools
         """The pools that serve its route, in the order in which to ask them."""
         self.once = arrived.once
+        self.is_exclusive = arrived.exclusive
+        """True if the request must not run beside itself. Its attempts end at its deadline."""
         self.priority = arrived.priority
         self.arrived_at = now
         self.deadline = deadline
@@ -169,9 +172,9 @@ class Request:
         self.attempts = 0
         self.strikes = 0
         self.may_have_run = False
-        self.must_run_alone = arrived.once
-        """True if the request must not share a batch: it may run only once, or its next failure
-        must certainly be its own."""
+        self.must_run_alone = arrived.once or arrived.exclusive
+        """True if the request must not share a batch: it is marked ``once`` or ``exclusive``, or
+        its next failure must certainly be its own."""
         self.tried: tuple[FailedTry, ...] = ()
         self.excluded = _NONE
         """Slots that would only fail or decline again."""
@@ -205,7 +208,8 @@ class Request:
         self.killed_at = 0.0
         """When a worker died that had no other request; 0.0 if none did."""
         self.is_final = False
-        """True if the request is marked ``once`` and may have run. No other worker may get it."""
+        """True if no other worker may get the request: it is marked ``once`` and may have run, or
+        it is exclusive and may still run."""
         self.is_deferred = False
         """True while this suspect lets other requests go first."""
         self.waits_last = False
@@ -247,10 +251,10 @@ class Request:
     @property
     def may_be_hedged(self) -> bool:
         """Return True if this request may go to a second worker while the first still runs it. That
-        is allowed one time, and not with ``once``, a session key, an open stream or a failed
-        worker."""
+        is allowed one time, and not with ``once``, ``exclusive``, a session key, an open stream or
+        a failed worker."""
         is_first = not self.overdue and all(one.why is not Why.HEDGED for one in self.tried)
-        is_harmless = not (self.strikes or self.has_hung or self.once)
+        is_harmless = not (self.strikes or self.has_hung or self.once or self.is_exclusive)
         return is_first and is_harmless and self.affinity is None and len(self.pools) > 0
 
     def note_slow(self, worker: WorkerId, slow_s: float) -> None:
@@ -314,6 +318,8 @@ class Request:
         self.strikes += is_alone and why in STRIKES and not is_overdue
         self.has_hung = self.has_hung or (is_alone and why is Why.TIMEOUT)
         self.is_final = self.once and why not in SAFE_FOR_ONCE
+        if is_silent and self.is_exclusive and why is Why.DIED:
+            self.is_final = True  # a worker that is cut off continues
         if is_alone and why is Why.DIED:
             self.killed_at = self.tried_at + took_s
         # In a batch another request may be the cause, and the slot's next process may succeed.

@@ -1,7 +1,8 @@
 """Start attempts: send one request or a batch to a worker, and compute its time limit.
 
 The limit comes from the cluster's ``try_timeout``, the call's ``timeout`` and ``try_timeout``, and
-the task's ``try_timeout``. No other module combines them.
+the task's ``try_timeout``. No other module combines them. An attempt that no second worker may run
+beside it ends only at the deadline.
 """
 
 from collections.abc import Sequence
@@ -82,6 +83,8 @@ class Attempts:
             expires_at=forward.expires_at,
             own_try_timeout_s=request.own_try_timeout_s,
             timer_late_s=0.0,
+            kept_for_s=self._kept_for_s(request),
+            teaches_timeout=not self._has_until_deadline(request),
         )
         due_at = min(held.expires_at, held.reclaim_at) if held.has_overtime else held.expires_at
         due_at = min(due_at, held.task_ends_at)
@@ -111,6 +114,7 @@ class Attempts:
             member.route = requests[0].route
         task_s = inf if member.task_timeouts_s is None else member.task_timeout_s(member.route)
         tries: list[Forward] = []
+        keeps = self.limits.keeps_slow_workers
         for request in requests:
             if request.queue_alarm is not None or request.grace_alarm is not None:
                 self._deadlines.cancel(request.queue_alarm)
@@ -127,6 +131,10 @@ class Attempts:
                 expires_at = now + usual_s
             if deadline < expires_at:
                 expires_at = deadline
+            if request.is_exclusive or (keeps and self._has_until_deadline(request)):
+                expires_at = deadline
+            if keeps and member.has_supervisor and (kept_for_s := self._kept_for_s(request)):
+                deadline = now + kept_for_s
             # Without overtime, a worker that can be killed is given up with the attempt.
             if not self.limits.overtime or request.own_try_timeout_s is not None:
                 if member.is_ours:
@@ -142,6 +150,18 @@ class Attempts:
                 )
             )
         return tries
+
+    def _has_until_deadline(self, request: Request) -> bool:
+        """Return True if an attempt of this request does not time out before the deadline."""
+        is_next_chunk = not request.pools
+        return request.is_exclusive or (is_next_chunk and self._kept_for_s(request) > 0)
+
+    def _kept_for_s(self, request: Request) -> float:
+        """Return how long a worker with this request keeps its slot, or 0 if the usual limit holds.
+        The time that the request spent in the queue or with another worker does not count."""
+        if not self.limits.keeps_slow_workers or request.own_try_timeout_s is not None:
+            return 0.0
+        return max(self.limits.deadline_s, request.timeout_s)
 
     def _assign(
         self,
@@ -166,6 +186,10 @@ class Attempts:
             counts_as_sample,
             own_try_timeout_s,
         )
+        if self.limits.keeps_slow_workers:
+            running = self._requests.open_of(held)
+            held.kept_for_s = max([self._kept_for_s(one) for one in running])
+            held.teaches_timeout = not running[0].is_exclusive
         due_at = expires_at
         if self.limits.overtime and expires_at > now + self.limits.try_timeout_s:
             due_at = min(due_at, held.reclaim_at)  # the slot may be needed before the timeout

@@ -111,6 +111,7 @@ def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any) -> Request
         header.route,
         sender,
         header.key,
+        header.exclusive,
     )
 
 

@@ -261,6 +261,7 @@ class Frontend:
             header.route,
             frames[0],
             header.key,
+            header.exclusive,
         )
 
     def _on_unreadable(

@@ -1,0 +1,38 @@
+"""Slips with exclusive requests and kept workers: file, name of the slip, old text, new."""
+
+from tests.mutants.table_of_requests import Slips
+
+SLOW_REQUESTS: dict[str, Slips] = {
+    "requests/request_lifecycle.py": {
+        "slow: an exclusive request is hedged": (
+            "self.once or self.is_exclusive)",
+            "self.once)",
+        ),
+        "slow: an exclusive request leaves a silent host": (
+            "if is_silent and self.is_exclusive and",
+            "if False and self.is_exclusive and",
+        ),
+        "slow: an exclusive request ends with its first worker": (
+            "if is_silent and self.is_exclusive and",
+            "if self.is_exclusive and",
+        ),
+    },
+    "scheduling/attempts.py": {
+        "slow: an exclusive request moves on at try_timeout": (
+            "if request.is_exclusive or (keeps and",
+            "if (keeps and",
+        ),
+    },
+    "pools/assignment.py": {
+        "slow: a worker that is kept is replaced": (
+            "self.kept_for_s or self.limits.try_timeout_s",
+            "self.limits.try_timeout_s",
+        ),
+    },
+    "outcomes/workers.py": {
+        "slow: a kept worker must answer its first ping early": (
+            "self.limits.first_ping_timeout_s",
+            "self.limits.reclaim_after_s",
+        ),
+    },
+}
