@@ -83,7 +83,12 @@ def test_the_table_shows_the_defaults_that_apply() -> None:
 
 
 def test_every_limit_that_a_person_may_set_has_an_option() -> None:
-    internal = {"try_start_min_s", "retry_budget_window_s", "retry_budget_per_worker"}
+    internal = {
+        "keeps_slow_workers",
+        "try_start_min_s",
+        "retry_budget_window_s",
+        "retry_budget_per_worker",
+    }
     internal |= {"ejection_tries", "ejection_max_s", "once_ids_limit", "tries_per_hedge"}
     fields = {option.field for option in OPTIONS} | {"on_empty_next_pool"}
     assert configure(on_empty="next_pool").limits.on_empty_next_pool
