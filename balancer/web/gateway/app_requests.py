@@ -19,7 +19,9 @@ from balancer.wire.client_request import encode_payload
 from balancer.wire.http_messages import VERSION, HttpRequest
 from balancer.wire.reply import Reply
 
-IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})
+SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
+"""A request with one of these changes no data (RFC 9110, 9.2.1)."""
+IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}
 """A request with one of these may run twice (RFC 9110, 9.2.2)."""
 NO_WEBSOCKETS = "WebSockets are not supported: serve them with uvicorn"
 APP_FAILED = PlainTextResponse("Internal Server Error", 500)
@@ -107,7 +109,9 @@ class AppRequests:
         if scope["root_path"]:
             request["root_path"] = scope["root_path"]
         once = scope["method"] not in self._repeatable
-        return GatewayRequest(encode_payload(request), self._paths.deadline_s, once)
+        exclusive = self._paths.keeps_slow_workers and scope["method"] not in SAFE_METHODS
+        payload = encode_payload(request)
+        return GatewayRequest(payload, self._paths.deadline_s, once, exclusive=exclusive)
 
 
 async def _send_response(first: Reply, stream: Stream, send: Send) -> None:
