@@ -1,0 +1,94 @@
+"""All that a cluster does differently from gunicorn and uvicorn, and why.
+
+No entry excuses a result. One of ``OTHER_PROGRAMS`` says that the cluster runs a program as the
+other server runs a changed one. One of ``OTHER_OUTCOMES`` says what the cluster gives instead.
+"""
+
+from itertools import takewhile
+
+from tests.web_apps.generated.client import Outcome, Response, describe
+from tests.web_apps.generated.program import Program, size_of
+
+ERROR_TEXT = b"Internal Server Error"
+
+
+def an_empty_part_does_not_send_the_head(program: Program) -> Program:
+    """WSGI: the head waits for the first part that is not empty, as PEP 3333 demands. So an error
+    before that gives a 500. gunicorn sends the head with an empty part, too."""
+    if program.interface != "wsgi":
+        return program
+    early = [*takewhile(lambda step: not size_of(step), program.steps)]
+    changed = ["nothing" if step in ("part 0", "write 0") else step for step in early]
+    return program._replace(steps=changed + program.steps[len(early) :])
+
+
+def a_second_start_replaces_the_headers(program: Program) -> Program:
+    """WSGI: ``start_response`` with ``exc_info`` replaces the headers, as PEP 3333 demands.
+    gunicorn sends those of both calls."""
+    steps = ["draft bare" if step == "draft" else step for step in program.steps]
+    return program._replace(steps=steps)
+
+
+def a_body_of_204_or_304_is_dropped(program: Program) -> Program:
+    """ASGI: it is dropped like that of HEAD, so that the application runs to its end. uvicorn
+    raises in ``send``, or sends bytes that the client takes for the next response."""
+    if program.interface == "asgi" and not program.has_body:
+        return program._replace(method="HEAD")
+    return program
+
+
+def bytes_beyond_the_length_are_dropped(program: Program) -> Program:
+    """ASGI: the client gets Content-Length bytes, and the application runs to its end, as in
+    gunicorn. uvicorn raises in ``send`` and closes the connection."""
+    if program.interface != "asgi" or program.content_length is None or not program.has_body:
+        return program
+    steps, room_bytes = [], program.content_length
+    for step in program.steps:
+        kept_bytes = min(size_of(step), room_bytes)
+        room_bytes -= kept_bytes
+        steps.append(f"{step.split()[0]} {kept_bytes}" if size_of(step) else step)
+    return program._replace(steps=steps)
+
+
+def the_head_waits_for_the_first_part(program: Program, theirs: Outcome) -> Outcome:
+    """ASGI: an application that fails between ``http.response.start`` and its first part gives a
+    500, because another worker can take over until then. uvicorn has already sent the head."""
+    parts = [n for n, step in enumerate(program.steps) if step.startswith(("part", "last"))]
+    is_sent = any(line.startswith(f"step {n} ") for n in parts for line in theirs.journal)
+    if program.interface == "wsgi" or is_sent or theirs.has_left:
+        return theirs
+    return theirs._replace(response=_error_page(program))
+
+
+def the_error_page_is_plain_text(program: Program, theirs: Outcome) -> Outcome:
+    """Both interfaces have the page of uvicorn. That of gunicorn is HTML."""
+    if theirs.response and theirs.response.status.startswith("500"):
+        return theirs._replace(response=_error_page(program))
+    return theirs
+
+
+def _error_page(program: Program) -> Response:
+    headers = [f"content-length: {len(ERROR_TEXT)}", "content-type: text/plain; charset=utf-8"]
+    body = b"" if program.method == "HEAD" else ERROR_TEXT
+    return Response("500 Internal Server Error", headers, describe(body), is_complete=True)
+
+
+def the_connection_stays_open(program: Program, theirs: Outcome) -> Outcome:
+    """After a complete response, the connection serves the next request. gunicorn's sync worker
+    closes every connection, and uvicorn does after an exception."""
+    is_kept = program.client == "keeps" and not theirs.has_left
+    is_complete = theirs.response is not None and theirs.response.is_complete
+    return theirs._replace(next_request="answered" if is_kept and is_complete else None)
+
+
+OTHER_PROGRAMS = [
+    an_empty_part_does_not_send_the_head,
+    a_second_start_replaces_the_headers,
+    a_body_of_204_or_304_is_dropped,
+    bytes_beyond_the_length_are_dropped,
+]
+OTHER_OUTCOMES = [
+    the_head_waits_for_the_first_part,
+    the_error_page_is_plain_text,
+    the_connection_stays_open,
+]
