@@ -1,7 +1,7 @@
 """Generated applications and their clients observe the same as under gunicorn or uvicorn.
 
-``generated/program.py`` explains the steps of a program, and ``generated/differences.py`` lists what
-is meant to differ. EXAMPLES=2000 in the environment searches longer.
+``generated/program.py`` explains the steps of a program, and ``generated/differences.py`` lists
+what is meant to differ. EXAMPLES_FACTOR=20 in the environment searches 20 times as long.
 """
 
 import os
@@ -22,7 +22,11 @@ pytestmark = pytest.mark.system
 INTERPRETER = "tests.web_apps.generated.interpreter"
 SHRINKING_PATIENCE_S = 2.0
 """Once a test has failed, shorter waits let Hypothesis shrink a program that gets stuck."""
-many = settings(max_examples=int(os.environ.get("EXAMPLES", 250)), report_multiple_bugs=False)
+
+
+def examples(count):
+    count *= int(os.environ.get("EXAMPLES_FACTOR", 1))
+    return settings(max_examples=count, report_multiple_bugs=False)
 
 
 class Pair:
@@ -71,25 +75,41 @@ def asgi():
         yield pair
 
 
-@many
+def test_small_wsgi_programs(wsgi):
+    for program in strategies.small_programs("wsgi"):
+        wsgi.compare(program)
+
+
+def test_small_asgi_programs(asgi):
+    for program in strategies.small_programs("asgi"):
+        asgi.compare(program)
+
+
+@pytest.mark.parametrize("client", ["closes", "resets"])
+@pytest.mark.parametrize("moment", strategies.DISCONNECTS)
+def test_an_asgi_application_learns_that_its_client_has_left(asgi, moment, client):
+    asgi.compare(strategies.DISCONNECTS[moment]._replace(client=client))
+
+
+@examples(250)
 @given(program=strategies.wsgi_with_patient_client())
 def test_wsgi_with_a_client_that_waits_for_the_response(wsgi, program):
     wsgi.compare(program)
 
 
-@many
+@examples(100)
 @given(program=strategies.wsgi_with_leaving_client())
 def test_wsgi_with_a_client_that_leaves(wsgi, program):
     wsgi.compare(program)
 
 
-@many
+@examples(250)
 @given(program=strategies.asgi_with_patient_client())
 def test_asgi_with_a_client_that_waits_for_the_response(asgi, program):
     asgi.compare(program)
 
 
-@many
+@examples(30)  # an application learns of it only after a silence
 @given(program=strategies.asgi_with_leaving_client())
 def test_asgi_with_a_client_that_leaves(asgi, program):
     asgi.compare(program)

@@ -52,12 +52,24 @@ def bytes_beyond_the_length_are_dropped(program: Program) -> Program:
 
 def the_head_waits_for_the_first_part(program: Program, theirs: Outcome) -> Outcome:
     """ASGI: an application that fails between ``http.response.start`` and its first part gives a
-    500, because another worker can take over until then. uvicorn has already sent the head."""
-    parts = [n for n, step in enumerate(program.steps) if step.startswith(("part", "last"))]
-    is_sent = any(line.startswith(f"step {n} ") for n in parts for line in theirs.journal)
+    500, because another worker can take over until then. uvicorn has already sent the head.
+    A first part that ends the body short of its Content-Length is such a failure.
+    Only the head of server-sent events does not wait."""
+    is_sent = any(step.startswith(("part", "last")) for step in _ended(program.steps, theirs))
     if program.interface == "wsgi" or is_sent or theirs.has_left:
         return theirs
     return theirs._replace(response=_error_page(program))
+
+
+def a_short_body_that_has_not_begun_gives_500(program: Program, theirs: Outcome) -> Outcome:
+    """WSGI: a body that ends short of its Content-Length is an error. If no part has left by then,
+    as with a list, the client gets a 500. gunicorn sends the body and closes the connection."""
+    sent = [*takewhile(lambda step: step != "return list", program.steps)]
+    has_begun = any(map(size_of, _ended(sent, theirs)))
+    is_cut = theirs.response is not None and not theirs.response.is_complete
+    if program.interface == "wsgi" and is_cut and not has_begun and not theirs.has_left:
+        return theirs._replace(response=_error_page(program))
+    return theirs
 
 
 def the_error_page_is_plain_text(program: Program, theirs: Outcome) -> Outcome:
@@ -65,12 +77,6 @@ def the_error_page_is_plain_text(program: Program, theirs: Outcome) -> Outcome:
     if theirs.response and theirs.response.status.startswith("500"):
         return theirs._replace(response=_error_page(program))
     return theirs
-
-
-def _error_page(program: Program) -> Response:
-    headers = [f"content-length: {len(ERROR_TEXT)}", "content-type: text/plain; charset=utf-8"]
-    body = b"" if program.method == "HEAD" else ERROR_TEXT
-    return Response("500 Internal Server Error", headers, describe(body), is_complete=True)
 
 
 def the_connection_stays_open(program: Program, theirs: Outcome) -> Outcome:
@@ -81,6 +87,16 @@ def the_connection_stays_open(program: Program, theirs: Outcome) -> Outcome:
     return theirs._replace(next_request="answered" if is_kept and is_complete else None)
 
 
+def _ended(steps: list[str], outcome: Outcome) -> list[str]:
+    return [step for number, step in enumerate(steps) if f"step {number} ended" in outcome.journal]
+
+
+def _error_page(program: Program) -> Response:
+    headers = [f"content-length: {len(ERROR_TEXT)}", "content-type: text/plain; charset=utf-8"]
+    body = b"" if program.method == "HEAD" else ERROR_TEXT
+    return Response("500 Internal Server Error", headers, describe(body), is_complete=True)
+
+
 OTHER_PROGRAMS = [
     an_empty_part_does_not_send_the_head,
     a_second_start_replaces_the_headers,
@@ -89,6 +105,7 @@ OTHER_PROGRAMS = [
 ]
 OTHER_OUTCOMES = [
     the_head_waits_for_the_first_part,
+    a_short_body_that_has_not_begun_gives_500,
     the_error_page_is_plain_text,
     the_connection_stays_open,
 ]

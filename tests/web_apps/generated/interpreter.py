@@ -62,8 +62,8 @@ class Run:
         self.note(f"step {number} ended")
 
     def headers(self) -> list[tuple[str, str]]:
-        length = self.program.content_length
-        own = [("Set-Cookie", "b=1"), ("Content-Type", "text/plain"), ("Set-Cookie", "a=2")]
+        length, kind = self.program.content_length, self.program.content_type
+        own = [("Set-Cookie", "b=1"), ("Content-Type", kind), ("Set-Cookie", "a=2")]
         return own if length is None else [*own, ("Content-Length", str(length))]
 
     def produce(self, size_bytes: int) -> bytes:
@@ -71,6 +71,11 @@ class Run:
         self.produced_bytes += size_bytes
         start = (self.produced_bytes - size_bytes) % (len(CONTENT) - size_bytes)  # for a flood
         return CONTENT[start : start + size_bytes]
+
+    def end_body(self) -> None:
+        """Make the whole response due, unless the body is shorter than announced."""
+        if not self.program.has_body or self.produced_bytes >= (self.program.content_length or 0):
+            self.is_head_due = self.is_end_due = True
 
     def ask_client(self, action: str) -> None:
         """Tell the client to act once it has seen what is due."""
@@ -117,7 +122,7 @@ class WsgiRun(Run):
         if kind == "list":
             self.tell("done")
             return parts
-        self.is_end_due = self.is_head_due = True
+        self.end_body()
         return self.environ["wsgi.file_wrapper"](self.file_of(kind, b"".join(parts)))
 
     def file_of(self, kind: str, content: bytes):
@@ -195,7 +200,7 @@ class Result:
 
     def _generate(self):
         yield from self._run.run_until("close")
-        self._run.is_end_due = self._run.is_head_due = True
+        self._run.end_body()
 
     def close(self) -> None:
         self._parts.close()
@@ -257,6 +262,7 @@ class AsgiRun(Run):
                     {"type": "http.response.start", "status": status, "headers": headers}
                 )
                 self.is_started = True
+                self.is_head_due |= self.program.content_type == "text/event-stream"
             case ["part" | "last" as kind, _]:
                 await self.send_part(self.produce(size_of(step)), has_more=kind == "part")
             case ["flood", "part"]:
@@ -285,7 +291,8 @@ class AsgiRun(Run):
     async def send_part(self, part: bytes, has_more: bool) -> None:
         await self.send({"type": "http.response.body", "body": part, "more_body": has_more})
         self.is_head_due = True
-        self.is_end_due |= not has_more
+        if not has_more:
+            self.end_body()
 
     async def wait_for_client(self, action: str) -> None:
         self.ask_client(action)

@@ -40,6 +40,7 @@ class Program(NamedTuple):
     method: str = "GET"
     status: str = "200 OK"
     content_length: int | None = None
+    content_type: str = "text/plain"
     upload_bytes: int = 0
     is_upload_chunked: bool = False
     client: str = "closes"

@@ -1,5 +1,7 @@
 """Write programs whose outcome on gunicorn or uvicorn depends on no race."""
 
+from itertools import product
+
 from hypothesis import strategies as st
 
 from tests.web_apps.generated.program import Program, size_of
@@ -153,3 +155,47 @@ def asgi_with_leaving_client(draw):
     rest = [step for step in steps[place:] if not step.startswith("read")]
     steps = [*steps[:place], *leaving, *rest, *draw(some(SPAWN)), *perhaps(draw, "raise")]
     return with_length(draw, program, steps, may_be_wrong=False)
+
+
+# --- every combination of a few choices -----------------------------------------------------------
+# Hypothesis varies its earlier examples, so a short run misses some of these.
+
+SMALL_STEPS = {
+    "wsgi": [
+        "start, return list, part 4, part 4",
+        "start, write 4, pause, return list, part 4",
+        "start, return generator, close, pause",
+        "return generator, start, part 4, pause, part 4, pause, part 0, nothing, close, pause",
+        "start, return generator, part 0, raise, part 8, close",
+        "start, return generator, part 4, raise, part 4, close",
+        "start, return generator, part 8, raise, close, raise",
+        "draft, start, return generator, part 8, restart, close",
+        "start, return file, part 8, close, pause, raise",
+    ],
+    "asgi": [
+        "start, last 8, pause, listen, spawn",
+        "start, part 4, listen, part 4, listen, last 0, pause, raise",
+        "start, raise, last 8",
+        "start, part 4, raise, last 4",
+        "start, part 8, raise",
+        "start, part 8",
+    ],
+}
+_AFTER_A_PART = ["start", "part 4", "leave", "listen"]
+_EVENTS = Program("asgi", [], content_type="text/event-stream")
+DISCONNECTS = {
+    "before the head": Program("asgi", ["leave", "listen"]),
+    "in a chunked body": Program("asgi", _AFTER_A_PART),
+    "in a body with a length": Program("asgi", _AFTER_A_PART, content_length=8),
+    "after a body with a length": Program("asgi", _AFTER_A_PART, content_length=4),
+    "after the head of HEAD": Program("asgi", _AFTER_A_PART, "HEAD"),
+    "before the first event": _EVENTS._replace(steps=["start", "leave", "listen"]),
+}
+"""Applications that wait for their client to leave, by the moment at which it does."""
+
+
+def small_programs(interface):
+    heads = [("GET", "200 OK"), ("HEAD", "200 OK"), ("DELETE", "204 No Content")]
+    choices = product(SMALL_STEPS[interface], heads, [None, 8, 3, 9], ["closes", "keeps"])
+    for steps, (method, status), length, client in choices:
+        yield Program(interface, steps.split(", "), method, status, length, client=client)
