@@ -50,6 +50,15 @@ def bytes_beyond_the_length_are_dropped(program: Program) -> Program:
     return program._replace(steps=steps)
 
 
+def a_half_closed_connection_gets_its_response(program: Program) -> Program:
+    """ASGI: a client that closes only its sending half still waits, as in gunicorn. uvicorn takes
+    that for a disconnect."""
+    if program.interface != "asgi":
+        return program
+    steps = ["pause" if step == "half-close" else step for step in program.steps]
+    return program._replace(steps=steps)
+
+
 def the_head_waits_for_the_first_part(program: Program, theirs: Outcome) -> Outcome:
     """ASGI: an application that fails between ``http.response.start`` and its first part gives a
     500, because another worker can take over until then. uvicorn has already sent the head.
@@ -102,6 +111,7 @@ OTHER_PROGRAMS = [
     a_second_start_replaces_the_headers,
     a_body_of_204_or_304_is_dropped,
     bytes_beyond_the_length_are_dropped,
+    a_half_closed_connection_gets_its_response,
 ]
 OTHER_OUTCOMES = [
     the_head_waits_for_the_first_part,

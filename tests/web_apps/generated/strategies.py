@@ -134,6 +134,8 @@ def asgi_response(draw):
 @st.composite
 def asgi_with_patient_client(draw):
     program, steps = draw(requests("asgi")), asgi_response(draw)
+    if program.client != "keeps" and draw(RARELY):
+        steps.insert(draw(st.integers(0, len(steps) - 1)), "half-close")
     # uvicorn reports a message that is out of order only while the client is connected.
     misplaced = ["start", "part 1"] if program.client == "keeps" else []
     errors = perhaps(draw, "raise", "raise", "return", *misplaced)
@@ -187,6 +189,9 @@ DISCONNECTS = {
     "before the head": Program("asgi", ["leave", "listen"]),
     "in a chunked body": Program("asgi", _AFTER_A_PART),
     "in a body with a length": Program("asgi", _AFTER_A_PART, content_length=8),
+    "before a further part of that": Program(
+        "asgi", ["start", "part 4", "leave", "part 1", "listen"], content_length=8
+    ),
     "after a body with a length": Program("asgi", _AFTER_A_PART, content_length=4),
     "after the head of HEAD": Program("asgi", _AFTER_A_PART, "HEAD"),
     "before the first event": _EVENTS._replace(steps=["start", "leave", "listen"]),
