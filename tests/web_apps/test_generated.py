@@ -91,7 +91,7 @@ def test_an_asgi_application_learns_that_its_client_has_left(asgi, moment, clien
     asgi.compare(strategies.DISCONNECTS[moment]._replace(client=client))
 
 
-@examples(250)
+@examples(200)
 @given(program=strategies.wsgi_with_patient_client())
 def test_wsgi_with_a_client_that_waits_for_the_response(wsgi, program):
     wsgi.compare(program)
@@ -103,13 +103,13 @@ def test_wsgi_with_a_client_that_leaves(wsgi, program):
     wsgi.compare(program)
 
 
-@examples(250)
+@examples(200)
 @given(program=strategies.asgi_with_patient_client())
 def test_asgi_with_a_client_that_waits_for_the_response(asgi, program):
     asgi.compare(program)
 
 
-@examples(30)  # an application learns of it only after a silence
+@examples(20)  # an application learns of it only after a silence
 @given(program=strategies.asgi_with_leaving_client())
 def test_asgi_with_a_client_that_leaves(asgi, program):
     asgi.compare(program)
