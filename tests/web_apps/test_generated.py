@@ -14,7 +14,7 @@ from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.waiting import PATIENCE_S
 from tests.web_apps.generated import strategies
 from tests.web_apps.generated.client import observe
-from tests.web_apps.generated.differences import OTHER_OUTCOMES, OTHER_PROGRAMS
+from tests.web_apps.generated.differences import OTHER_CLIENTS, OTHER_OUTCOMES, OTHER_PROGRAMS
 from tests.web_apps.servers import cluster, other_server
 
 pytestmark = pytest.mark.system
@@ -47,6 +47,8 @@ class Pair:
         return outcome
 
     def compare(self, program):
+        for difference in OTHER_CLIENTS:
+            program = difference(program)
         expected, found = self.expected(program), observe(self.ours, program, self.patience_s)
         self.ours.cluster.log()  # tracebacks would fill its pipe
         if found != expected:

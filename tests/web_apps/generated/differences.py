@@ -1,7 +1,10 @@
 """All that a cluster does differently from gunicorn and uvicorn, and why.
 
-No entry excuses a result. One of ``OTHER_PROGRAMS`` says that the cluster runs a program as the
-other server runs a changed one. One of ``OTHER_OUTCOMES`` says what the cluster gives instead.
+No entry excuses a result. Each says what the cluster does instead:
+
+- ``OTHER_CLIENTS``: it behaves like the other server only if the client acts in another way.
+- ``OTHER_PROGRAMS``: it runs a program as the other server runs a changed one.
+- ``OTHER_OUTCOMES``: its client gets something else.
 """
 
 from itertools import takewhile
@@ -10,6 +13,21 @@ from tests.web_apps.generated.client import Outcome, Response, describe
 from tests.web_apps.generated.program import Program, size_of
 
 ERROR_TEXT = b"Internal Server Error"
+
+
+def a_close_inside_a_length_shows_with_the_next_part(program: Program) -> Program:
+    """ASGI: only a write tells a closed connection from a half-closed one, and inside a body with a
+    Content-Length there is nothing to write ahead. So the application learns of a close after its
+    next part, or from TCP's keepalive, which takes a minute. It learns of a reset without a part.
+    uvicorn takes every end of the client's data for a disconnect."""
+    if "leave" not in program.steps or not program.has_body:
+        return program
+    place = program.steps.index("leave")
+    before, after = program.steps[:place], program.steps[place:]
+    has_begun = any(step.startswith("part") for step in before)
+    is_inside = has_begun and sum(map(size_of, before)) < (program.content_length or 0)
+    silence = takewhile(lambda step: not size_of(step) and not step.startswith("last"), after)
+    return program._replace(client="resets") if is_inside and "listen" in silence else program
 
 
 def an_empty_part_does_not_send_the_head(program: Program) -> Program:
@@ -106,6 +124,7 @@ def _error_page(program: Program) -> Response:
     return Response("500 Internal Server Error", headers, describe(body), is_complete=True)
 
 
+OTHER_CLIENTS = [a_close_inside_a_length_shows_with_the_next_part]
 OTHER_PROGRAMS = [
     an_empty_part_does_not_send_the_head,
     a_second_start_replaces_the_headers,
