@@ -29,6 +29,7 @@ import zmq
 
 from balancer.process import parent_death
 from balancer.process.memory_allocator import keep_freed_memory
+from balancer.text.app_names import without_arguments
 from balancer.text.printable_text import quoted, short_message
 from balancer.text.units import parse_duration_s, parse_size_bytes
 from balancer.worker.exception_text import describe, format_traceback
@@ -214,7 +215,7 @@ def _check(options: argparse.Namespace, launcher: Launcher) -> None:
         _build(options) if options.app else import_handler(spec)
         took_s = time.monotonic() - began_at
     took_ms = f"{took_s * 1000:.0f}"
-    text = f"{spec} is usable: imported in {took_ms} ms"
+    text = f"{without_arguments(spec)} is usable: imported in {took_ms} ms"
     launcher.report("ready", text, import_ms=took_ms, **fields)
 
 
@@ -333,7 +334,7 @@ def _report_ready(
 ) -> None:
     if options.stop_signal != signal.SIGTERM:
         set_signal_handler(signal.SIGTERM, launcher.report_sigterm)
-    text = f"worker {options.name or options.handler} is ready on {address}"
+    text = f"worker {options.name or without_arguments(options.handler)} is ready on {address}"
     fields = {"routes": " ".join(handler.routes)} if handler.routes else {}
     if options.describe:
         from balancer.worker.loading.descriptions import describe_handler  # inspect is slow to load

@@ -14,7 +14,7 @@ from tests.support.cluster import LONG_TIMEOUTS, command_here, run_cluster_comma
 from tests.support.http import HttpClient
 from tests.support.ports import free_address, free_port
 from tests.support.processes import PROJECT
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.web_apps.servers import cluster
 
 pytestmark = pytest.mark.system
@@ -47,7 +47,8 @@ def test_a_worker_with_a_key_serves_an_application(tmp_path):
     command = run_cluster_command("worker", "--app", app, "--bind", address, "--key", str(key))
     with subprocess.Popen(command, cwd=PROJECT) as worker:
         try:
-            with gateway("--config", str(config), *LONG_TIMEOUTS, workers=1) as server:
+            options = "--config", str(config), "--revive-grace", f"{NEVER_S}s", *LONG_TIMEOUTS
+            with gateway(*options, workers=1) as server:
                 assert server.get(f"/dies-once?{tmp_path}/runs").status == 200
                 assert server.get("/large/20000000").body == b"x" * 20_000_000
         finally:

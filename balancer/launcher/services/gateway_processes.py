@@ -1,7 +1,6 @@
 """The launcher's side of the HTTP gateway, the dashboard and the gateway for CURVE clients."""
 
 import contextlib
-import socket
 import time
 from collections.abc import Callable
 from typing import Any
@@ -10,7 +9,7 @@ from balancer.control.channel import Message
 from balancer.launcher.context import CANNOT_BIND, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
-from balancer.web.address import Address, CannotBind, listen, parse_address, send_listener
+from balancer.web.address import CannotBind, WebListener, send_listener
 
 TOKEN_FILE = "dashboard.token"
 HTTP_STOP_GRACE_S = 2.0
@@ -33,7 +32,7 @@ class WebProcess(SupervisedProcess):
         """Prepare a server at ``address``. With None, no process is ever started."""
         super().__init__(context, is_wanted=address is not None)
         self._address = address or ""
-        self._listener: socket.socket | None = None
+        self._listener: WebListener | None = None
 
     def configuration(self) -> Message:
         """Return the settings that the launcher sends to each new process of this web server."""
@@ -50,10 +49,12 @@ class WebProcess(SupervisedProcess):
     def start(self) -> None:
         """Bind the address at the first start, and start the process."""
         if self.is_wanted and self._listener is None:
-            is_protected = not self._context.config.missing_protection(self.flag)
+            config = self._context.config
+            is_protected = not config.missing_protection(self.flag)
             try:
-                address = parse_address(self._address, is_protected=is_protected)
-                self._listener = listen(address, self.flag)
+                self._listener = WebListener(
+                    self._address, self.flag, is_protected=is_protected, unix_mode=config.ipc_mode
+                )
             except CannotBind as error:
                 self._fail_cluster(str(error), CANNOT_BIND)
         super().start()
@@ -68,7 +69,7 @@ class WebProcess(SupervisedProcess):
         assert self.process is not None
         assert self._listener is not None
         with contextlib.suppress(OSError):  # it has ended already, and will be restarted
-            send_listener(self.process.connection, self._listener)
+            send_listener(self.process.connection, self._listener.socket)
         config = self._context.config
         access = {
             "hosts": config.allowed_hosts.split(",") if config.allowed_hosts else [],
@@ -79,8 +80,7 @@ class WebProcess(SupervisedProcess):
 
     def _on_ready(self) -> None:
         if not self.was_ever_ready and self._listener is not None:
-            origin = Address(*self._listener.getsockname()[:2]).origin
-            self._log(self.announcement(f"{self._context.config.web_scheme}://{origin}/"))
+            self._log(self.announcement(self._listener.url(self._context.config.web_scheme)))
 
     def _on_message(self, message: Message) -> None:
         match message:

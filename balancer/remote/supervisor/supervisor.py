@@ -20,6 +20,7 @@ from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 from balancer.process.worker_reports import Report, read_reports
 from balancer.process.working_directory import WorkingDirectory
+from balancer.text.app_names import without_arguments
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR
 from balancer.worker.supervisor_files import SharedRequest, has_sockets, socket_path
 
@@ -107,7 +108,7 @@ class Supervisor:
         self.loop = Loop()
         self._options = options
         self._command = command
-        self._name = options.name or options.handler
+        self._name = options.name or without_arguments(options.handler)
         self._address = address
         self._worker: KeyedWorker | None = None
         self._project = WorkingDirectory()

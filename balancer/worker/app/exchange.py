@@ -13,9 +13,10 @@ The application's thread does this as it writes. If it is busy while parts wait,
 """
 
 import sys
+from contextlib import AbstractContextManager
 from math import inf
 from time import monotonic
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from balancer.errors.handler import Decline, Retry
 from balancer.text.printable_text import printable_block
@@ -25,13 +26,10 @@ from balancer.wire.binary_task import Task
 from balancer.wire.http_messages import VERSION, HttpRequest
 from balancer.wire.worker_messages import CHUNK_HEADER, encode_bytes, encode_value
 from balancer.worker.app.response import Response
-from balancer.worker.app.ticker import TICK_S
+from balancer.worker.app.ticker import TICK_S, Ticker
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.handler import Current
 from balancer.worker.replies import current_for, reply_to_error, reply_to_too_large
-
-if TYPE_CHECKING:
-    from balancer.worker.app.lane import Lane
 
 CHUNK_BYTES_MAX = 1024 * 1024
 """An application waits while it is this far ahead of its client."""
@@ -46,6 +44,23 @@ STOP_WAIT_S = 1.0
 
 class NoReader(BrokenPipeError):
     """Raised in an application that writes what nobody reads."""
+
+
+class Sockets(Protocol):
+    """What an exchange needs of its lane."""
+
+    max_body_bytes: int
+    ticker: Ticker
+
+    @property
+    def lock(self) -> AbstractContextManager[object]: ...
+    @property
+    def is_stopped(self) -> bool: ...
+    @property
+    def has_other_message(self) -> bool: ...
+    def receive_continuation(self, timeout_ms: int) -> Task | None: ...
+    def send(self, reply: list[bytes]) -> None: ...
+    def finish(self, reply: list[bytes] | None) -> None: ...
 
 
 class Exchange:
@@ -72,7 +87,7 @@ class Exchange:
     _drop_until = inf
     _dropped_bytes = 0
 
-    def __init__(self, lane: "Lane", task: Task, request: HttpRequest, now: float) -> None:
+    def __init__(self, lane: Sockets, task: Task, request: HttpRequest, now: float) -> None:
         self.request = request
         self.response = Response(request["method"])
         self.lock = lane.lock

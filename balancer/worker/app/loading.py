@@ -5,6 +5,7 @@ import signal
 from collections.abc import Callable
 from typing import Any
 
+from balancer.text.app_names import split_app
 from balancer.worker.app import wsgi
 from balancer.worker.loading.handler_import import UnknownHandler, import_object
 from balancer.worker.request_loop import Listen
@@ -14,8 +15,12 @@ _WITHOUT_LOOP = ("no running event loop", "no current event loop")
 
 
 def import_app(spec: str) -> App:
-    """Import the application ``module:attribute``. Call it first if it is a factory, a function
-    that needs no arguments. Raise UnknownHandler if the result is no application."""
+    """Import the application ``module:attribute``. Call it first if parentheses follow, or if it
+    is a function that needs no arguments. Raise UnknownHandler if the result is no application."""
+    try:
+        spec, call = split_app(spec)
+    except ValueError as error:
+        raise UnknownHandler(str(error)) from None
     try:
         app: App = import_object(spec)
     except UnknownHandler as error:
@@ -24,7 +29,9 @@ def import_app(spec: str) -> App:
         module = spec.partition(":")[0]
         text = f"{module} has no attribute 'application': write its name, like {module}:app"
         raise UnknownHandler(text) from error
-    if _is_factory(app):
+    if call is not None:
+        app = app(*call.arguments, **call.keywords)
+    elif _is_factory(app):
         app = app()
     if not callable(app) or not (_takes(app, 2) or _takes(app, 3)):
         raise UnknownHandler(

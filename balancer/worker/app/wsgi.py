@@ -143,9 +143,23 @@ def environ_of(request: HttpRequest, body: BinaryIO) -> WSGIEnvironment:
             if key in environ:
                 text = f"{environ[key]}{'; ' if key == 'HTTP_COOKIE' else ','}{text}"
             environ[key] = text
-    if environ.pop("HTTP_TRANSFER_ENCODING", None):  # Django reads only a body of known length
-        environ["CONTENT_LENGTH"] = str(body_bytes_of(request))
+    if codings := environ.pop("HTTP_TRANSFER_ENCODING", None):
+        environ["CONTENT_LENGTH"] = str(body_bytes_of(request))  # Django needs a known length
+        # The gateway has decoded only the last coding, which is always "chunked".
+        if others := codings.rpartition(",")[0].strip():
+            environ["HTTP_TRANSFER_ENCODING"] = others
+    if server[1] is None:  # a Unix socket
+        environ["SERVER_NAME"], environ["SERVER_PORT"] = _named_server(environ)
     return environ
+
+
+def _named_server(environ: WSGIEnvironment) -> tuple[str, str]:
+    """Return the host and the port that the Host header names."""
+    host = environ.get("HTTP_HOST") or "localhost"
+    name, _, port = host.rpartition(":")
+    if name and port.isdecimal():
+        return name, port
+    return host, "443" if environ["wsgi.url_scheme"] == "https" else "80"
 
 
 @lru_cache(maxsize=256)
