@@ -207,6 +207,12 @@ class Exchange:
                 connection.set_reset_on_close(False)
             connection.finish_response()
 
+    @property
+    def needs_no_more_bytes(self) -> bool:
+        """True if all that the client will get is written, though the application may go on."""
+        is_written = not self._has_body or self._missing_bytes == 0
+        return self.is_started and not self.held_head and is_written
+
     def reset_unless_completed(self) -> None:
         self.needs_reset = True
         self._connection.set_reset_on_close(True)

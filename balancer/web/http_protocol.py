@@ -146,6 +146,8 @@ class HttpProtocol(asyncio.Protocol):
         if self._is_in_request() and not self._parser.is_done:
             self._refuse(400, "the connection ended in the middle of the request")
         self._is_half_closed = True
+        if len(self._unanswered) == 1 and self._unanswered[0].needs_no_more_bytes:
+            return False  # asyncio sends what was written, and closes the connection
         if self._unanswered:
             if self._socket.family != socket.AF_UNIX:  # there, an empty write is enough
                 self._write_ahead(self._unanswered[0])

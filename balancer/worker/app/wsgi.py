@@ -96,6 +96,8 @@ class WsgiCall:
             if not is_hop_by_hop(name)
         ]
         number, _, text = status.partition(" ")
+        if number == "204":  # RFC 9110, 8.6; Django's CommonMiddleware adds it
+            encoded = [one for one in encoded if one[0].lower() != b"content-length"]
         self._response.start(int(number), encoded, text.encode("latin-1", "replace"))
         return self._write
 
