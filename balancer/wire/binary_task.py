@@ -87,6 +87,18 @@ def task_of(message: bytes) -> Task:
     return task
 
 
+def whole_task_of(chunk: bytes) -> Task | None:
+    """Decode bytes from the balancer's Unix socket if they are one whole request with the binary
+    header. Otherwise return None."""
+    if len(chunk) < SHORTEST_BYTES:
+        return None
+    count, header_bytes, payload_bytes = unpack_head(chunk)[:3]
+    payload_at = HEADER_AT + header_bytes
+    if count != 2 or header_bytes < FIXED_BYTES or payload_at + payload_bytes != len(chunk):
+        return None
+    return unpack_task((chunk[HEADER_AT:payload_at], chunk[payload_at:]))
+
+
 def route_in(message: bytes, payload_at: int) -> str:
     """Return the route in a complete message that has the flag HAS_ROUTE."""
     return str(message[SHORTEST_BYTES:payload_at].partition(b"\0")[2], errors="replace")

@@ -237,7 +237,6 @@ def _run_app(
     app: Any, context: zmq.SyncContext, options: argparse.Namespace, launcher: Launcher
 ) -> int:
     """Answer HTTP requests until the worker ends. Return the exit code."""
-    from balancer.worker.app.lane import refuse
     from balancer.worker.app.loading import serve_app
 
     exit_code = None
@@ -245,7 +244,7 @@ def _run_app(
     @contextmanager
     def listen(poll: Poll | None) -> Iterator[Listener]:
         nonlocal exit_code
-        with _listen(Handler(refuse, None), context, options, launcher, poll) as listener:
+        with _listen(None, context, options, launcher, poll) as listener:
             exit_code = 0
             yield listener
             exit_code = _report_end(launcher)
@@ -263,7 +262,7 @@ def _run_app(
 
 @contextmanager
 def _listen(
-    handler: Handler,
+    handler: Handler | None,
     context: zmq.SyncContext,
     options: argparse.Namespace,
     launcher: Launcher,
@@ -290,10 +289,12 @@ def _listen(
         else:
             from balancer.worker.sockets.keyed_inbox import KeyedInbox  # most workers have no key
 
-            inbox = KeyedInbox(context, handler, options.private_dir, options.max_body, stop, poll)
+            inbox = KeyedInbox(context, options.private_dir, options.max_body, stop, poll)
             sockets.callback(inbox.close)
             _listen_with_key(inbox, options.key, launcher)
             address = options.bind
+            for one in (handler, *handler.methods.values()) if handler else ():
+                one.has_key = True
         _report_ready(handler, options, launcher, address)
         yield Listener(inbox, stop, options.max_body, _recycle_limits(options, launcher))
 
@@ -330,12 +331,12 @@ def _report_end(launcher: Launcher) -> int:
 
 
 def _report_ready(
-    handler: Handler, options: argparse.Namespace, launcher: Launcher, address: str
+    handler: Handler | None, options: argparse.Namespace, launcher: Launcher, address: str
 ) -> None:
     if options.stop_signal != signal.SIGTERM:
         set_signal_handler(signal.SIGTERM, launcher.report_sigterm)
     text = f"worker {options.name or without_arguments(options.handler)} is ready on {address}"
-    fields = {"routes": " ".join(handler.routes)} if handler.routes else {}
+    fields = {"routes": " ".join(handler.routes)} if handler and handler.routes else {}
     if options.describe:
         from balancer.worker.loading.descriptions import describe_handler  # inspect is slow to load
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from balancer.values.payloads import unpack_value
 from balancer.wire import encoding, worker_messages
-from balancer.wire.binary_task import Task
+from balancer.wire.binary_task import BEGIN, Task
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.handler import (
     Decline,
@@ -86,11 +86,16 @@ def answer(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
         handler.end_stream()
         return worker_messages.EXPIRED_REPLY
     handler.end_stream()
+    if task.stream != BEGIN:
+        return answer_without_stream(task)
+    return _begin(task, handler, max_body_bytes)
+
+
+def answer_without_stream(task: Task) -> list[bytes]:
+    """Answer a message about a stream that is not open."""
     if task.stream == worker_messages.CLOSE:
         return worker_messages.END_REPLY
-    if task.stream == worker_messages.NEXT:
-        return worker_messages.RETURNED_NONE_REPLY  # another balancer has used this worker
-    return _begin(task, handler, max_body_bytes)
+    return worker_messages.RETURNED_NONE_REPLY  # another balancer has used this worker
 
 
 def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | None:

@@ -105,8 +105,8 @@ class Exchange:
     # --- the application --------------------------------------------------------------------------
 
     def write(self, part: bytes) -> bool:
-        """Add a part to the body, and send what can be sent. Return False if the last look at the
-        lane was only a moment ago. Raise NoReader above the limits for parts that nobody reads."""
+        """Add a part to the body, and send what can be sent. Return True if the lane was used.
+        Raise NoReader above the limits for parts that nobody reads."""
         response, now = self.response, monotonic()
         if response.is_complete or self.client_has_left:
             self._drop(part, now)
@@ -115,7 +115,8 @@ class Exchange:
         if not self._has_part:
             self._has_part = True
             self._held_until = now + HOLD_S
-        is_due = self._has_turn or now >= self._look_at or self.is_full
+        is_held = response.is_complete and not self.is_stream and now < self._held_until
+        is_due = not is_held and (self._has_turn or now >= self._look_at or self.is_full)
         if is_due:
             self._look_at = now + LOOK_INTERVAL_S
             self.advance()
@@ -138,9 +139,10 @@ class Exchange:
 
     def hold(self) -> None:
         """Send the complete body after HOLD_S, unless the application has ended by then."""
-        self._has_part = True
-        self._held_until = min(self._held_until, monotonic() + HOLD_S)
-        self.advance()
+        if self.is_stream:
+            self.advance()
+        elif not self._has_part:
+            self._has_part, self._held_until = True, monotonic() + HOLD_S
         self._lane.ticker.start()
 
     def fail(self, error: BaseException) -> None:

@@ -4,30 +4,25 @@ import os
 from _thread import RLock
 from collections.abc import Callable, Sequence
 from time import monotonic
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, cast
 
-from balancer.errors.handler import BadRequest
 from balancer.values.payloads import unpack_value
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import Task
+from balancer.wire.binary_task import BEGIN, Task, whole_task_of
 from balancer.wire.encoding import Blob, WireError
 from balancer.wire.http_messages import HttpRequest
-from balancer.worker import fork_guard
+from balancer.worker import fork_guard, streams
 from balancer.worker.app.exchange import Exchange
 from balancer.worker.app.ticker import Ticker
-from balancer.worker.handler import Handler, current_request
-from balancer.worker.handler_calls import answer, last_reply
+from balancer.worker.handler import current_request
+from balancer.worker.handler_calls import last_reply
 from balancer.worker.request_loop import Listener
 
 if TYPE_CHECKING:
     from balancer.worker.sockets.inbox import Inbox
 
+NO_HTTP_REQUEST = "this worker serves a web application: send an HTTP request"
 _KEYS = HttpRequest.__required_keys__
-
-
-def refuse(request: Any) -> None:
-    """The handler of an application's worker. It gets only what is no HTTP request."""
-    raise BadRequest("this worker serves a web application: send an HTTP request")
 
 
 class Lane:
@@ -41,7 +36,6 @@ class Lane:
         self.ticker = Ticker(self._tick)
         self.exchange: Exchange | None = None
         self._inbox, self._stop, self._limits = listener.inbox, listener.stop, listener.limits
-        self._handler = Handler(refuse, None)
         self._on_tick = on_tick
         self._other_message: Sequence[Blob] | None = None
         self._is_for_balancer = True
@@ -59,45 +53,46 @@ class Lane:
 
     def begin_exchange(self, timeout_ms: int) -> Exchange | None:
         """Return the exchange of the next HTTP request, or None if none has come."""
-        while not self.is_stopped:
-            frames, self._other_message = self._other_message or self._receive(timeout_ms), None
+        while not (self._stop.is_given or self._is_spoilt):
+            message = self._other_message or self._inbox.receive(timeout_ms)
+            self._other_message = None
+            task = whole_task_of(message) if isinstance(message, bytes) else None
+            frames = self._frames_of(message) if task is None else ()
             if frames is None:
                 return None
-            self._is_for_balancer = len(frames) > 1
-            if (exchange := self._exchange_of(frames)) is not None:
-                self.exchange = exchange
-                return exchange
+            self._is_for_balancer = len(frames) != 1
+            try:
+                self.exchange = self._exchange_of(task or worker_messages.decode_task(frames))
+            except WireError as error:
+                self._inbox.send(worker_messages.encode_error(400, str(error)))
+            if self.exchange is not None:
+                return self.exchange
         return None
 
-    def _exchange_of(self, frames: Sequence[Blob]) -> Exchange | None:
-        """Return the exchange that a message begins. Answer the message if it begins none."""
-        try:
-            task = worker_messages.decode_task(frames)
-            request = None if task.is_ping else unpack_value(task.payload)
-        except WireError as error:
-            self._inbox.send(worker_messages.encode_error(400, str(error)))
-            return None
-        now = monotonic()
+    def _exchange_of(self, task: Task) -> Exchange | None:
+        """Return the exchange that a task begins. Answer the task if it begins none."""
+        request, now = None if task.is_ping else unpack_value(task.payload), monotonic()
         if task.is_ping:
             self._inbox.send(worker_messages.PONG_ALONE)
+        elif task.stream not in (None, BEGIN):
+            self._inbox.send(streams.answer_without_stream(task))
         elif type(request) is not dict or not request.keys() >= _KEYS:
-            self._inbox.send(answer(frames, self._handler, self.max_body_bytes))
+            self._inbox.send(worker_messages.encode_error(400, NO_HTTP_REQUEST))
         elif task.expires_at is not None and now >= task.expires_at:
             self._inbox.send(worker_messages.EXPIRED_REPLY)
         else:
-            return Exchange(self, task, cast(HttpRequest, request), now)
+            return Exchange(self, task, request, now)  # type: ignore[arg-type]
         return None
 
     def receive_continuation(self, timeout_ms: int) -> Task | None:
         """Return the balancer's next message about the open exchange, or None if none has come."""
-        frames = self._receive(timeout_ms)
+        frames = self._frames_of(self._inbox.receive(timeout_ms))
         if frames is None or not worker_messages.continues_stream(frames):
             self._other_message = frames
             return None
         return worker_messages.decode_task(frames)
 
-    def _receive(self, timeout_ms: int) -> Sequence[Blob] | None:
-        message = self._inbox.receive(timeout_ms)
+    def _frames_of(self, message: bytes | Sequence[Blob] | None) -> Sequence[Blob] | None:
         if isinstance(message, bytes):
             return cast("Inbox", self._inbox).assemble(message)
         return message

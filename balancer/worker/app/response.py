@@ -2,6 +2,7 @@
 
 import re
 from collections import deque
+from functools import lru_cache
 
 from balancer.wire.http_messages import Headers
 
@@ -33,16 +34,12 @@ class Response:
         """Keep the status and the headers. Raise ValueError if HTTP does not allow them."""
         if not 200 <= status <= 999:
             raise ValueError(f"the status of a response must be from 200 to 999, not {status}")
-        if _has_control_character(text):
+        if text and _has_control_character(text):
             raise ValueError(f"the status {text!r} has a character that HTTP does not allow")
         length_bytes, head_bytes = None, _FRAMING_BYTES + len(text)
         for name, value in headers:
-            if not _is_name(name) or _has_control_character(value):
-                raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
-            if name.lower() == b"content-length":
-                if not value.strip().isdigit():
-                    raise ValueError(f"Content-Length must be a number, not {value!r}")
-                length_bytes = int(value)
+            if (found := _check_header(name, value)) is not None:
+                length_bytes = found
             head_bytes += len(name) + len(value) + _FRAMING_BYTES
         self.status, self.status_text = status, text
         self.headers, self.head_bytes = headers, head_bytes
@@ -87,3 +84,15 @@ class Response:
             parts.append(part)
             size_bytes -= len(part)
         return parts
+
+
+@lru_cache(maxsize=256)
+def _check_header(name: bytes, value: bytes) -> int | None:
+    """Raise ValueError unless HTTP allows the header. Return its number if it is Content-Length."""
+    if not _is_name(name) or _has_control_character(value):
+        raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
+    if name.lower() != b"content-length":
+        return None
+    if not value.strip().isdigit():
+        raise ValueError(f"Content-Length must be a number, not {value!r}")
+    return int(value)

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import lru_cache
+from itertools import starmap
 from typing import Any, BinaryIO
 from urllib.parse import unquote_to_bytes
 from wsgiref.types import WSGIApplication, WSGIEnvironment
@@ -90,15 +91,11 @@ class WsgiCall:
             raise exc_info[1].with_traceback(exc_info[2])
         if self._response.status and not exc_info:
             raise RuntimeError("start_response() was called twice")
-        encoded = [
-            (name.encode("latin-1"), value.strip(" \t").encode("latin-1"))
-            for name, value in headers
-            if not is_hop_by_hop(name)
-        ]
-        number, _, text = status.partition(" ")
-        if number == "204":  # RFC 9110, 8.6; Django's CommonMiddleware adds it
+        number, text = _read_status(status)
+        encoded = [*filter(None, starmap(_encode_header, headers))]
+        if number == 204:  # RFC 9110, 8.6; Django's CommonMiddleware adds it
             encoded = [one for one in encoded if one[0].lower() != b"content-length"]
-        self._response.start(int(number), encoded, text.encode("latin-1", "replace"))
+        self._response.start(number, encoded, text)
         return self._write
 
     def _write(self, part: bytes) -> None:
@@ -113,6 +110,21 @@ class WsgiCall:
             self._has_written = True
             while exchange.is_full:
                 exchange.advance(POLL_TIMEOUT_MS)
+
+
+@lru_cache(maxsize=64)
+def _read_status(status: str) -> tuple[int, bytes]:
+    """Return the number and the text of a status. Most are "200 OK", which needs no text."""
+    number, _, text = status.partition(" ")
+    return int(number), b"" if status == "200 OK" else text.encode("latin-1", "replace")
+
+
+@lru_cache(maxsize=256)
+def _encode_header(name: str, value: str) -> tuple[bytes, bytes] | None:
+    """Return a header of the response as bytes; None if it is for the gateway to set."""
+    if is_hop_by_hop(name):
+        return None
+    return name.encode("latin-1"), value.strip(" \t").encode("latin-1")
 
 
 def environ_of(request: HttpRequest, body: BinaryIO) -> WSGIEnvironment:

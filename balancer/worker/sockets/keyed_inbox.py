@@ -23,7 +23,7 @@ from balancer.wire.worker_messages import (
     continues_stream,
     time_limit_s,
 )
-from balancer.worker.handler import Handler, current_request, set_alarm
+from balancer.worker.handler import current_request, set_alarm
 from balancer.worker.sockets.inbox import Poll
 from balancer.worker.sockets.rep_socket import RouterSocket
 from balancer.worker.stop_signal import StopSignal
@@ -45,7 +45,6 @@ class KeyedInbox:
     def __init__(
         self,
         context: zmq.SyncContext,
-        handler: Handler,
         directory: str,
         max_body_bytes: int,
         stop: StopSignal,
@@ -67,8 +66,6 @@ class KeyedInbox:
         self._sockets: dict[bytes, RouterSocket] = {}
         self._removed_at: dict[bytes, float] = {}
         self._authenticator = Authenticator(context, lambda: self._secrets)
-        for one in (handler, *handler.methods.values()):
-            one.has_key = True
 
     def listen(self, key_path: str) -> None:
         """Check that encryption works and bind. Raise KeyFileError, Unprotected or ZMQError."""
