@@ -152,7 +152,7 @@ def _start_again_in_event_loop(options: argparse.Namespace) -> NoReturn:
 
     The first import runs outside a loop, because ``asyncio.run`` and Django's queries need that.
     """
-    sys.stdout.flush()
+    print("the import needs a running event loop, so it starts again inside one", flush=True)
     if options.launcher_fd is not None:
         os.set_inheritable(options.launcher_fd, True)
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # as the launcher starts us
