@@ -33,6 +33,7 @@ from balancer.core.limits import HEDGE_P95, Limits
 
 VARIABLE_PREFIX = "CLUSTER_"
 APP_ADDRESS = "127.0.0.1:8000"
+APP_UPLOAD_BYTES_MAX = 1 << 30
 ON_EMPTY = choice({word: word for word in ("next_worker", "next_pool", "answer")})
 
 
@@ -66,6 +67,9 @@ class Settings:
     """HOST:PORT of the HTTP gateway; None without one."""
     app: str | None = None
     """``module:attribute`` of the web application that the workers serve; None for functions."""
+    max_upload_bytes: int | None = None
+    """The largest body of a request for the application's local workers; None if ``max_body`` was
+    set, and so is that limit."""
     retry_post: bool = False
     trusted_proxies: str | None = None
     allow_plain_http: bool = False
@@ -349,7 +353,12 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option("queue_limit", COUNT, "requests that may wait for a worker"),
         Option("queue_limit_bytes", SIZE, "total size of waiting requests"),
         Option("client_limit", COUNT, "requests that one client may have open at once"),
-        Option("max_body", SIZE, "largest request or reply"),
+        Option(
+            "max_body",
+            SIZE,
+            "largest request or reply; unless it is set, an app with only local workers takes "
+            "uploads of up to 1GiB",
+        ),
     ),
 }
 """The options under the headings of ``--help``."""

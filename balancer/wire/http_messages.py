@@ -5,13 +5,25 @@ streamed, that list is the first chunk, and each further chunk has more bytes of
 chunk nil says that the body has ended, although the application has not.
 
 For a request of ``version`` 2, the list may have the text of the status as a fourth item.
+
+A request with ``files`` lets a worker ask the gateway for temporary files, one on each connection
+to FILES_SOCKET. The gateway answers with a descriptor, or closes the connection. A whole response
+may have the number of such a file in place of its body.
 """
 
 import re
+import struct
 from collections.abc import Sequence
 from typing import NotRequired, TypedDict
 
 VERSION = 2
+
+FILES_SOCKET = "bodies.sock"
+TOKEN_BYTES = 16
+FILE_QUESTION = struct.Struct(f"!{TOKEN_BYTES}sQ")
+"""The request's token, and the size of a response that needs a file; 0 for the request's body."""
+FILE_ANSWER = struct.Struct("!I")
+"""The number of a file for a response."""
 
 Headers = Sequence[Sequence[bytes]]
 """The name and the value of each header, in order."""
@@ -28,7 +40,12 @@ class HttpRequest(TypedDict):
     client: tuple[str, int] | None
     server: tuple[str, int | None] | None
     headers: Headers
-    body: bytes
+    body: NotRequired[bytes]
+    """Missing if the body is in a file, so that a worker that knows no files refuses it."""
+    body_bytes: NotRequired[int]
+    """The size of a body that is in a file."""
+    files: NotRequired[tuple[bytes, bytes]]
+    """The directory of FILES_SOCKET, and the request's token."""
     version: NotRequired[int]
     root_path: NotRequired[str]
     """The prefix that a trusted proxy has named."""

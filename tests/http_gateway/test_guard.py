@@ -5,6 +5,7 @@ import json
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -106,16 +107,33 @@ def test_chunks_that_are_none_end_the_request(api: Gateway) -> None:
             assert response(connection)[0] == 400
 
 
-def test_the_bodies_of_all_requests_have_a_limit(api: Gateway) -> None:
-    """Another one is refused while they fill it, and accepted after that."""
+def test_a_413_is_logged_with_its_fix(api: Gateway) -> None:
+    assert api.post("/echo", bytes(MIB + 1)).status == 413
+    assert "--max-body" in api.cluster.wait_for_log("a request got a 413")
+
+
+def test_large_bodies_have_a_common_limit_from_when_they_arrive(api: Gateway) -> None:
+    """Another large one is refused while they fill it, and accepted after that."""
+    large = "x" * (MIB // 4)
     with api.connect() as connection:
         connection.sendall(head(api, f"Content-Length: {MIB}", "Expect: 100-continue"))
         assert connection.recv(100).startswith(b"HTTP/1.1 100")
-        answer = api.post("/echo", 1)
+        assert api.post("/echo", large).status == 200
+        connection.sendall(bytes(MIB - 1))
+        wait_until(lambda: not unread_bytes(api.port), what="the gateway has read it")
+        answer = api.post("/echo", large)
         assert (answer.status, answer.json["reason"]) == (503, "queue_full")
         assert "raise --queue-limit-bytes" in answer.json["error"]
         assert answer.headers["retry-after"] == "1"
-    wait_until(lambda: api.post("/echo", 1).status == 200, what="the room is free again")
+        assert api.post("/echo", "small").status == 200
+    wait_until(lambda: api.post("/echo", large).status == 200, what="the room is free again")
+
+
+def unread_bytes(port: int) -> int:
+    """What the kernel holds for the established connections from and to this port."""
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    ours = [row for row in rows if row[3] == "01" and f":{port:04X}" in row[1] + row[2]]
+    return sum(int(size, 16) for row in ours for size in row[4].split(":"))
 
 
 def held_request(api, folder):

@@ -117,6 +117,7 @@ class HttpProcess(WebProcess):
             "trusted_proxies": config.trusted_proxies,
             "checks_host": checks_host,
             "bind": self._context.balancer_address,
+            "runtime_directory": str(self._context.directory.path),
             "cluster": self._told,
             "is_draining": self._drain_ends_at is not None,
         }
@@ -153,13 +154,16 @@ class HttpProcess(WebProcess):
                     "is_ready": is_ready,
                 }
             )
+        is_local = config.on is None and all(pool.handler for pool in config.pools)
+        max_upload_bytes = config.max_upload_bytes if is_local else None
         return {
             "pools": pools,
+            "has_only_local_workers": is_local,
             "deadline_s": config.limits.deadline_s,
             "deadline_max_s": config.limits.deadline_max_s,
             "stream_idle_s": config.limits.stream_idle_s,
             "client_limit": config.limits.client_limit,
-            "max_body_bytes": config.limits.max_body_bytes,
+            "max_body_bytes": max_upload_bytes or config.limits.max_body_bytes,
             "queue_limit_bytes": config.limits.queue_limit_bytes,
         }
 

@@ -1,5 +1,7 @@
 """Pass each HTTP request to a worker of the web application, and its response back unchanged."""
 
+import asyncio
+import os
 from contextlib import closing
 from dataclasses import replace
 
@@ -9,12 +11,16 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from balancer.client.streams import CHUNK, END, ONE
 from balancer.web.access import WarningLog
 from balancer.web.gateway import health
-from balancer.web.gateway.cluster_paths import ClusterPaths
+from balancer.web.gateway.cluster_paths import TIMEOUT_MIN_S, ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest, Stream
-from balancer.web.gateway.http_request import read_caller_id, read_headers
+from balancer.web.gateway.http_request import RawHeaders, read_caller_id, read_headers
 from balancer.web.gateway.http_response import Refusal, to_response
-from balancer.web.gateway.request_body import BodyMemory, read_body
-from balancer.web.http_exchange import ResponseAborted
+from balancer.web.gateway.request_body import check_size, log_if_too_large, read_upload
+from balancer.web.gateway.shared_files import RequestFiles, SharedFiles
+from balancer.web.gateway.temporary_files import BodyFile, NoRoom, TemporaryFiles
+from balancer.web.gateway.unsent_bodies import UnsentBodies, UnsentBody
+from balancer.web.gateway.upload_turns import UploadTurns
+from balancer.web.http_exchange import PIECE_BYTES, ResponseAborted
 from balancer.wire.client_request import encode_payload
 from balancer.wire.http_messages import VERSION, HttpRequest
 from balancer.wire.reply import Reply
@@ -25,6 +31,7 @@ NO_WEBSOCKETS = "WebSockets are not supported: serve them with uvicorn"
 APP_FAILED = PlainTextResponse("Internal Server Error", 500)
 """The text of the exception is only in the log, because it may tell secrets."""
 ALL_BUSY = "no worker was free, and each open stream holds one: add workers"
+NO_TURN = "other uploads filled the queue until the deadline: raise --queue-limit-bytes"
 NO_APP = "the worker serves no web application: start it with --app"
 
 
@@ -38,18 +45,27 @@ class AppRequests:
         probes: health.Health,
         log: WarningLog,
         retry_post: bool,
+        runtime_directory: str,
     ) -> None:
         self._clients = clients
         self._paths = paths
         self._probes = probes
         self._log = log
         self._repeatable = IDEMPOTENT_METHODS | ({"POST", "PATCH"} if retry_post else set())
-        self._memory = BodyMemory()
+        self._files = TemporaryFiles(runtime_directory, paths)
+        self._shared = SharedFiles(runtime_directory, self._files)
+        self._directory = os.fsencode(runtime_directory)
+        self._turns = UploadTurns(paths)
+        self._unsent = UnsentBodies(self._files, log)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
             own_response = await self._pass_on(scope, receive, send)
+        except NoRoom as error:
+            self._log.warn(f"an upload to {self._files.directory} got a 507", str(error))
+            own_response = Refusal(507, str(error), "no_room").response()
         except Refusal as refusal:
+            log_if_too_large(self._log, refusal.status, self._paths.max_body_bytes)
             own_response = refusal.response()
         if own_response is not None:
             await own_response(scope, receive, send)
@@ -61,26 +77,100 @@ class AppRequests:
             self._log.warn("a request was refused", NO_WEBSOCKETS)
             return PlainTextResponse(f"{NO_WEBSOCKETS}\n", 501)
         paths.refuse_if_draining()
-        with self._memory.share(
-            body_max=paths.max_body_bytes, total_max=paths.queue_limit_bytes
-        ) as share:
-            packed = self._pack(scope, await read_body(receive, headers, share))
-            packed.extra = read_caller_id(headers)
-            with closing(self._clients.stream(packed, scope["delivered_bytes"])) as stream:
-                del packed  # it may be large, and the stream long
-                first = await stream.next_reply()
-                share.release()
+        with closing(self._shared.begin_request()) as files:
+            body = await read_upload(receive, headers, paths.max_body_bytes, self._files)
+            if isinstance(body, BodyFile):
+                files.upload = body
+            stream, first = await self._ask(scope, headers, body, files)
+            with closing(stream):
                 if first.status not in (ONE, CHUNK):
                     return self._error_response(first, scope["method"])
                 if type(first.body) is not list or len(first.body) not in (3, 4):
                     raise Refusal(502, NO_APP, "garbled", may_have_run=True)
                 if first.body[0] == 404 and health.is_probe(scope, health.SHORT_PATHS):
                     return await self._probes.response(scope["path"])
-                await _send_response(first, stream, send)
+                await self._send_response(first, stream, files, send)
         return None
+
+    async def _ask(
+        self, scope: Scope, headers: RawHeaders, body: bytearray | BodyFile, files: RequestFiles
+    ) -> tuple[Stream, Reply]:
+        """Send the request. Return its stream, which the caller closes, and the first reply."""
+        paths, request = self._paths, _request_of(scope)
+        if paths.has_only_local_workers:
+            request["files"] = self._directory, files.token
+        if not isinstance(body, BodyFile):
+            request["body"] = body  # type: ignore[typeddict-item]  # msgpack packs it as bytes
+        elif paths.has_only_local_workers:
+            request["body_bytes"] = body.size_bytes
+        else:
+            return await self._ask_in_turn(scope, headers, request, body)
+        return await self._begin_stream(scope, headers, request, paths.deadline_s)
+
+    async def _ask_in_turn(
+        self, scope: Scope, headers: RawHeaders, request: HttpRequest, body: BodyFile
+    ) -> tuple[Stream, Reply]:
+        """Send an upload within the message, because a worker on another machine may get it."""
+        check_size(body.size_bytes, self._paths.max_body_bytes)  # a reload may have lowered it
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + self._paths.deadline_s
+        try:
+            async with self._turns.turn(body.size_bytes, deadline):
+                request["body"] = await body.read(0, body.size_bytes)
+                body.close()
+                left_s = max(deadline - clock(), TIMEOUT_MIN_S)
+                return await self._begin_stream(scope, headers, request, left_s)
+        except TimeoutError:
+            self._log.warn("an upload timed out", NO_TURN)
+            raise Refusal(504, NO_TURN, "deadline") from None
+
+    async def _begin_stream(
+        self, scope: Scope, headers: RawHeaders, request: HttpRequest, timeout_s: float
+    ) -> tuple[Stream, Reply]:
+        once = scope["method"] not in self._repeatable
+        packed = GatewayRequest(encode_payload(request), timeout_s, once)
+        packed.extra = read_caller_id(headers)
+        request.pop("body", None)  # the packed request has a copy
+        stream = self._clients.stream(packed, scope["delivered_bytes"])
+        try:
+            return stream, await stream.next_reply()
+        except BaseException:
+            stream.close()
+            raise
+
+    async def _send_response(
+        self, first: Reply, stream: Stream, files: RequestFiles, send: Send
+    ) -> None:
+        """Send a whole response, or its chunks as fast as the client reads them."""
+        content = first.body.pop(2)  # only ``UnsentBodies`` may keep large bytes
+        status, headers, *text = first.body
+        start = {"type": "http.response.start", "status": status, "headers": headers}
+        await send({**start, "status_text": text[0]} if text else start)
+        if first.status == ONE:
+            if files.upload is not None:
+                files.upload.close()
+            if type(content) is int:
+                part = UnsentBody(file=files.responses[content])
+            elif len(content) > PIECE_BYTES:
+                part = UnsentBody(content)
+            else:
+                return await send({"type": "http.response.body", "body": content})
+            del content
+            return await self._unsent.send(part, send, is_last=True)
+        status = CHUNK
+        while status == CHUNK and content is not None:
+            part, content = UnsentBody(content), None
+            await self._unsent.send(part, send, is_last=False)
+            status, content = _status_and_body(await stream.next_reply())
+        if status not in (CHUNK, END):
+            raise ResponseAborted
+        await send({"type": "http.response.body", "body": content or b""})
+        while status == CHUNK:  # the application cleans up, and its worker is still busy
+            status = (await stream.next_reply()).status
 
     def _error_response(self, reply: Reply, method: str) -> ASGIApp:
         """Return the response for an error of the cluster, with advice for HTTP."""
+        log_if_too_large(self._log, reply.status, self._paths.max_body_bytes)
         if reply.reason == "handler_error":
             return APP_FAILED
         if reply.reason == "exhausted" and reply.may_have_run and method not in self._repeatable:
@@ -91,37 +181,24 @@ class AppRequests:
             reply = replace(reply, error=f"{reply.error} ({ALL_BUSY})")
         return to_response(reply)
 
-    def _pack(self, scope: Scope, body: bytearray) -> GatewayRequest:
-        request = HttpRequest(
-            method=scope["method"],
-            raw_path=scope["raw_path"],
-            query_string=scope["query_string"],
-            http_version=scope["http_version"],
-            scheme=scope["scheme"],
-            client=scope["client"],
-            server=scope["server"],
-            headers=scope["headers"],
-            body=body,  # type: ignore[typeddict-item]  # msgpack packs it as bytes
-            version=VERSION,
-        )
-        if scope["root_path"]:
-            request["root_path"] = scope["root_path"]
-        once = scope["method"] not in self._repeatable
-        return GatewayRequest(encode_payload(request), self._paths.deadline_s, once)
+
+def _request_of(scope: Scope) -> HttpRequest:
+    """Return the request for the worker, still without its body."""
+    request = HttpRequest(
+        method=scope["method"],
+        raw_path=scope["raw_path"],
+        query_string=scope["query_string"],
+        http_version=scope["http_version"],
+        scheme=scope["scheme"],
+        client=scope["client"],
+        server=scope["server"],
+        headers=scope["headers"],
+        version=VERSION,
+    )
+    if scope["root_path"]:
+        request["root_path"] = scope["root_path"]
+    return request
 
 
-async def _send_response(first: Reply, stream: Stream, send: Send) -> None:
-    """Send a whole response, or its chunks as fast as the client reads them."""
-    status, headers, chunk, *text = first.body
-    start = {"type": "http.response.start", "status": status, "headers": headers}
-    await send({**start, "status_text": text[0]} if text else start)
-    reply = first
-    while reply.status == CHUNK and chunk is not None:
-        await send({"type": "http.response.body", "body": chunk, "more_body": True})
-        reply = await stream.next_reply()
-        chunk = reply.body
-    if reply.status not in (ONE, CHUNK, END):
-        raise ResponseAborted
-    await send({"type": "http.response.body", "body": chunk or b""})
-    while reply.status == CHUNK:  # the application cleans up, and its worker is still busy
-        reply = await stream.next_reply()
+def _status_and_body(reply: Reply) -> tuple[int, bytes | None]:
+    return reply.status, reply.body

@@ -49,6 +49,8 @@ class ClusterPaths:
         self.stream_idle_s: float = cluster["stream_idle_s"]
         self.client_limit: int = cluster["client_limit"]
         self.max_body_bytes: int = cluster["max_body_bytes"]
+        """The largest body of a request."""
+        self.has_only_local_workers: bool = cluster["has_only_local_workers"]
         self.queue_limit_bytes: int = cluster["queue_limit_bytes"]
         self._has_changed.set()
         self._has_changed = asyncio.Event()

@@ -109,10 +109,9 @@ class Stream:
         first = connection.submit(request, is_burst=True)
         self._id = first.id
         self._call: AsyncCall | None = first
-        """The call for the next reply; None if the pool was closed before it could be sent."""
+        """The call for the next reply; None after the last one, or if the pool is closed."""
         self._timeouts_s = request.timeout_s, request.try_timeout_s
         self._chunks = 0
-        self._is_over = False
         self._delivered_bytes = delivered_bytes
         self._timer: asyncio.TimerHandle | None = None
 
@@ -122,7 +121,8 @@ class Stream:
             return explained(DRAINING, self._chunks)
         await self._call.owner
         reply = self._call.reply()
-        self._is_over = reply.status in (ONE, END)
+        if reply.status in (ONE, END):
+            self._call = None  # it keeps the request and the reply, which may be large
         if reply.status == CHUNK:
             self._chunks += 1
             self._call = self._send("next")
@@ -136,7 +136,7 @@ class Stream:
         """End the stream in the cluster, too. After an error it may still be open there."""
         if self._timer is not None:
             self._timer.cancel()
-        if self._call is not None and not self._is_over:
+        if self._call is not None:
             self._connection.forget(self._call)
             self._send("close")
         self._pool.give_back(self._connection)

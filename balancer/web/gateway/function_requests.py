@@ -7,6 +7,7 @@ from starlette.requests import Request as HttpRequest
 from starlette.types import Receive, Scope, Send
 
 from balancer.client.calls_and_resending import Request
+from balancer.web.access import WarningLog
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from balancer.web.gateway.documentation import Documentation
@@ -18,7 +19,7 @@ from balancer.web.gateway.http_request import (
     read_payload,
 )
 from balancer.web.gateway.http_response import Refusal, to_response, with_request_id
-from balancer.web.gateway.request_body import BodyMemory
+from balancer.web.gateway.request_body import BodyMemory, log_if_too_large
 from balancer.web.gateway.streamed_response import StreamedResponse, accepted_format
 from balancer.wire.reply import Reply
 
@@ -27,11 +28,16 @@ class FunctionRequests:
     """Passes each POST on to the cluster, and answers each GET with documentation."""
 
     def __init__(
-        self, clients: ConnectionPool, paths: ClusterPaths, documentation: Documentation
+        self,
+        clients: ConnectionPool,
+        paths: ClusterPaths,
+        documentation: Documentation,
+        log: WarningLog,
     ) -> None:
         self._clients = clients
         self._paths = paths
         self._documentation = documentation
+        self._log = log
         self._memory = BodyMemory()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -44,8 +50,10 @@ class FunctionRequests:
             elif reply := await self._call(scope, headers, receive, send):
                 if reply.reason == "no_route":
                     raise self._paths.not_found(scope["path"])
+                log_if_too_large(self._log, reply.status, self._paths.max_body_bytes)
                 response = to_response(reply)
         except Refusal as refusal:
+            log_if_too_large(self._log, refusal.status, self._paths.max_body_bytes)
             response = refusal.response()
         if response is not None:
             await response(scope, receive, send)

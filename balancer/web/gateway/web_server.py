@@ -53,7 +53,7 @@ def _for_functions(
     configuration: Message, access: Access, clients: ConnectionPool, paths: ClusterPaths
 ) -> ASGIApp:
     documentation = Documentation(configuration["name"], paths, needs_token=bool(access.tokens))
-    app = guarded(FunctionRequests(clients, paths, documentation), access, refuse)
+    app = guarded(FunctionRequests(clients, paths, documentation, access.log), access, refuse)
     return Health(configuration["name"], paths).before(app, SHORT_PATHS + RESERVED_PATHS)
 
 
@@ -62,7 +62,8 @@ def _for_app(
 ) -> ASGIApp:
     """Leave origins, methods and headers to the application. Check only what options ask for."""
     health = Health(configuration["name"], paths)
-    app: ASGIApp = AppRequests(clients, paths, health, access.log, configuration["retry_post"])
+    directory, retry_post = configuration["runtime_directory"], configuration["retry_post"]
+    app: ASGIApp = AppRequests(clients, paths, health, access.log, retry_post, directory)
     if proxies := configuration["trusted_proxies"]:
         app = TrustedProxies(app, proxies)
     app = require_known_host(require_token(app, access, refuse), access.hosts, refuse)

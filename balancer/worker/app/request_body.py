@@ -1,16 +1,124 @@
-"""Open the body of an HTTP request."""
+"""Open the body of an HTTP request, and hand over that of a whole response.
 
+Large ones are in temporary files of the gateway, if that runs on this machine. Only ``_socket`` is
+used, because the application may have replaced Python's socket class.
+"""
+
+import _socket
 import io
-from typing import BinaryIO
+import os
+import sys
+import time
+from contextlib import closing, suppress
+from typing import Any, BinaryIO
 
-from balancer.wire.http_messages import HttpRequest
+from balancer.errors.handler import BadRequest
+from balancer.wire.http_messages import FILE_ANSWER, FILE_QUESTION, FILES_SOCKET, HttpRequest
+
+RESPONSE_IN_MESSAGE_BYTES_MAX = 1024 * 1024
+BUFFER_BYTES = 64 * 1024
+SOCKET_WAIT_S, RETRY_S = 5.0, 0.05
+"""If the runtime directory was removed, the gateway's socket is back within this time."""
+_DESCRIPTOR_BYTES = 4
 
 
 def open_body(request: HttpRequest) -> BinaryIO:
-    """Return the body as a file. The caller closes it."""
-    return io.BytesIO(request["body"])
+    """Return the body as a file. The caller closes it. Raise BadRequest if the gateway has dropped
+    the body, because its client has left."""
+    if "body" in request:
+        return io.BytesIO(request["body"])
+    waits_until = time.monotonic() + SOCKET_WAIT_S
+    while True:
+        try:
+            descriptor, _ = _ask_for_file(request, 0)
+            return _BufferedBody(_BodyFile(descriptor, request["body_bytes"]), BUFFER_BYTES)
+        except ConnectionError:
+            raise BadRequest("the gateway no longer has the body of this request") from None
+        except FileNotFoundError:
+            if time.monotonic() >= waits_until:
+                raise
+            time.sleep(RETRY_S)
 
 
 def body_bytes_of(request: HttpRequest) -> int:
     """Return the size of the body."""
-    return len(request["body"])
+    return len(request["body"]) if "body" in request else request["body_bytes"]
+
+
+def body_for_reply(request: HttpRequest, body: bytes) -> bytes | int:
+    """Return what stands for the body in a whole response: the number of the file that it was
+    written to, or the body itself if it is small or no file can hold it."""
+    if len(body) > RESPONSE_IN_MESSAGE_BYTES_MAX and "files" in request:
+        with suppress(OSError):
+            descriptor, number = _ask_for_file(request, len(body))
+            _write_and_close(descriptor, memoryview(body))
+            return number
+    return body
+
+
+def _write_and_close(descriptor: int, data: memoryview) -> None:
+    try:
+        while data:
+            data = data[os.write(descriptor, data) :]
+    except OSError:
+        os.ftruncate(descriptor, 0)
+        raise
+    finally:
+        os.close(descriptor)
+
+
+def _ask_for_file(request: HttpRequest, response_bytes: int) -> tuple[int, int]:
+    """Return the descriptor and the number of a file. Raise ConnectionError if there is none."""
+    directory, token = request["files"]
+    with closing(_socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)) as gateway:
+        gateway.setblocking(True)  # user code may have changed the default timeout
+        gateway.connect(os.path.join(directory, os.fsencode(FILES_SOCKET)))
+        question = FILE_QUESTION.pack(token, response_bytes)
+        gateway.sendall(question, getattr(_socket, "MSG_NOSIGNAL", 0))
+        answer, rights, *_ = gateway.recvmsg(FILE_ANSWER.size, _socket.CMSG_LEN(_DESCRIPTOR_BYTES))
+    if not answer:
+        raise ConnectionError
+    if not rights or not rights[0][2]:
+        raise OSError("the worker cannot open a body: raise its limit of open files")
+    descriptor = int.from_bytes(rights[0][2], sys.byteorder)
+    os.set_inheritable(descriptor, False)
+    return descriptor, FILE_ANSWER.unpack(answer)[0]
+
+
+class _BodyFile(io.RawIOBase):
+    """A file with a position of its own. That of the descriptor is shared with other workers."""
+
+    def __init__(self, descriptor: int, size_bytes: int) -> None:
+        self.size_bytes = size_bytes
+        self._descriptor = descriptor
+        self._position = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        self._position = max(0, (0, self._position, self.size_bytes)[whence] + offset)
+        return self._position
+
+    def readinto(self, buffer: Any) -> int:
+        read_bytes = os.preadv(self._descriptor, [buffer], self._position)
+        self._position += read_bytes
+        return read_bytes
+
+    def close(self) -> None:
+        if not self.closed:
+            super().close()
+            os.close(self._descriptor)
+
+
+class _BufferedBody(io.BufferedReader):
+    """Allocates no more for a read than the body has, and reads all of it in one step."""
+
+    raw: _BodyFile
+
+    def read(self, size: int | None = -1, /) -> bytes:
+        most_bytes = self.raw.size_bytes
+        return super().read(most_bytes if size is None or size < 0 else min(size, most_bytes))

@@ -1,0 +1,114 @@
+"""Temporary files for large bodies, and the limit of their total size.
+
+The files have no names, so nothing is left when a process is killed. One thread makes all their
+system calls. A slow disk therefore holds up no other request, and a file is closed only after its
+last read or write.
+"""
+
+import asyncio
+import errno
+import os
+import tempfile
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import BinaryIO, Protocol, TypeVar
+
+from balancer.text.units import format_size_bytes
+
+DISK_BYTES_MAX = 8 << 30
+"""The limit of all files together, unless ``max_body`` is above it."""
+
+Result = TypeVar("Result")
+
+
+class NoRoom(Exception):
+    """Raised if a body cannot be written to a file. The text names the fix."""
+
+
+class Limits(Protocol):
+    max_body_bytes: int
+
+
+class TemporaryFiles:
+    """The temporary files of one gateway."""
+
+    def __init__(self, runtime_directory: str, limits: Limits) -> None:
+        # The standard library's choice would pass over a TMPDIR that is full at the start.
+        usual = (os.environ.get("TMPDIR", ""), "/tmp")
+        writable = (path for path in usual if os.access(path, os.W_OK | os.X_OK))
+        self.directory = os.path.abspath(next(writable, runtime_directory))
+        self.used_bytes = 0
+        self.thread = ThreadPoolExecutor(1)
+        self._limits = limits
+
+    def take(self, size_bytes: int) -> None:
+        """Count more bytes as used. Raise NoRoom above the limit."""
+        limit_bytes = max(DISK_BYTES_MAX, self._limits.max_body_bytes)
+        if self.used_bytes + size_bytes > limit_bytes:
+            limit = format_size_bytes(limit_bytes)
+            raise NoRoom(f"temporary files fill their limit of {limit}: send fewer at a time")
+        self.used_bytes += size_bytes
+
+
+class BodyFile:
+    """One body in a temporary file. Its owner must close it."""
+
+    _file: BinaryIO
+
+    def __init__(self, files: TemporaryFiles) -> None:
+        self.size_bytes = 0
+        self.is_closed = False
+        self._files = files
+        self._is_created = False
+
+    def fileno(self) -> int:
+        return self._file.fileno()
+
+    async def reserve(self, size_bytes: int) -> None:
+        """Make room for bytes that another process writes. Raise NoRoom if there is none."""
+        await self._grow(size_bytes, b"")
+
+    async def append(self, data: bytes | memoryview) -> None:
+        """Write at the end. Raise NoRoom if that is impossible."""
+        await self._grow(len(data), data)
+
+    async def read(self, start: int, size_bytes: int) -> bytes:
+        return await self._in_thread(
+            lambda: self._read(start, min(start + size_bytes, self.size_bytes))
+        )
+
+    def close(self) -> None:
+        if not self.is_closed:
+            self.is_closed = True
+            self._files.used_bytes -= self.size_bytes
+            self._files.thread.submit(lambda: self._is_created and self._file.close())
+
+    async def _grow(self, size_bytes: int, data: bytes | memoryview) -> None:
+        self._files.take(size_bytes)
+        self.size_bytes += size_bytes
+        try:
+            await self._in_thread(lambda: self._write(memoryview(data)))
+        except OSError as error:
+            fix = "free some space, or set TMPDIR to another disk"
+            if error.errno in (errno.EMFILE, errno.ENFILE):
+                fix = "raise the server's limit of open files"
+            raise NoRoom(f"a temporary file cannot be written ({error.strerror}): {fix}") from None
+
+    def _read(self, start: int, end: int) -> bytes:
+        data = b""
+        while start + len(data) < end:  # one call reads less than 2 GiB
+            more = os.pread(self.fileno(), end - start - len(data), start + len(data))
+            if not more:
+                raise EOFError("a temporary file is shorter than its body")
+            data += more
+        return data
+
+    def _write(self, data: memoryview) -> None:
+        if not self._is_created:
+            self._file = tempfile.TemporaryFile(buffering=0, dir=self._files.directory)  # noqa: SIM115
+            self._is_created = True
+        while data:
+            data = data[self._file.write(data) :]
+
+    async def _in_thread(self, call: Callable[[], Result]) -> Result:
+        return await asyncio.get_running_loop().run_in_executor(self._files.thread, call)

@@ -1,0 +1,101 @@
+"""Keep the parts of responses that their clients have not read yet, in a bounded memory.
+
+If there are too many, the oldest move to temporary files. So slow clients read from the disk, and
+the responses of fast clients never reach it.
+"""
+
+import asyncio
+
+from starlette.types import Send
+
+from balancer.web.access import WarningLog
+from balancer.web.gateway.temporary_files import BodyFile, NoRoom, TemporaryFiles
+from balancer.web.http_exchange import PIECE_BYTES, ResponseAborted
+
+MEMORY_BYTES_MAX = 32 << 20
+FULL_DISK_MEMORY_BYTES_MAX = 256 << 20
+"""How much more memory may hold responses for which the disk has no room."""
+
+
+class UnsentBody:
+    """A part of a response, in memory or in a file. It has neither if it was dropped."""
+
+    def __init__(self, data: bytes = b"", file: BodyFile | None = None) -> None:
+        self.data = data
+        self.file = file
+        self.size_bytes = file.size_bytes if file else len(data)
+
+    async def read_piece(self, start: int) -> bytes:
+        """Return a copy, so that a slow client does not keep the whole in memory."""
+        if self.data or not self.size_bytes:
+            return self.data[start : start + PIECE_BYTES]
+        if self.file is None:
+            raise ResponseAborted
+        return await self.file.read(start, PIECE_BYTES)
+
+
+class UnsentBodies:
+    """Sends parts of responses at the pace of their clients."""
+
+    def __init__(self, files: TemporaryFiles, log: WarningLog) -> None:
+        self._files = files
+        self._log = log
+        self._in_memory: dict[UnsentBody, None] = {}
+        """The oldest comes first."""
+        self._memory_bytes = 0
+        self._moves: dict[UnsentBody, asyncio.Task[None]] = {}
+        self._without_room: set[UnsentBody] = set()
+
+    async def send(self, body: UnsentBody, send: Send, *, is_last: bool) -> None:
+        """Send a part of a response. The caller must keep no other reference to its bytes."""
+        self._add(body)
+        try:
+            for start in range(0, body.size_bytes or 1, PIECE_BYTES):
+                has_more_pieces = start + PIECE_BYTES < body.size_bytes
+                message = {
+                    "type": "http.response.body",
+                    "body": await body.read_piece(start),
+                    "more_body": has_more_pieces or not is_last,
+                    "has_more_pieces": has_more_pieces,
+                }
+                await send(message)
+        finally:
+            self._remove(body)
+
+    def _add(self, body: UnsentBody) -> None:
+        if len(body.data) > PIECE_BYTES:
+            self._in_memory[body] = None
+            self._memory_bytes += body.size_bytes
+        while self._memory_bytes > MEMORY_BYTES_MAX:
+            oldest = next(iter(self._in_memory))
+            self._stop_counting(oldest)
+            self._moves[oldest] = asyncio.create_task(self._move_to_file(oldest))
+
+    def _stop_counting(self, body: UnsentBody) -> None:
+        if body in self._in_memory:
+            del self._in_memory[body]
+            self._memory_bytes -= body.size_bytes
+
+    def _remove(self, body: UnsentBody) -> None:
+        self._stop_counting(body)
+        self._without_room.discard(body)
+        if move := self._moves.pop(body, None):
+            move.cancel()
+        if body.file is not None:
+            body.file.close()
+        body.data = b""
+
+    async def _move_to_file(self, body: UnsentBody) -> None:
+        body.file = BodyFile(self._files)
+        try:
+            await body.file.append(body.data)
+        except NoRoom as error:
+            body.file.close()
+            body.file = None
+            kept_bytes = sum(one.size_bytes for one in self._without_room)
+            if not kept_bytes or kept_bytes + body.size_bytes <= FULL_DISK_MEMORY_BYTES_MAX:
+                self._without_room.add(body)
+                self._log.warn("responses wait in memory", f"their clients are slow, and {error}")
+                return
+            self._log.warn("a download was ended", f"the memory is full, too, and {error}")
+        body.data = b""
