@@ -7,8 +7,8 @@ chunk nil says that the body has ended, although the application has not.
 For a request of ``version`` 2, the list may have the text of the status as a fourth item.
 
 A request with ``files`` lets a worker ask the gateway for temporary files, one on each connection
-to FILES_SOCKET. The gateway answers with a descriptor, or closes the connection. A whole response
-may have the number of such a file in place of its body.
+to FILES_SOCKET. The gateway answers with a descriptor, or closes the connection. A FileRange may
+then stand for the body of a whole response, or for a later chunk.
 """
 
 import re
@@ -25,6 +25,8 @@ FILE_QUESTION = struct.Struct(f"!{TOKEN_BYTES}sQ")
 FILE_ANSWER = struct.Struct("!I")
 """The number of a file for a response."""
 
+FileRange = tuple[int, int, int]
+"""The number of a file, and the start and the size of bytes in it."""
 Headers = Sequence[Sequence[bytes]]
 """The name and the value of each header, in order."""
 

@@ -12,7 +12,8 @@ from balancer.core.limits import Limits
 from balancer.errors.handler import BadRequest
 from balancer.web.gateway.shared_files import SharedFiles
 from balancer.web.gateway.temporary_files import DISK_BYTES_MAX, BodyFile, NoRoom, TemporaryFiles
-from balancer.worker.app.request_body import body_for_reply, open_body
+from balancer.worker.app.request_body import open_body
+from balancer.worker.app.response_file import whole_body
 
 LINES = b"".join(b"line %d\n" % number for number in range(200_000))
 
@@ -51,10 +52,13 @@ def test_two_workers_read_one_body_each_at_its_own_position():
 
 def test_a_response_stays_in_its_message_if_the_files_are_at_their_limit():
     def respond(request, files):
-        assert [body_for_reply(request, LINES) for _ in range(2)] == [0, 1]
+        assert [whole_body(request, [LINES]) for _ in range(2)] == [
+            (0, 0, len(LINES)),
+            (1, 0, len(LINES)),
+        ]
         others_bytes = DISK_BYTES_MAX - files.used_bytes
         files.take(others_bytes)
-        assert body_for_reply(request, LINES) == LINES
+        assert whole_body(request, [LINES]) == LINES
         files.used_bytes -= others_bytes
 
     as_worker(respond)
@@ -70,6 +74,6 @@ def test_the_files_have_a_common_limit(tmp_path, max_body_bytes, limit_gib):
                 with pytest.raises(NoRoom, match=f"limit of {limit_gib}GiB"):
                     await second.append(b"x")
             await second.append(b"y")
-            assert await second.read(0, 10) == b"y"
+            assert await second.read(0, 1) == b"y"
 
     asyncio.run(fill())

@@ -120,9 +120,8 @@ def main() -> int:
     for title, workers, load in rows:
         peak_mb, after_mb = _measure("cluster", workers, load)
         theirs_mb, _ = _measure("gunicorn", workers, load)
-        print(
-            f"| {title} | {workers} | {peak_mb:.0f} MB | {round(after_mb)} MB | {theirs_mb:.0f} MB |"
-        )
+        figures = " | ".join(f"{round(one)} MB" for one in (peak_mb, after_mb, theirs_mb))
+        print(f"| {title} | {workers} | {figures} |")
         excess_mb = max(excess_mb, peak_mb - theirs_mb)
     with cluster(APP) as server, tempfile.TemporaryDirectory() as folder:
         upload_and_kill(server, 200 * MB, Path(folder))

@@ -183,7 +183,7 @@ def test_a_reload_may_set_max_body_to_its_default(tmp_path):
 
 
 @pytest.mark.parametrize("kind", ["whole", "parts"])
-@pytest.mark.parametrize("size", [64 * KIB + 1, MIB, MIB + 1, 17 * MIB])
+@pytest.mark.parametrize("size", [64 * KIB + 1, 256 * KIB, 256 * KIB + 1, 17 * MIB])
 def test_a_response_arrives_exactly(server, kind, size):
     assert server.get(f"/{kind}/{size}").body == content(size)
 
@@ -193,21 +193,33 @@ def wait_for_heads(readers):
         reader.recv(1, socket.MSG_PEEK)
 
 
-@pytest.mark.parametrize(("count", "size"), [(30, 8 * MB), (200, MIB)])
-def test_slow_readers_hold_no_worker_and_little_memory(server, count, size):
+def test_slow_readers_hold_no_worker_and_little_memory(server):
+    count, size = 30, 8 * MB
     growth = Growth(server.cluster.launcher.pid)
     with slow_readers(server, f"/whole/{size}", count) as readers:
         wait_for_heads(readers)
         upload(server, 100)
-        wait_until(lambda: growth.now_mb() < 130, what="the responses have left the memory")
+        assert growth.peak_mb() < 80
         assert {read_summary(reader) for reader in readers} == {summary_of(size)}
 
 
-@pytest.mark.parametrize("size", [MIB, 8 * MB])
-def test_abandoned_downloads_keep_no_memory(server, size):
+def test_a_slow_reader_gets_the_chunks_of_a_stream_in_order(server):
+    size = 9 * MB
+    with (
+        slow_readers(server, f"/parts/{size}", 1) as [reader],
+        http.client.HTTPResponse(reader) as answer,
+    ):
+        answer.begin()
+        for start in range(0, size, 200_000):
+            upload(server, 1)  # meanwhile the stream's worker gets as far ahead as it can
+            assert answer.read(200_000) == content(size)[start : start + 200_000]
+
+
+@pytest.mark.parametrize("path", [f"/whole/{8 * MB}", f"/parts/{8 * MB}"])
+def test_abandoned_downloads_keep_no_memory(server, path):
     growth = Growth(server.pid())
     for _ in range(60):
-        with slow_readers(server, f"/whole/{size}", 1) as readers:
+        with slow_readers(server, path, 1) as readers:
             wait_for_heads(readers)
     assert growth.now_mb() < 25
 
@@ -287,4 +299,13 @@ def test_uploads_for_other_machines_keep_max_body_and_wait_their_turn(tmp_path):
         for call in calls:
             call.result()
         upload(server, 12 * MB)
-        assert server.get(f"/whole/{3 * MB}").body == content(3 * MB)
+
+
+def test_responses_from_other_machines_move_to_files(tmp_path):
+    size = 4 * MB
+    with with_endpoint(tmp_path, *LONG_TIMEOUTS) as server:
+        with slow_readers(server, f"/whole/{size}", 20) as readers:
+            wait_for_heads(readers)
+            wait_until(lambda: len(open_files(server, tmp_path)) == 12)  # 32 MiB hold the others
+            assert {read_summary(reader) for reader in readers} == {summary_of(size)}
+        wait_until(lambda: not open_files(server, tmp_path))

@@ -4,6 +4,7 @@ import asyncio
 import os
 from contextlib import closing
 from dataclasses import replace
+from typing import Any
 
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -18,7 +19,7 @@ from balancer.web.gateway.http_response import Refusal, to_response
 from balancer.web.gateway.request_body import check_size, log_if_too_large, read_upload
 from balancer.web.gateway.shared_files import RequestFiles, SharedFiles
 from balancer.web.gateway.temporary_files import BodyFile, NoRoom, TemporaryFiles
-from balancer.web.gateway.unsent_bodies import UnsentBodies, UnsentBody
+from balancer.web.gateway.unsent_bodies import UnsentBodies
 from balancer.web.gateway.upload_turns import UploadTurns
 from balancer.web.http_exchange import PIECE_BYTES, ResponseAborted
 from balancer.wire.client_request import encode_payload
@@ -149,17 +150,13 @@ class AppRequests:
         if first.status == ONE:
             if files.upload is not None:
                 files.upload.close()
-            if type(content) is int:
-                part = UnsentBody(file=files.responses[content])
-            elif len(content) > PIECE_BYTES:
-                part = UnsentBody(content)
-            else:
+            if type(content) is bytes and len(content) <= PIECE_BYTES:
                 return await send({"type": "http.response.body", "body": content})
-            del content
+            part, content = files.part_of(content), None
             return await self._unsent.send(part, send, is_last=True)
         status = CHUNK
         while status == CHUNK and content is not None:
-            part, content = UnsentBody(content), None
+            part, content = files.part_of(content), None
             await self._unsent.send(part, send, is_last=False)
             status, content = _status_and_body(await stream.next_reply())
         if status not in (CHUNK, END):
@@ -200,5 +197,5 @@ def _request_of(scope: Scope) -> HttpRequest:
     return request
 
 
-def _status_and_body(reply: Reply) -> tuple[int, bytes | None]:
+def _status_and_body(reply: Reply) -> tuple[int, Any]:
     return reply.status, reply.body

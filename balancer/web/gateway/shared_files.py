@@ -7,8 +7,15 @@ import socket
 from contextlib import suppress
 
 from balancer.web.gateway.temporary_files import BodyFile, NoRoom, TemporaryFiles
+from balancer.web.gateway.unsent_bodies import UnsentBody
 from balancer.web.tls_acceptor import PAUSE_S, until_readable
-from balancer.wire.http_messages import FILE_ANSWER, FILE_QUESTION, FILES_SOCKET, TOKEN_BYTES
+from balancer.wire.http_messages import (
+    FILE_ANSWER,
+    FILE_QUESTION,
+    FILES_SOCKET,
+    TOKEN_BYTES,
+    FileRange,
+)
 
 CHECK_INTERVAL_S = 0.5
 
@@ -25,6 +32,13 @@ class RequestFiles:
         """One for each worker that has asked for a file to write its response to."""
         self._open_requests = open_requests
         open_requests[self.token] = self
+
+    def part_of(self, content: bytes | FileRange) -> UnsentBody:
+        """Return the part of a response that a worker has sent, or has written to a file."""
+        if isinstance(content, bytes):
+            return UnsentBody(len(content), content)
+        number, start, size_bytes = content
+        return UnsentBody(size_bytes, file=self.responses[number], start_in_file=start)
 
     def close(self) -> None:
         del self._open_requests[self.token]

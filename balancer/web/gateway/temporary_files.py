@@ -1,8 +1,8 @@
 """Temporary files for large bodies, and the limit of their total size.
 
 The files have no names, so nothing is left when a process is killed. One thread makes all their
-system calls. A slow disk therefore holds up no other request, and a file is closed only after its
-last read or write.
+calls that may wait. A slow disk therefore holds up no small request, and a file is closed only
+after its last read or write.
 """
 
 import asyncio
@@ -11,12 +11,15 @@ import os
 import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import BinaryIO, Protocol, TypeVar
 
 from balancer.text.units import format_size_bytes
 
 DISK_BYTES_MAX = 8 << 30
 """The limit of all files together, unless ``max_body`` is above it."""
+CACHED_READ_BYTES_MAX = 1 << 20
+_NOWAIT = getattr(os, "RWF_NOWAIT", 0)
 
 Result = TypeVar("Result")
 
@@ -73,9 +76,13 @@ class BodyFile:
         await self._grow(len(data), data)
 
     async def read(self, start: int, size_bytes: int) -> bytes:
-        return await self._in_thread(
-            lambda: self._read(start, min(start + size_bytes, self.size_bytes))
-        )
+        """Return these bytes. Only what the kernel has in its cache is read without the thread."""
+        if _NOWAIT and size_bytes <= CACHED_READ_BYTES_MAX:
+            with suppress(OSError):
+                data = bytearray(size_bytes)
+                if os.preadv(self.fileno(), [data], start, _NOWAIT) == size_bytes:
+                    return data  # type: ignore[return-value]  # a conversion would copy it
+        return await self._in_thread(lambda: self._read(start, start + size_bytes))
 
     def close(self) -> None:
         if not self.is_closed:

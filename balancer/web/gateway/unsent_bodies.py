@@ -5,33 +5,36 @@ the responses of fast clients never reach it.
 """
 
 import asyncio
+from dataclasses import dataclass
 
 from starlette.types import Send
 
 from balancer.web.access import WarningLog
 from balancer.web.gateway.temporary_files import BodyFile, NoRoom, TemporaryFiles
-from balancer.web.http_exchange import PIECE_BYTES, ResponseAborted
+from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, ResponseAborted
 
 MEMORY_BYTES_MAX = 32 << 20
 FULL_DISK_MEMORY_BYTES_MAX = 256 << 20
 """How much more memory may hold responses for which the disk has no room."""
 
 
+@dataclass(slots=True, eq=False)
 class UnsentBody:
     """A part of a response, in memory or in a file. It has neither if it was dropped."""
 
-    def __init__(self, data: bytes = b"", file: BodyFile | None = None) -> None:
-        self.data = data
-        self.file = file
-        self.size_bytes = file.size_bytes if file else len(data)
+    size_bytes: int
+    data: bytes = b""
+    file: BodyFile | None = None
+    start_in_file: int = 0
 
     async def read_piece(self, start: int) -> bytes:
         """Return a copy, so that a slow client does not keep the whole in memory."""
         if self.data or not self.size_bytes:
-            return self.data[start : start + PIECE_BYTES]
+            return self.data[start : start + WRITE_BYTES]
         if self.file is None:
             raise ResponseAborted
-        return await self.file.read(start, PIECE_BYTES)
+        size_bytes = min(WRITE_BYTES, self.size_bytes - start)
+        return await self.file.read(self.start_in_file + start, size_bytes)
 
 
 class UnsentBodies:
@@ -50,8 +53,8 @@ class UnsentBodies:
         """Send a part of a response. The caller must keep no other reference to its bytes."""
         self._add(body)
         try:
-            for start in range(0, body.size_bytes or 1, PIECE_BYTES):
-                has_more_pieces = start + PIECE_BYTES < body.size_bytes
+            for start in range(0, body.size_bytes or 1, WRITE_BYTES):
+                has_more_pieces = start + WRITE_BYTES < body.size_bytes
                 message = {
                     "type": "http.response.body",
                     "body": await body.read_piece(start),
@@ -81,8 +84,8 @@ class UnsentBodies:
         self._without_room.discard(body)
         if move := self._moves.pop(body, None):
             move.cancel()
-        if body.file is not None:
-            body.file.close()
+            if body.file is not None:
+                body.file.close()
         body.data = b""
 
     async def _move_to_file(self, body: UnsentBody) -> None:

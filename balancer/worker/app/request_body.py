@@ -1,6 +1,6 @@
-"""Open the body of an HTTP request, and hand over that of a whole response.
+"""Open the body of an HTTP request.
 
-Large ones are in temporary files of the gateway, if that runs on this machine. Only ``_socket`` is
+A large one is in a temporary file of the gateway, if that runs on this machine. Only ``_socket`` is
 used, because the application may have replaced Python's socket class.
 """
 
@@ -9,13 +9,12 @@ import io
 import os
 import sys
 import time
-from contextlib import closing, suppress
+from contextlib import closing
 from typing import Any, BinaryIO
 
 from balancer.errors.handler import BadRequest
 from balancer.wire.http_messages import FILE_ANSWER, FILE_QUESTION, FILES_SOCKET, HttpRequest
 
-RESPONSE_IN_MESSAGE_BYTES_MAX = 1024 * 1024
 BUFFER_BYTES = 64 * 1024
 SOCKET_WAIT_S, RETRY_S = 5.0, 0.05
 """If the runtime directory was removed, the gateway's socket is back within this time."""
@@ -30,7 +29,7 @@ def open_body(request: HttpRequest) -> BinaryIO:
     waits_until = time.monotonic() + SOCKET_WAIT_S
     while True:
         try:
-            descriptor, _ = _ask_for_file(request, 0)
+            descriptor, _ = ask_for_file(request, 0)
             return _BufferedBody(_BodyFile(descriptor, request["body_bytes"]), BUFFER_BYTES)
         except ConnectionError:
             raise BadRequest("the gateway no longer has the body of this request") from None
@@ -45,30 +44,9 @@ def body_bytes_of(request: HttpRequest) -> int:
     return len(request["body"]) if "body" in request else request["body_bytes"]
 
 
-def body_for_reply(request: HttpRequest, body: bytes) -> bytes | int:
-    """Return what stands for the body in a whole response: the number of the file that it was
-    written to, or the body itself if it is small or no file can hold it."""
-    if len(body) > RESPONSE_IN_MESSAGE_BYTES_MAX and "files" in request:
-        with suppress(OSError):
-            descriptor, number = _ask_for_file(request, len(body))
-            _write_and_close(descriptor, memoryview(body))
-            return number
-    return body
-
-
-def _write_and_close(descriptor: int, data: memoryview) -> None:
-    try:
-        while data:
-            data = data[os.write(descriptor, data) :]
-    except OSError:
-        os.ftruncate(descriptor, 0)
-        raise
-    finally:
-        os.close(descriptor)
-
-
-def _ask_for_file(request: HttpRequest, response_bytes: int) -> tuple[int, int]:
-    """Return the descriptor and the number of a file. Raise ConnectionError if there is none."""
+def ask_for_file(request: HttpRequest, response_bytes: int) -> tuple[int, int]:
+    """Return the descriptor and the number of a new file for a response of this size; for 0, of the
+    request's body. Raise ConnectionError if there is none."""
     directory, token = request["files"]
     with closing(_socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)) as gateway:
         gateway.setblocking(True)  # user code may have changed the default timeout
