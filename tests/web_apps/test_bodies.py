@@ -298,6 +298,7 @@ def test_uploads_for_other_machines_keep_max_body_and_wait_their_turn(tmp_path):
         held.unlink()
         for call in calls:
             call.result()
+        upload(server, 100_000)
         upload(server, 12 * MB)
 
 

@@ -117,7 +117,7 @@ class AppRequests:
         deadline = clock() + self._paths.deadline_s
         try:
             async with self._turns.turn(body.size_bytes, deadline):
-                request["body"] = await body.read(0, body.size_bytes)
+                request["body"] = bytes(await body.read(0, body.size_bytes))
                 body.close()
                 left_s = max(deadline - clock(), TIMEOUT_MIN_S)
                 return await self._begin_stream(scope, headers, request, left_s)

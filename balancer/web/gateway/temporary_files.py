@@ -75,13 +75,13 @@ class BodyFile:
         """Write at the end. Raise NoRoom if that is impossible."""
         await self._grow(len(data), data)
 
-    async def read(self, start: int, size_bytes: int) -> bytes:
+    async def read(self, start: int, size_bytes: int) -> bytes | memoryview:
         """Return these bytes. Only what the kernel has in its cache is read without the thread."""
         if _NOWAIT and size_bytes <= CACHED_READ_BYTES_MAX:
             with suppress(OSError):
                 data = bytearray(size_bytes)
                 if os.preadv(self.fileno(), [data], start, _NOWAIT) == size_bytes:
-                    return data  # type: ignore[return-value]  # a conversion would copy it
+                    return memoryview(data)  # a slice of a bytearray would be a copy
         return await self._in_thread(lambda: self._read(start, start + size_bytes))
 
     def close(self) -> None:

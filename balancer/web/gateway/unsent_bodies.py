@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from starlette.types import Send
 
+from balancer.process.memory_allocator import return_freed_memory
 from balancer.web.access import WarningLog
 from balancer.web.gateway.temporary_files import BodyFile, NoRoom, TemporaryFiles
 from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, ResponseAborted
@@ -27,7 +28,7 @@ class UnsentBody:
     file: BodyFile | None = None
     start_in_file: int = 0
 
-    async def read_piece(self, start: int) -> bytes:
+    async def read_piece(self, start: int) -> bytes | memoryview:
         """Return a copy, so that a slow client does not keep the whole in memory."""
         if self.data or not self.size_bytes:
             return self.data[start : start + WRITE_BYTES]
@@ -87,6 +88,8 @@ class UnsentBodies:
             if body.file is not None:
                 body.file.close()
         body.data = b""
+        if move and not self._moves:  # the last of the slow clients
+            return_freed_memory()
 
     async def _move_to_file(self, body: UnsentBody) -> None:
         body.file = BodyFile(self._files)
