@@ -17,6 +17,8 @@ from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, ResponseAborted
 MEMORY_BYTES_MAX = 32 << 20
 FULL_DISK_MEMORY_BYTES_MAX = 256 << 20
 """How much more memory may hold responses for which the disk has no room."""
+FEW_CLIENTS = 16
+"""Large pieces are faster, but each slow client keeps two. More clients get small ones."""
 
 
 @dataclass(slots=True, eq=False)
@@ -28,14 +30,13 @@ class UnsentBody:
     file: BodyFile | None = None
     start_in_file: int = 0
 
-    async def read_piece(self, start: int) -> bytes | memoryview:
+    async def read_piece(self, start: int, end: int) -> bytes | memoryview:
         """Return a copy, so that a slow client does not keep the whole in memory."""
         if self.data or not self.size_bytes:
-            return self.data[start : start + WRITE_BYTES]
+            return self.data[start:end]
         if self.file is None:
             raise ResponseAborted
-        size_bytes = min(WRITE_BYTES, self.size_bytes - start)
-        return await self.file.read(self.start_in_file + start, size_bytes)
+        return await self.file.read(self.start_in_file + start, end - start)
 
 
 class UnsentBodies:
@@ -47,6 +48,7 @@ class UnsentBodies:
         self._in_memory: dict[UnsentBody, None] = {}
         """The oldest comes first."""
         self._memory_bytes = 0
+        self._clients = 0
         self._moves: dict[UnsentBody, asyncio.Task[None]] = {}
         self._without_room: set[UnsentBody] = set()
 
@@ -54,11 +56,14 @@ class UnsentBodies:
         """Send a part of a response. The caller must keep no other reference to its bytes."""
         self._add(body)
         try:
-            for start in range(0, body.size_bytes or 1, WRITE_BYTES):
-                has_more_pieces = start + WRITE_BYTES < body.size_bytes
+            end, has_more_pieces = 0, True
+            while has_more_pieces:
+                piece_bytes = WRITE_BYTES if self._clients <= FEW_CLIENTS else PIECE_BYTES
+                start, end = end, min(end + piece_bytes, body.size_bytes)
+                has_more_pieces = end < body.size_bytes
                 message = {
                     "type": "http.response.body",
-                    "body": await body.read_piece(start),
+                    "body": await body.read_piece(start, end),
                     "more_body": has_more_pieces or not is_last,
                     "has_more_pieces": has_more_pieces,
                 }
@@ -67,6 +72,7 @@ class UnsentBodies:
             self._remove(body)
 
     def _add(self, body: UnsentBody) -> None:
+        self._clients += 1
         if len(body.data) > PIECE_BYTES:
             self._in_memory[body] = None
             self._memory_bytes += body.size_bytes
@@ -81,6 +87,7 @@ class UnsentBodies:
             self._memory_bytes -= body.size_bytes
 
     def _remove(self, body: UnsentBody) -> None:
+        self._clients -= 1
         self._stop_counting(body)
         self._without_room.discard(body)
         if move := self._moves.pop(body, None):
