@@ -57,7 +57,7 @@ END_REPLY = [msgpack.packb({"stream": "end"}), b"\xc0"]
 WAIT = "wait"
 WAIT_MESSAGE = [msgpack.packb({"stream": WAIT}), b"\xc0"]
 """A worker's question whether the client of its request still waits. The balancer sends the same
-message for yes, and CLOSE_MESSAGE for no."""
+message for yes, and that of ``encode_close`` for no."""
 
 Packer = msgpack.Packer
 _pack_header = Packer().pack
@@ -116,8 +116,10 @@ def encode_next(id: str, remaining_s: float, expires_at: float | None) -> list[b
     return [_pack_header(header), _NIL]
 
 
-CLOSE_MESSAGE = [msgpack.packb({"stream": CLOSE}), _NIL]
-"""Asks the worker to end its stream."""
+def encode_close(remaining_s: float | None) -> list[bytes]:
+    """Encode the message that asks a worker to end its stream, with a time limit if it has one."""
+    limit = {} if remaining_s is None else {"remaining_ms": int(remaining_s * 1000)}
+    return [_pack_header({"stream": CLOSE, **limit}), _NIL]
 
 
 def encode_batch(
@@ -349,7 +351,7 @@ def add_task_timeouts(pong: bytes, timeouts_s: dict[str, float]) -> bytes:
 KEY_REMOVED_REPLY = encode_error(401, "the key was removed from the key file")
 """The task has not begun. The balancer connects again with another secret."""
 CLEANUP_TIMEOUT_S = 30.0
-"""For a ping and the end of a stream. They bring no time limit, but may close a generator."""
+"""For a ping and the end of a stream. They may close a generator, and may bring no time limit."""
 
 
 def time_limit_s(frames: Sequence[Blob]) -> float:

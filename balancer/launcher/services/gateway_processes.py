@@ -161,6 +161,7 @@ class HttpProcess(WebProcess):
             "has_only_local_workers": is_local,
             "deadline_s": config.limits.deadline_s,
             "deadline_max_s": config.limits.deadline_max_s,
+            "keeps_slow_workers": config.limits.keeps_slow_workers,
             "stream_idle_s": config.limits.stream_idle_s,
             "client_limit": config.limits.client_limit,
             "max_body_bytes": max_upload_bytes or config.limits.max_body_bytes,

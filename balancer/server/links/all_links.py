@@ -129,7 +129,7 @@ class Links:
         if link is None or not link.send_request(name, action, payload, route):
             self._report_undelivered(action.worker, link)
         else:
-            link.request = action.request
+            link.attempt = action
 
     def forward_batch(
         self,
@@ -152,7 +152,7 @@ class Links:
     def close_stream(self, action: CloseStream) -> None:
         """Tell a worker to end its open stream."""
         link = self.open.get(action.worker)
-        if link is None or not link.close_stream():
+        if link is None or not link.close_stream(action.remaining_s):
             self._report_undelivered(action.worker, link)
 
     def _report_undelivered(self, worker: WorkerId, link: Link | None) -> None:

@@ -55,7 +55,7 @@ class Link:
         self.worker = target.worker
         self.keeps_empty = False
         """True if None and empty texts are results in the worker's pool."""
-        self.request = RequestId(0)
+        self.attempt: Forward | None = None
         """The latest single request that the worker got."""
         self.is_open: Callable[[RequestId], bool] = lambda request: True
         """Tells whether the client of a request still waits."""
@@ -136,9 +136,9 @@ class Link:
         expires_at = attempt.expires_at if self._is_ours else None
         return self.send(worker_messages.encode_next(name, attempt.remaining_s, expires_at))
 
-    def close_stream(self) -> bool:
+    def close_stream(self, remaining_s: float | None) -> bool:
         """Tell the worker to end its stream. Return False if that was certainly not delivered."""
-        return self.send(worker_messages.CLOSE_MESSAGE)
+        return self.send(worker_messages.encode_close(remaining_s))
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
         """Send the worker a message that holds this number of requests. Return False if it was
@@ -182,8 +182,8 @@ class Link:
         unusable: an invalid answer to the first ping, or a batch that is left unanswered."""
         expected, self._expected_replies = self._expected_replies, 0
         self._has_asked = len(frames) == 2 and frames[0] == worker_messages.WAIT_MESSAGE[0]
-        if self._has_asked and expected == 1 and not self._is_pinging:
-            self._answer_question()
+        if self._has_asked and expected == 1 and self.attempt is not None:
+            self._answer_question(self.attempt)
             return None
         if is_marked_as_last(frames):
             self.loss_cause = ASKED_FOR_REPLACEMENT  # its disconnect may have been seen first
@@ -208,10 +208,12 @@ class Link:
             return ChunkArrived(self.worker, reply)
         return ReplyArrived(self.worker, reply, took_s)
 
-    def _answer_question(self) -> None:
+    def _answer_question(self, attempt: Forward) -> None:
         """Tell the worker whether its client still waits. Its attempt goes on either way."""
-        is_open = self.is_open(self.request)
-        self.send(worker_messages.WAIT_MESSAGE if is_open else worker_messages.CLOSE_MESSAGE)
+        if self.is_open(attempt.request):
+            self.send(worker_messages.WAIT_MESSAGE)
+        else:
+            self.close_stream(attempt.remaining_s)
 
     def _lose(self, cause: str) -> None:
         self.loss_cause = self.loss_cause or cause

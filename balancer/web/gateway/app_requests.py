@@ -26,7 +26,9 @@ from balancer.wire.client_request import encode_payload
 from balancer.wire.http_messages import VERSION, HttpRequest
 from balancer.wire.reply import Reply
 
-IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})
+SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
+"""A request with one of these changes no data (RFC 9110, 9.2.1)."""
+IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}
 """A request with one of these may run twice (RFC 9110, 9.2.2)."""
 NO_WEBSOCKETS = "WebSockets are not supported: serve them with uvicorn"
 APP_FAILED = PlainTextResponse("Internal Server Error", 500)
@@ -129,7 +131,8 @@ class AppRequests:
         self, scope: Scope, headers: RawHeaders, request: HttpRequest, timeout_s: float
     ) -> tuple[Stream, Reply]:
         once = scope["method"] not in self._repeatable
-        packed = GatewayRequest(encode_payload(request), timeout_s, once)
+        exclusive = self._paths.keeps_slow_workers and scope["method"] not in SAFE_METHODS
+        packed = GatewayRequest(encode_payload(request), timeout_s, once, exclusive=exclusive)
         packed.extra = read_caller_id(headers)
         request.pop("body", None)  # the packed request has a copy
         stream = self._clients.stream(packed, scope["delivered_bytes"])
