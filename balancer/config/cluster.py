@@ -9,7 +9,7 @@ from typing import Any
 from balancer.config.addresses import check_is_local, is_loopback, unix_path_of
 from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
-from balancer.config.options import APP_ADDRESS, FILE_KINDS, OPTIONS, Settings
+from balancer.config.options import APP_ADDRESS, APP_UPLOAD_BYTES_MAX, FILE_KINDS, OPTIONS, Settings
 from balancer.config.pools import POOL_KEYS, Pool, Variables, build_pools, check_weights, read_pool
 from balancer.config.value_types_and_ranges import DURATION_MIN_S, HANDLER, WORKERS_MAX
 from balancer.control.runtime_directory import path_of
@@ -106,6 +106,7 @@ def to_toml(config: Config) -> str:
         if option.field:
             text = option.kind.write(option.value_in(config))
             is_unset = config.limits.keeps_slow_workers and option.name in _SLOW_WORKER_OPTIONS
+            is_unset |= option.name == "max_body" and config.max_upload_bytes is not None
             line = f"{option.name} = {text if option.kind.is_bare else quote(text)}"
             lines.append(f"# {line}" if is_unset else line)
     plain = Pool(name="", handler=None)
@@ -158,7 +159,9 @@ def _build(
     if settings.get("app") is not None:
         drafts = drafts or [{"handler": without_arguments(settings["app"])}]
         settings = _with_app_defaults(settings)
+    has_large_uploads = settings.get("app") is not None and "max_body" not in settings
     config = Config(
+        max_upload_bytes=APP_UPLOAD_BYTES_MAX if has_large_uploads else None,
         pools=build_pools(drafts, workers, settings),
         limits=_limits(settings),
         **_chosen(settings, Config),

@@ -26,3 +26,9 @@ def keep_freed_memory() -> None:
         return
     mallopt(_M_TRIM_THRESHOLD, KEPT_BYTES_MAX)
     mallopt(_M_MMAP_THRESHOLD, MAPPED_BYTES_MIN)
+
+
+def return_freed_memory() -> None:
+    """Return all free pages to the kernel, also those in the middle of the heap."""
+    if malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
+        malloc_trim(ctypes.c_size_t(0))

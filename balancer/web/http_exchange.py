@@ -193,8 +193,8 @@ class Exchange:
             if self.is_over:
                 return
             end = start + WRITE_BYTES
-            self.has_more_pieces = end < len(body)
-            is_last = not has_more and not self.has_more_pieces
+            self.has_more_pieces = end < len(body) or message.get("has_more_pieces", False)
+            is_last = not has_more and end >= len(body)
             self._write_piece(body[start:end], is_last)
             if not is_last:
                 await asyncio.sleep(0)  # asyncio reports a failed write only in a later turn

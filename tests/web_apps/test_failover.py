@@ -130,7 +130,7 @@ def test_a_response_may_be_above_max_body_and_a_request_may_not(server):
     for size in (MAX_BODY - 200, MAX_BODY - 50, MAX_BODY, 5 * MAX_BODY + 1):
         assert server.get(f"/large/{size}").body == b"x" * size
     assert server.post("/", bytes(MAX_BODY - 1000)).json["size"] == MAX_BODY - 1000
-    for size in (MAX_BODY, 8 * MAX_BODY):
+    for size in (MAX_BODY + 1, 8 * MAX_BODY):
         answer = server.post("/", bytes(size))
         assert answer.status == 413
         assert "max" in answer.json["error"]

@@ -23,9 +23,10 @@ from balancer.text.printable_text import printable_block
 from balancer.text.units import format_size_bytes
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
-from balancer.wire.http_messages import VERSION, HttpRequest
+from balancer.wire.http_messages import VERSION, FileRange, HttpRequest
 from balancer.wire.worker_messages import CHUNK_HEADER, encode_bytes, encode_value
 from balancer.worker.app.response import Response
+from balancer.worker.app.response_file import ResponseFile, whole_body
 from balancer.worker.app.ticker import TICK_S, Ticker
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.handler import Current
@@ -82,6 +83,7 @@ class Exchange:
     _has_part = False
     _has_told_end = False
     _error_reply: list[bytes] | None = None
+    _chunk_file: ResponseFile | None = None
     _held_until = inf
     _look_at = 0.0
     _drop_until = inf
@@ -187,8 +189,7 @@ class Exchange:
         """Receive and reply until one side has nothing to say. Wait for one message at most."""
         while not self.is_over and (self._has_turn or self._receive(timeout_ms)):
             if (last := self._last_reply()) is not None:
-                self.is_over = True
-                self._lane.finish(last)
+                self._finish(last)
             elif (chunk := self._next_chunk()) is not None:
                 self._send(chunk)
             else:
@@ -214,6 +215,12 @@ class Exchange:
         self._has_turn, self._turn_changed_at = False, monotonic()
         self._lane.send(reply)
 
+    def _finish(self, reply: list[bytes] | None) -> None:
+        self.is_over = True
+        if self._chunk_file is not None:
+            self._chunk_file.close()
+        self._lane.finish(reply)
+
     def _receive(self, timeout_ms: int) -> bool:
         """Take the balancer's message. Return True if that gives the worker its turn."""
         task = self._lane.receive_continuation(timeout_ms)
@@ -222,8 +229,7 @@ class Exchange:
             has_waited = self.is_stream or now > self._turn_changed_at + STOP_WAIT_S
             if self._lane.has_other_message or (self._lane.is_stopped and has_waited):
                 self._leave()
-                self.is_over = True
-                self._lane.finish(None)
+                self._finish(None)
             return False
         self._has_turn, self._turn_changed_at = True, now
         if task.stream == worker_messages.CLOSE:
@@ -249,7 +255,8 @@ class Exchange:
         if self._error_reply is not None:
             return self._error_reply
         if self._fits():
-            return encode_value(self._with_head(self.response.unsent_bytes))
+            parts = self.response.take(self.response.unsent_bytes)
+            return encode_value(self._with_head(whole_body(self.request, parts)))
         if self._may_stream:
             return None
         return reply_to_too_large(self._task, self.response.unsent_bytes, self._lane.max_body_bytes)
@@ -277,14 +284,18 @@ class Exchange:
     def _chunk(self) -> list[bytes]:
         room_bytes = self._lane.max_body_bytes - self.response.head_bytes
         size_bytes = max(1, min(room_bytes, CHUNK_BYTES_MAX))
-        if self.is_stream:
-            return [CHUNK_HEADER, encode_bytes(self.response.take(size_bytes))]
-        self.is_stream = True
-        return [CHUNK_HEADER, *encode_value(self._with_head(size_bytes))]
+        parts = self.response.take(size_bytes)
+        if self._chunk_file is None:
+            self.is_stream = True
+            self._chunk_file = ResponseFile(self.request, CHUNK_BYTES_MAX, places=2)
+            return [CHUNK_HEADER, *encode_value(self._with_head(b"".join(parts)))]
+        if in_file := self._chunk_file.write(parts):
+            return [CHUNK_HEADER, *encode_value(in_file)]
+        return [CHUNK_HEADER, encode_bytes(parts)]
 
-    def _with_head(self, size_bytes: int) -> list[object]:
+    def _with_head(self, body: bytes | FileRange) -> list[object]:
         response = self.response
-        value = [response.status, response.headers, b"".join(response.take(size_bytes))]
+        value = [response.status, response.headers, body]
         if response.status_text and self.request.get("version", 1) >= VERSION:
             value.append(response.status_text)
         return value
