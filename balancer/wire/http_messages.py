@@ -8,7 +8,7 @@ For a request of ``version`` 2, the list may have the text of the status as a fo
 
 A request with ``files`` lets a worker ask the gateway for temporary files, one on each connection
 to FILES_SOCKET. The gateway answers with a descriptor, or closes the connection. A FileRange may
-then stand for the body of a whole response, or for a later chunk.
+then stand for a later chunk, or in the list for the complete body.
 """
 
 import re

@@ -157,6 +157,11 @@ class AppRequests:
                 return await send({"type": "http.response.body", "body": content})
             part, content = files.part_of(content), None
             return await self._unsent.send(part, send, is_last=True)
+        if not isinstance(content, bytes):  # the complete body: its worker need not wait
+            async with asyncio.TaskGroup() as group:
+                group.create_task(_read_to_end(stream))
+                await self._unsent.send(files.part_of(content), send, is_last=False)
+            return await send({"type": "http.response.body"})
         status = CHUNK
         while status == CHUNK and content is not None:
             part, content = files.part_of(content), None
@@ -165,8 +170,8 @@ class AppRequests:
         if status not in (CHUNK, END):
             raise ResponseAborted
         await send({"type": "http.response.body", "body": content or b""})
-        while status == CHUNK:  # the application cleans up, and its worker is still busy
-            status = (await stream.next_reply()).status
+        if status == CHUNK:
+            await _read_to_end(stream)
 
     def _error_response(self, reply: Reply, method: str) -> ASGIApp:
         """Return the response for an error of the cluster, with advice for HTTP."""
@@ -198,6 +203,12 @@ def _request_of(scope: Scope) -> HttpRequest:
     if scope["root_path"]:
         request["root_path"] = scope["root_path"]
     return request
+
+
+async def _read_to_end(stream: Stream) -> None:
+    """Wait for an application that goes on after its complete body. Its worker is still busy."""
+    while (await stream.next_reply()).status == CHUNK:
+        pass
 
 
 def _status_and_body(reply: Reply) -> tuple[int, Any]:

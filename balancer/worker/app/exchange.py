@@ -255,8 +255,7 @@ class Exchange:
         if self._error_reply is not None:
             return self._error_reply
         if self._fits():
-            parts = self.response.take(self.response.unsent_bytes)
-            return encode_value(self._with_head(whole_body(self.request, parts)))
+            return encode_value(self._with_head(self._whole_body()))
         if self._may_stream:
             return None
         return reply_to_too_large(self._task, self.response.unsent_bytes, self._lane.max_body_bytes)
@@ -282,16 +281,23 @@ class Exchange:
         return self.response.head_bytes + self.response.unsent_bytes <= self._lane.max_body_bytes
 
     def _chunk(self) -> list[bytes]:
-        room_bytes = self._lane.max_body_bytes - self.response.head_bytes
-        size_bytes = max(1, min(room_bytes, CHUNK_BYTES_MAX))
-        parts = self.response.take(size_bytes)
         if self._chunk_file is None:
             self.is_stream = True
             self._chunk_file = ResponseFile(self.request, CHUNK_BYTES_MAX, places=2)
-            return [CHUNK_HEADER, *encode_value(self._with_head(b"".join(parts)))]
+            is_whole = self.response.is_complete and self._fits()
+            body = self._whole_body() if is_whole else b"".join(self._take_chunk())
+            return [CHUNK_HEADER, *encode_value(self._with_head(body))]
+        parts = self._take_chunk()
         if in_file := self._chunk_file.write(parts):
             return [CHUNK_HEADER, *encode_value(in_file)]
         return [CHUNK_HEADER, encode_bytes(parts)]
+
+    def _take_chunk(self) -> list[bytes | memoryview]:
+        room_bytes = self._lane.max_body_bytes - self.response.head_bytes
+        return self.response.take(max(1, min(room_bytes, CHUNK_BYTES_MAX)))
+
+    def _whole_body(self) -> bytes | FileRange:
+        return whole_body(self.request, self.response.take(self.response.unsent_bytes))
 
     def _with_head(self, body: bytes | FileRange) -> list[object]:
         response = self.response
