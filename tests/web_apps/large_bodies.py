@@ -1,8 +1,9 @@
 """An application for large bodies, in WSGI and in ASGI.
 
-``/whole/N`` and ``/parts/N`` answer with N bytes. Any other path answers with the size and the
-checksum of the request's body. ``/held?FILE`` first reads some of it; the first worker to do so
-then writes its pid to FILE and waits until that is removed.
+``/whole/N`` and ``/parts/N`` answer with N bytes. ``/lingering/N`` is ``/whole/N`` with a slow end.
+Any other path answers with the size and the checksum of the request's body.
+``/held?FILE`` first reads some of it; the first worker to do so then writes its pid to FILE and
+waits until that is removed.
 """
 
 import os
@@ -50,9 +51,16 @@ def _hold_if_first(file):
             time.sleep(0.01)
 
 
+def _lingering(size_bytes):
+    yield content(size_bytes)
+    time.sleep(0.1)
+
+
 def _download(path):
     """Return the length and the parts of the response for this path, or None."""
     kind, _, size = path[1:].partition("/")
+    if kind == "lingering":
+        return size, _lingering(int(size))
     if kind in ("whole", "parts"):
         return size, [content(int(size))] if kind == "whole" else blocks(int(size))
     return None
@@ -85,4 +93,7 @@ async def asgi(scope, receive, send):
     left_bytes = int(length)
     for part in parts:
         left_bytes -= len(part)
-        await send({"type": "http.response.body", "body": part, "more_body": left_bytes > 0})
+        has_more = left_bytes > 0 or scope["path"].startswith("/lingering")
+        await send({"type": "http.response.body", "body": part, "more_body": has_more})
+    if has_more:
+        await send({"type": "http.response.body"})

@@ -193,10 +193,11 @@ def wait_for_heads(readers):
         reader.recv(1, socket.MSG_PEEK)
 
 
-def test_slow_readers_hold_no_worker_and_little_memory(server):
+@pytest.mark.parametrize("kind", ["whole", "lingering"])
+def test_slow_readers_hold_no_worker_and_little_memory(server, kind):
     count, size = 30, 8 * MB
     growth = Growth(server.cluster.launcher.pid)
-    with slow_readers(server, f"/whole/{size}", count) as readers:
+    with slow_readers(server, f"/{kind}/{size}", count) as readers:
         wait_for_heads(readers)
         upload(server, 100)
         assert growth.peak_mb() < 80

@@ -32,7 +32,7 @@ from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.handler import Current
 from balancer.worker.replies import current_for, reply_to_error, reply_to_too_large
 
-CHUNK_BYTES_MAX = 1024 * 1024
+CHUNK_BYTES_MAX = 2 * 1024 * 1024
 """An application waits while it is this far ahead of its client."""
 DROPPED_BYTES_MAX = 1024**3
 HOLD_S = TICK_S
