@@ -4,7 +4,8 @@ Both are ordinary msgpack values. A response is the list ``[status, headers, bod
 streamed, that list is the first chunk, and each further chunk has more bytes of the body. The
 chunk nil says that the body has ended, although the application has not.
 
-For a request of ``version`` 2, the list may have the text of the status as a fourth item.
+For a request of ``version`` 2, the list may have the text of the status as a fourth item. A fifth
+item, true, says that the body ends with this first chunk.
 
 A request with ``files`` lets a worker ask the gateway for temporary files, one on each connection
 to FILES_SOCKET. The gateway answers with a descriptor, or closes the connection. A FileRange may
@@ -55,7 +56,7 @@ class HttpRequest(TypedDict):
 
 METHOD_AND_PATH_BYTES = 256
 _METHOD_AND_PATH = rb"(?s).\xa6method.([A-Z-]+)\xa8raw_path(?:\xc4.|\xc5..)([!-~]*)"
-_LISTS_OF_3_OR_4, _UINT_8, _UINT_16 = (0x93, 0x94), 0xCC, 0xCD
+_LISTS_OF_3_TO_5, _UINT_8, _UINT_16 = (0x93, 0x94, 0x95), 0xCC, 0xCD
 
 
 def method_and_path_of(request: bytes) -> str:
@@ -67,7 +68,7 @@ def method_and_path_of(request: bytes) -> str:
 
 def status_of(response: bytes | memoryview) -> int:
     """Return the status of a packed response without decoding its body; 200 for any other value."""
-    if len(response) < 4 or response[0] not in _LISTS_OF_3_OR_4:
+    if len(response) < 4 or response[0] not in _LISTS_OF_3_TO_5:
         return 200
     if response[1] == _UINT_16:
         return response[2] << 8 | response[3]

@@ -138,16 +138,16 @@ def _build(options: argparse.Namespace) -> tuple[Any, Any]:
     from balancer.worker.app import loading  # most workers need none of this
 
     if options.import_in_loop:
-        return loading.import_in_event_loop(options.handler), None
+        return loading.import_in_event_loop(options.handler, options.import_in_loop), None
     try:
         return loading.import_app(options.handler), None
     except Exception as error:
         if loading.lacks_event_loop(error) and not (options.template or options.fork_workers):
-            _start_again_in_event_loop(options)
+            _start_again_in_event_loop(options, loading.chosen_loop_module())
         raise
 
 
-def _start_again_in_event_loop(options: argparse.Namespace) -> NoReturn:
+def _start_again_in_event_loop(options: argparse.Namespace, loop_module: str) -> NoReturn:
     """Exec this program again, so that nothing is left of the import that has failed.
 
     The first import runs outside a loop, because ``asyncio.run`` and Django's queries need that.
@@ -158,7 +158,8 @@ def _start_again_in_event_loop(options: argparse.Namespace) -> NoReturn:
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # as the launcher starts us
     directory, environment, arguments = options.start
     os.chdir(directory)
-    os.execve(sys.executable, [sys.executable, *arguments, "--import-in-loop"], environment)
+    command = [sys.executable, *arguments, f"--import-in-loop={loop_module}"]
+    os.execve(sys.executable, command, environment)
 
 
 def _handle_signals(options: argparse.Namespace) -> None:
@@ -420,7 +421,7 @@ def _parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument(
         "--stop-grace", type=_duration_s, default="25s", metavar="DURATION", help=help
     )
-    parser.add_argument("--import-in-loop", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--import-in-loop", metavar="MODULE", help=argparse.SUPPRESS)
     parser.add_argument("--describe", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
     parser.add_argument("--max-requests", type=int, metavar="N", help=argparse.SUPPRESS)

@@ -66,6 +66,7 @@ class EventLoop:
 
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()
+        self._has_adopted = False
         self._lock = threading.Lock()
         self._pid = os.getpid()
         self.request_task: asyncio.Task[Any] | None = None
@@ -87,14 +88,21 @@ class EventLoop:
             )
         return _in_thread(lambda: self._run(coroutine))
 
-    def adopt_current(self) -> None:
-        """Go on with the loop that ``asyncio.get_event_loop()`` has given to user code."""
-        with suppress(RuntimeError), warnings.catch_warnings(action="ignore"):
-            current = asyncio.get_event_loop()
-            if current is not self._loop and not (current.is_closed() or current.is_running()):
-                self._loop.close()
-                self._loop = current
+    def adopt(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Go on with this loop, and make it the current one. Only the first call chooses a loop."""
+        if not self._has_adopted and loop is not self._loop:
+            self._loop.close()
+            self._loop = loop
+        self._has_adopted = True
         asyncio.set_event_loop(self._loop)
+
+    def adopt_current(self) -> None:
+        """Go on with the loop that ``asyncio.get_event_loop()`` has given to user code, if any."""
+        loop = self._loop
+        if not self._has_adopted:
+            with suppress(RuntimeError), warnings.catch_warnings(action="ignore"):
+                loop = asyncio.get_event_loop()
+        self.adopt(self._loop if loop.is_closed() or loop.is_running() else loop)
 
     def run_until_readable(self, descriptor: int, timeout_s: float) -> None:
         """Run background tasks until the descriptor is readable, the time is up, or a task stops

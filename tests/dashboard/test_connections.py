@@ -99,7 +99,10 @@ def test_many_slow_connections_keep_nobody_out(cluster, dashboard):
 def has_open(pid, client):
     """Whether the process holds the other end of this connection. A client that reads nothing
     cannot see that."""
-    ports = [f"{address[1]:04X}" for address in (client.getpeername(), client.getsockname())]
+    try:
+        ports = [f"{address[1]:04X}" for address in (client.getpeername(), client.getsockname())]
+    except OSError:  # it was reset
+        return False
     rows = (line.split() for line in Path(f"/proc/{pid}/net/tcp").read_text().splitlines())
     return any([row[1][-4:], row[2][-4:]] == ports and row[9] != "0" for row in rows)
 

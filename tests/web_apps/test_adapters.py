@@ -146,6 +146,34 @@ def test_a_complete_body_does_not_wait_for_a_slow_end_which_a_leaving_client_doe
         assert (balancer.close(), steps) == (END, ["committed"])
 
 
+def test_a_first_chunk_says_that_it_ends_the_body():
+    may_end = threading.Event()
+
+    def app(environ, start_response):
+        start_response("200 OK", [("Content-Length", "2")])
+        yield b"ok"
+        may_end.wait(PATIENCE_S)
+
+    with serving(app) as balancer:
+        assert balancer.begin(version=VERSION)[2:] == [b"ok", b"", True]
+        may_end.set()
+        assert balancer.next() == END
+
+
+def test_an_exception_in_the_cleanup_is_logged_after_the_client_has_left(capsys):
+    def parts():
+        try:
+            while True:
+                yield b"more"
+        finally:
+            raise KeyError("no commit")
+
+    with serving(wsgi_of([], parts())) as balancer:
+        balancer.begin()
+        assert balancer.close() == END
+    assert "KeyError: 'no commit'" in capsys.readouterr().err
+
+
 def test_an_endless_body_that_nobody_reads_is_stopped_after_the_time_of_its_request(capsys):
     with serving(wsgi_of([], (b"x" for _ in count()))) as balancer:
         balancer.begin(method="HEAD", remaining_s=0.01)

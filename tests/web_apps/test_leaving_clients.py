@@ -4,17 +4,19 @@ import asyncio
 import os
 import signal
 import subprocess
+import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
 from balancer.worker.app.exchange import SILENCE_S
-from tests.http_gateway.running import gateway
+from balancer.worker.sockets import keyed_inbox
+from tests.http_gateway.running import gateway, pid_of
 from tests.support.cluster import LONG_TIMEOUTS, command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT
-from tests.support.waiting import wait_until
+from tests.support.waiting import NEVER_S, wait_until
 from tests.web_apps.bare import note
 from tests.web_apps.servers import cluster
 
@@ -46,15 +48,15 @@ async def die_with_an_unread_answer(receive):
 
 
 @contextmanager
-def with_remote_worker(tmp_path):
+def with_remote_worker(tmp_path, app=APP, options=LONG_TIMEOUTS):
     address, key, config = free_address(), tmp_path / "key", tmp_path / "cluster.toml"
     key.write_text(command_here("key").stdout)
     key.chmod(0o600)
-    config.write_text(f'app = "{APP}"\nkey = "{key}"\n[[pool]]\nendpoints = ["{address}"]\n')
-    command = run_cluster_command("worker", "--app", APP, "--bind", address, "--key", str(key))
+    config.write_text(f'app = "{app}"\nkey = "{key}"\n[[pool]]\nendpoints = ["{address}"]\n')
+    command = run_cluster_command("worker", "--app", app, "--bind", address, "--key", str(key))
     with subprocess.Popen(command, cwd=PROJECT) as worker:
         try:
-            with gateway("--config", str(config), *LONG_TIMEOUTS, workers=1) as server:
+            with gateway("--config", str(config), *options, workers=1) as server:
                 yield server
         finally:
             worker.terminate()
@@ -78,3 +80,21 @@ def test_a_worker_that_dies_after_asking_fails_over_like_any_other(method, statu
     with cluster(APP, *LONG_TIMEOUTS) as server:
         assert server.request(method, f"/dies?{tmp_path}/runs").status == status
     assert len(Path(tmp_path, "runs").read_text().split()) == runs
+
+
+def hangs_after_a_part(environ, start_response):
+    keyed_inbox.CLEANUP_TIMEOUT_S = 1.0
+    start_response("200 OK", [])
+    yield b"begun"
+    if environ["PATH_INFO"] == "/hangs":
+        time.sleep(NEVER_S)
+
+
+def test_a_remote_worker_that_hangs_after_a_part_is_replaced_without_its_balancer(tmp_path):
+    options = "--deadline", "4s", "--try-timeout", "2s"
+    with with_remote_worker(tmp_path, f"{__name__}:hangs_after_a_part", options) as server:
+        with server.connect() as client:
+            client.sendall(b"GET /hangs HTTP/1.1\r\nHost: a\r\n\r\n")
+            assert client.recv(100).startswith(b"HTTP/1.1 200")
+            os.kill(pid_of(server.cluster, "balancer.server"), signal.SIGKILL)
+        wait_until(lambda: server.get("/").status == 200)

@@ -88,7 +88,7 @@ class AppRequests:
             with closing(stream):
                 if first.status not in (ONE, CHUNK):
                     return self._error_response(first, scope["method"])
-                if type(first.body) is not list or len(first.body) not in (3, 4):
+                if type(first.body) is not list or len(first.body) not in (3, 4, 5):
                     raise Refusal(502, NO_APP, "garbled", may_have_run=True)
                 if first.body[0] == 404 and health.is_probe(scope, health.SHORT_PATHS):
                     return await self._probes.response(scope["path"])
@@ -147,9 +147,10 @@ class AppRequests:
     ) -> None:
         """Send a whole response, or its chunks as fast as the client reads them."""
         content = first.body.pop(2)  # only ``UnsentBodies`` may keep large bytes
-        status, headers, *text = first.body
+        status, headers, *more = first.body
+        text, has_ended = more[0] if more else b"", len(more) == 2
         start = {"type": "http.response.start", "status": status, "headers": headers}
-        await send({**start, "status_text": text[0]} if text else start)
+        await send({**start, "status_text": text} if text else start)
         if first.status == ONE:
             if files.upload is not None:
                 files.upload.close()
@@ -157,11 +158,13 @@ class AppRequests:
                 return await send({"type": "http.response.body", "body": content})
             part, content = files.part_of(content), None
             return await self._unsent.send(part, send, is_last=True)
-        if not isinstance(content, bytes):  # the complete body: its worker need not wait
+        if has_ended or not isinstance(content, bytes):
+            # The body is complete, so its worker need not wait for the client.
+            part, content = files.part_of(content), None
             async with asyncio.TaskGroup() as group:
                 group.create_task(_read_to_end(stream))
-                await self._unsent.send(files.part_of(content), send, is_last=False)
-            return await send({"type": "http.response.body"})
+                await self._unsent.send(part, send, is_last=has_ended)
+            return await send({"type": "http.response.body"})  # ignored if it has ended
         status = CHUNK
         while status == CHUNK and content is not None:
             part, content = files.part_of(content), None

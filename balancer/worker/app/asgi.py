@@ -122,7 +122,7 @@ class AsgiLane:
             self._set_reading(True)
 
     def _start(self, exchange: Exchange) -> None:
-        self._call = AsgiCall(exchange, self._lane.max_body_bytes, self._look)
+        self._call = AsgiCall(exchange, self._look)
         current_request.make_current = exchange.current
         run = self._call.run(self._app, self._state)
         process_loop().request_task = task = self._loop.create_task(

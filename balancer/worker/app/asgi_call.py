@@ -11,6 +11,9 @@ from balancer.worker.app.lifespan import AsgiApp, Message
 from balancer.worker.app.request_body import body_bytes_of, open_body
 from balancer.worker.handler import own_request
 
+ONE_MESSAGE_BYTES_MAX = 16 * 1024 * 1024
+"""A request's body up to this size is one message. Some applications read only the first."""
+
 
 class AsgiCall:
     """One call of an ASGI application."""
@@ -21,12 +24,12 @@ class AsgiCall:
     _awaits_disconnect = False
     _changed: asyncio.Event | None = None
 
-    def __init__(self, exchange: Exchange, max_body_bytes: int, look: Callable[[], None]) -> None:
+    def __init__(self, exchange: Exchange, look: Callable[[], None]) -> None:
         """``look`` makes the lane take its messages, which it must do after each reply."""
         self._exchange = exchange
         self._look = look
         self._unread_bytes = body_bytes_of(exchange.request)
-        is_small = self._unread_bytes <= max_body_bytes
+        is_small = self._unread_bytes <= ONE_MESSAGE_BYTES_MAX
         self._read_bytes = self._unread_bytes if is_small else CHUNK_BYTES_MAX
 
     @property

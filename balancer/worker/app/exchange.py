@@ -76,12 +76,11 @@ class Exchange:
     """The application needs the worker no longer."""
     is_over = False
     """The last reply has been sent, or nobody is left to get it."""
-    is_refused = False
-    """The application has got NoReader, so its next exception is expected."""
 
     _has_turn = True
     _has_part = False
     _has_told_end = False
+    _is_refused = False
     _error_reply: list[bytes] | None = None
     _chunk_file: ResponseFile | None = None
     _held_until = inf
@@ -134,9 +133,9 @@ class Exchange:
             is_late = now > self._drop_until
             limit = f"for {limit_s:.0f} s" if is_late else format_size_bytes(DROPPED_BYTES_MAX)
             problem = f"the application has written {limit} to a client that reads no more"
-            if not self.is_refused:
+            if not self._is_refused:
                 print(f"request {self._task.id!r} is stopped: {problem}", file=sys.stderr)
-            self.is_refused = True
+            self._is_refused = True
             raise NoReader(problem)
 
     def hold(self) -> None:
@@ -149,7 +148,7 @@ class Exchange:
 
     def fail(self, error: BaseException) -> None:
         """Log an exception of the application. It ends a response that is not complete."""
-        if self.is_refused:
+        if isinstance(error, NoReader):
             return
         if self.is_ended or self.response.is_complete or self._error_reply is not None:
             trace = printable_block(format_traceback(error))
@@ -207,7 +206,7 @@ class Exchange:
             return
         if self.is_stream or may_begin:
             self._send(self._chunk())
-        elif may_ask and self.request.get("version", 1) >= VERSION:
+        elif may_ask and self._has_new_gateway():
             self._send(worker_messages.WAIT_MESSAGE)
         self.advance()
 
@@ -286,6 +285,7 @@ class Exchange:
             self._chunk_file = ResponseFile(self.request, CHUNK_BYTES_MAX, places=2)
             is_whole = self.response.is_complete and self._fits()
             body = self._whole_body() if is_whole else b"".join(self._take_chunk())
+            self._has_told_end = is_whole and self.tells_end_of_body and self._has_new_gateway()
             return [CHUNK_HEADER, *encode_value(self._with_head(body))]
         parts = self._take_chunk()
         if in_file := self._chunk_file.write(parts):
@@ -302,6 +302,11 @@ class Exchange:
     def _with_head(self, body: bytes | FileRange) -> list[object]:
         response = self.response
         value = [response.status, response.headers, body]
-        if response.status_text and self.request.get("version", 1) >= VERSION:
+        if self._has_told_end:
+            return [*value, response.status_text, True]
+        if response.status_text and self._has_new_gateway():
             value.append(response.status_text)
         return value
+
+    def _has_new_gateway(self) -> bool:
+        return self.request.get("version", 1) >= VERSION

@@ -3,6 +3,8 @@
 import inspect
 import signal
 from collections.abc import Callable
+from contextlib import closing
+from importlib import import_module
 from typing import Any
 
 from balancer.text.app_names import split_app
@@ -50,14 +52,22 @@ def lacks_event_loop(error: BaseException | None) -> bool:
     return is_own or lacks_event_loop(error.__context__)
 
 
-def import_in_event_loop(spec: str) -> App:
-    """Call ``import_app`` on the event loop that will serve the requests."""
+def chosen_loop_module() -> str:
+    """Return "uvloop" if user code has installed its loop, else "asyncio"."""
+    import asyncio
+
+    with closing(asyncio.new_event_loop()) as loop:
+        return "uvloop" if type(loop).__module__.startswith("uvloop") else "asyncio"
+
+
+def import_in_event_loop(spec: str, loop_module: str) -> App:
+    """Call ``import_app`` on a new event loop of this module, which will serve the requests."""
     from balancer.worker.async_handlers import process_loop
 
     async def run_import() -> App:
         return import_app(spec)
 
-    process_loop().adopt_current()
+    process_loop().adopt(import_module(loop_module).new_event_loop())
     app: App = process_loop().run(run_import())
     return app
 

@@ -103,7 +103,6 @@ class WsgiCall:
         exchange = self._exchange
         with exchange.lock:
             if exchange.client_has_left and not self._response.is_complete:
-                exchange.is_refused = True
                 raise NoReader("the client has left")
             if exchange.write(part):
                 exchange.break_silence()

@@ -6,6 +6,7 @@ worker that is still busy with an earlier one.
 
 import math
 import select
+from _thread import get_ident
 from collections.abc import Iterator, Sequence
 from functools import partial
 from time import monotonic
@@ -56,6 +57,9 @@ class KeyedInbox:
         self._context = context
         self._awaits_balancer = False
         """True if the last reply has left its request open."""
+        self._runs_between_messages = False
+        self._limit_s = math.inf
+        self._main_thread = get_ident()
         self._directory = directory
         self._max_body_bytes = max_body_bytes
         self._poll: Poll = select.poll() if poll is None else poll
@@ -77,7 +81,9 @@ class KeyedInbox:
     def receive(self, timeout_ms: int | None = None) -> Sequence[Blob] | None:
         """Wait for a message or the stop signal, as ``Inbox.receive`` does."""
         if timeout_ms is not None:
-            self._wait_ms = min(timeout_ms, KEY_CHECK_MS)
+            self._wait_ms, self._runs_between_messages = min(timeout_ms, KEY_CHECK_MS), True
+            if self._awaits_balancer and get_ident() == self._main_thread:
+                self._renew_deadline()
             return next(self._incoming)
         while not self._stop.is_given:
             if (frames := next(self._incoming)) is not None:
@@ -100,8 +106,10 @@ class KeyedInbox:
                 if secret in self._removed_at and not continues_stream(frames):
                     rep.send(KEY_REMOVED_REPLY)
                 else:
+                    self._awaits_balancer = False
                     if frames != WAIT_MESSAGE:
-                        self._given_up_at = monotonic() + time_limit_s(frames) + HANG_GRACE_S
+                        self._limit_s = time_limit_s(frames)
+                        self._given_up_at = monotonic() + self._limit_s + HANG_GRACE_S
                     self._request.deadline, self._request.sender = self._given_up_at, rep.sender
                     self._sender = rep
                     yield frames
@@ -121,8 +129,16 @@ class KeyedInbox:
         """Send the reply to the sender of the last message."""
         assert isinstance(reply, list)
         self._awaits_balancer = reply[0] in (CHUNK_HEADER, WAIT_MESSAGE[0])
-        self._request.clear()
+        if self._awaits_balancer and self._runs_between_messages:
+            self._renew_deadline()
+        else:
+            self._request.clear()
         self._sender.send(reply)
+
+    def _renew_deadline(self) -> None:
+        """Limit a web application, which may hang before it reads the balancer's next message. The
+        time limit in that message is not known yet."""
+        self._request.deadline = monotonic() + max(self._limit_s, CLEANUP_TIMEOUT_S) + HANG_GRACE_S
 
     def _follow_key_file(self) -> None:
         """Bind a socket for each secret added to the key file, and close those of removed ones."""
@@ -146,6 +162,7 @@ class KeyedInbox:
     def close(self) -> None:
         # Else the handler's objects would be deleted only after the modules that they use.
         current_request.set_task_timer = set_alarm
+        self._request.clear()
         if current_request.spoilt_because is not None:
             # The supervisor ends this process if it does not end by itself.
             self._request.deadline = monotonic() + CLEANUP_TIMEOUT_S
