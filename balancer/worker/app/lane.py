@@ -10,7 +10,6 @@ from balancer.values.payloads import unpack_value
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import BEGIN, Task, whole_task_of
 from balancer.wire.encoding import Blob, WireError
-from balancer.wire.http_messages import HttpRequest
 from balancer.worker import fork_guard, streams
 from balancer.worker.app.exchange import Exchange
 from balancer.worker.app.ticker import Ticker
@@ -22,7 +21,11 @@ if TYPE_CHECKING:
     from balancer.worker.sockets.inbox import Inbox
 
 NO_HTTP_REQUEST = "this worker serves a web application: send an HTTP request"
-_KEYS = HttpRequest.__required_keys__
+_KEYS = {
+    *("method", "raw_path", "query_string", "http_version"),
+    *("scheme", "client", "server", "headers"),
+}
+"""The required keys of an HttpRequest. Compiled, that class counts all its keys as required."""
 
 
 class Lane:
