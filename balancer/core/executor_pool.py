@@ -39,6 +39,8 @@ class Call:
         self.timeout_s, self.future, self.job = timeout_s, future, job
         self.message: Any = None
         """The pickled job. The job, which is the function and its arguments, is then None."""
+        self.descriptors: tuple[Any, ...] = ()
+        """The file descriptors that the message refers to."""
         self.worker: Worker | None = None
         self.failed_tries: tuple[tuple[int, str, float], ...] = ()
         """The slot, the cause and the milliseconds of each."""
@@ -48,8 +50,10 @@ class Call:
 class Worker:
     """The state of one worker process of an Executor, with the calls that were sent to it."""
 
-    def __init__(self, slot: int, calls_left: float) -> None:
+    def __init__(self, slot: int, calls_left: float, failed_starts: int) -> None:
         self.slot, self.state = slot, State.STARTING
+        self.failed_starts = failed_starts
+        """How many starts in a row had failed before its own."""
         self.calls: deque[Call] = deque()
         self.calls_left = calls_left
         """How many more outcomes it may give."""
@@ -89,7 +93,7 @@ class ExecutorPool:
         self.is_broken = False
         """True if no worker is left, and none can start."""
         self._workers_max, self._calls_max = workers_max, calls_max
-        self._retries, self._idle_s = retries, idle_s
+        self.retries, self._idle_s = retries, idle_s
         self._window = WINDOW_MIN
         self._has_served, self._failed_starts, self._start_at = False, 0, 0.0
 
@@ -106,7 +110,7 @@ class ExecutorPool:
         if now < self._start_at or not self.needs_worker(open_calls):
             return None
         slot = min({*range(1, len(self.workers) + 2)} - {worker.slot for worker in self.workers})
-        self.workers.append(Worker(slot, self._calls_max))
+        self.workers.append(Worker(slot, self._calls_max, self._failed_starts))
         return self.workers[-1]
 
     def on_ready(self, worker: Worker, now: float) -> None:
@@ -115,11 +119,13 @@ class ExecutorPool:
 
     def on_failed_start(self, worker: Worker, now: float, may_be_chance: bool) -> None:
         """Remove a worker that never became ready, and delay the next start. ``may_be_chance``
-        means that it was killed from outside, so another start may succeed."""
+        means that it was killed from outside, so another start may succeed. Such workers count
+        as one if they were starting together, because one Ctrl-C ends them all."""
         self.workers.remove(worker)
-        backoff_s = BACKOFF_FIRST_S * 2 ** min(self._failed_starts, 10)
-        self._start_at = now + min(backoff_s, BACKOFF_MAX_S)
-        self._failed_starts += 1
+        if not may_be_chance or worker.failed_starts >= self._failed_starts:
+            backoff_s = BACKOFF_FIRST_S * 2 ** min(self._failed_starts, 10)
+            self._start_at = now + min(backoff_s, BACKOFF_MAX_S)
+            self._failed_starts += 1
         tries = FAILED_STARTS_MAX if self._has_served or may_be_chance else 1
         self.is_broken = not self.workers and self._failed_starts >= tries
 
@@ -212,7 +218,7 @@ class ExecutorPool:
         call = worker.calls[0]
         cause = "timeout" if worker.is_stopped and not call.is_killed else "died"
         call.failed_tries += ((worker.slot, cause, round((now - worker.since) * 1000, 1)),)
-        has_failed = call.is_killed or len(call.failed_tries) > self._retries
+        has_failed = call.is_killed or len(call.failed_tries) > self.retries
         self.waiting.extendleft(reversed([*worker.calls][has_failed:]))
         worker.calls.clear()
         return call if has_failed else None

@@ -3,7 +3,6 @@
 import logging
 import os
 import select
-import signal
 import socket
 import sys
 import threading
@@ -11,7 +10,6 @@ import weakref
 from concurrent.futures import InvalidStateError, wait
 from concurrent.futures.process import BrokenProcessPool, _RemoteTraceback
 from contextlib import suppress
-from itertools import count
 from math import inf
 from multiprocessing.util import Finalize
 from time import monotonic
@@ -19,9 +17,11 @@ from typing import Any
 
 from balancer.client.interruptible_lock import InterruptibleLock
 from balancer.core.executor_pool import EXIT_S, Call, ExecutorPool, State, Worker
+from balancer.executor import ctrl_c
 from balancer.executor.call_future import CallFuture
 from balancer.executor.call_pickling import CallSender
 from balancer.executor.errors import WorkerDied, error_of
+from balancer.executor.passed_descriptors import PassedDescriptor, record_keys
 from balancer.executor.pickling import loads
 from balancer.executor.worker_process import ExecutorWorker, Start
 
@@ -32,7 +32,6 @@ EXIT_POLL_S = 0.001
 """How often to poll for the exit code of a worker that has closed its socket."""
 CLEANUP_S = 2.0
 """How long calls may take for their ``finally`` blocks after Ctrl-C."""
-_SENT_BY_OTHERS = (-signal.SIGKILL, -signal.SIGTERM, -signal.SIGINT)
 
 _BEFORE_QUEUES_CLOSE = 100
 _managers: "weakref.WeakSet[Manager]" = weakref.WeakSet()
@@ -47,6 +46,9 @@ class Manager(threading.Thread):
     code of the program runs under the lock, which guards the pool and the tickets.
     """
 
+    sender: CallSender
+    """It exists from the start of the first worker on."""
+
     def __init__(self, pool: ExecutorPool, start: Start) -> None:
         super().__init__(name="executor", daemon=True)
         self.open: dict[CallFuture[Any], Call] = {}
@@ -57,7 +59,8 @@ class Manager(threading.Thread):
         self._is_asleep = self._is_closed = self._has_news = self._has_begun = False
         self._pool, self._start, self._pid = pool, start, os.getpid()
         self._lock, self._has_ended = InterruptibleLock(), threading.Event()
-        self._submissions = count()
+        self._pickled_keys: set[int] = set()
+        """The keys of the descriptors in the call that is being pickled."""
         self._grace_s, self._look_at = EXIT_S, 0.0
 
     # --- called by any thread -------------------------------------------------------------------
@@ -71,7 +74,7 @@ class Manager(threading.Thread):
         """Queue a call and return its future. If another worker is needed, start it from the
         caller's thread, so that it gets the current directory and environment."""
         self._check()
-        if next(self._submissions) == 0:
+        if not self._has_begun:
             self._begin()
         if self._has_begun and self._pool.needs_worker(len(self.open) + 1):
             self._add_workers(len(self.open) + 1)
@@ -87,16 +90,17 @@ class Manager(threading.Thread):
 
     def _begin(self) -> None:
         """Start the first worker, then the manager's thread. With ``fork``, start all workers
-        first, because a fork copies no thread."""
-        try:
-            self.sender = CallSender(self._start.method, self._start.joblib)
-            self._add_workers(inf if self._start.method == "fork" else 1)
-            self._has_begun = True
-        except BaseException as error:
-            self.failure = BrokenProcessPool(f"the workers cannot start: {error!r}")
-            raise
-        finally:
-            self.start()
+        first, because a fork copies no thread. Only the first caller does this."""
+        caller = object()
+        with ctrl_c.delayed():
+            try:
+                if vars(self).setdefault("_first_caller", caller) is caller:
+                    self._add_workers(inf if self._start.method == "fork" else 1)
+            finally:
+                # Also after an interrupt, because other threads may have queued calls.
+                if vars(self).get("_first_caller") is caller:
+                    self._has_begun = True
+                    self.start()
 
     def _check(self) -> None:
         """Raise RuntimeError, or its subclass BrokenProcessPool, if no further call can run."""
@@ -109,21 +113,30 @@ class Manager(threading.Thread):
 
     def _add_workers(self, open_calls: float) -> None:
         while self._pool.needs_worker(open_calls) and not self._lock.is_interrupted():
-            worker = self._lock.run(self._pool.add_worker, open_calls, monotonic())
-            if worker is None:
-                return
-            try:
-                self.processes[worker] = new = ExecutorWorker(self._start, self.sender, worker.slot)
-                if self._is_done():  # the thread may have ended meanwhile
-                    new.retire()
-            except Exception as error:
-                self._on_failed_start(worker, f"{type(error).__name__}: {error}", False)
-            except BaseException:  # Ctrl-C is no fault of the worker
-                if worker not in self.processes:
-                    self._lock.run(self._pool.workers.remove, worker)
-                raise
-            finally:
-                self.wake()
+            with ctrl_c.delayed():
+                worker = self._lock.run(self._pool.add_worker, open_calls, monotonic())
+                if worker is None:
+                    return
+                self._start_process(worker)
+
+    def _start_process(self, worker: Worker) -> None:
+        try:
+            if not hasattr(self, "sender"):  # if two threads get here, both use the first one's
+                vars(self).setdefault("sender", CallSender(self._start.method, self._start.joblib))
+            self.processes[worker] = new = ExecutorWorker(self._start, self.sender, worker.slot)
+            if self._is_done():  # the thread may have ended meanwhile
+                new.retire()
+        except Exception as error:
+            # Ctrl-C ends a fork server that is still starting. The next start creates another.
+            is_hangup = isinstance(error, EOFError | ConnectionError)
+            may_be_chance = is_hangup and self._start.method == "forkserver"
+            self._on_failed_start(worker, f"{type(error).__name__}: {error}", may_be_chance)
+        except BaseException:  # Ctrl-C is no fault of the worker
+            if worker not in self.processes:
+                self._lock.run(self._pool.workers.remove, worker)
+            raise
+        finally:
+            self.wake()
 
     def withdraw(self, future: CallFuture[Any]) -> bool:
         """Remove a call that no worker has begun. Return True if it was removed."""
@@ -132,6 +145,7 @@ class Manager(threading.Thread):
             return False
         if is_withdrawn := self._lock.run(self._forget, call):
             call.job = call.message = None
+            _close_descriptors(call)
         self.wake()
         return is_withdrawn
 
@@ -183,6 +197,7 @@ class Manager(threading.Thread):
     # --- the thread -----------------------------------------------------------------------------
 
     def run(self) -> None:
+        record_keys(self._pickled_keys)
         try:
             self._wake_reader, self._wake_writer = socket.socketpair()
             self._wake_writer.setblocking(False)
@@ -254,7 +269,7 @@ class Manager(threading.Thread):
                 if call.is_killed:
                     raise WorkerDied("the program killed the call")
                 if (job := call.job) is not None:
-                    call.message, call.job = self.sender.dumps(job), None
+                    self._pickle(call, job)
             except BaseException as error:  # code of the program runs in here
                 self._fail(call, error)
             if call.future in self.open:
@@ -262,7 +277,20 @@ class Manager(threading.Thread):
                 if not isinstance(call.message, bytes):
                     self._has_news = True  # the worker may have room for another
                     break
+            else:
+                _close_descriptors(call)  # it may have been cancelled while it was pickled
         return calls
+
+    def _pickle(self, call: Call, job: Any) -> None:
+        """Pickle a call, once for all its attempts."""
+        keys = self._pickled_keys
+        keys.clear()  # a future's callback runs in this thread, and may pickle, too
+        try:
+            call.message, call.job = self.sender.dumps(job), None
+        finally:
+            if keys:
+                is_repeatable = self._pool.retries > 0
+                call.descriptors = tuple(PassedDescriptor(key, is_repeatable) for key in keys)
 
     def _send(self, worker: Worker, calls: list[Call]) -> Call | None:
         if calls := [call for call in calls if call.future in self.open]:
@@ -288,6 +316,8 @@ class Manager(threading.Thread):
             calls, begun = self._lock.run(self._on_outcomes, worker, len(outcomes))
             _mark_running(begun)
             for call, outcome in zip(calls, outcomes, strict=True):
+                if call.descriptors:
+                    _close_descriptors(call)
                 _settle(call.future, outcome)
         return outcomes is not None
 
@@ -299,6 +329,7 @@ class Manager(threading.Thread):
 
     def _fail(self, call: Call, error: BaseException) -> None:
         if self.open.pop(call.future, None) is not None:
+            _close_descriptors(call)
             with suppress(InvalidStateError):
                 call.future.set_exception(error)
 
@@ -339,11 +370,11 @@ class Manager(threading.Thread):
     def _on_exit(self, worker: Worker, process: ExecutorWorker) -> None:
         while self._receive(worker):
             pass
-        cause, stack = process.cause(), process.stack()
+        cause, (stack, may_be_chance) = process.cause(), process.last_report()
         call = self._lock.run(self._remove, worker, process)
         if not process.is_ready:
             reason = process.start_error or f"the process {cause}{self.sender.hint}\n{stack}"
-            self._on_failed_start(worker, reason.rstrip(), process.exit_code in _SENT_BY_OTHERS)
+            self._on_failed_start(worker, reason.rstrip(), may_be_chance)
         elif call is not None:
             self._fail(call, error_of(call, cause, stack, self.failure))
         elif process.exit_code and self.failure is None:
@@ -370,6 +401,11 @@ def _mark_running(call: Call | None) -> None:
     if call is not None:
         with suppress(RuntimeError):  # the program has settled it
             call.future.set_running_or_notify_cancel()
+
+
+def _close_descriptors(call: Call) -> None:
+    for descriptor in call.descriptors:
+        descriptor.close()
 
 
 def _settle(future: CallFuture[Any], outcome: Any) -> None:

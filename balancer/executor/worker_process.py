@@ -12,12 +12,14 @@ from multiprocessing import connection, current_process, get_context, reduction,
 from operator import getitem, methodcaller
 from typing import Any, NamedTuple
 
-from balancer.executor import worker_main
+from balancer.executor import ctrl_c, worker_main
 from balancer.executor.call_pickling import CallSender, how_to_import_main
 from balancer.executor.channel import NO_SIGPIPE, SMALL_BYTES, Channel, Message
 from balancer.executor.pickling import Deferred, Reducers
 from balancer.executor.worker_main import DUMP_SIGNAL, TICKET
 from balancer.process.process_state import descendants, exit_cause, is_frozen
+
+_SENT_BY_OTHERS = (-signal.SIGKILL, -signal.SIGTERM, -signal.SIGINT)
 
 
 class Start(NamedTuple):
@@ -61,7 +63,8 @@ class ExecutorWorker:
         def setup() -> Any:
             # Only now do locks and queues let themselves be pickled. They go over the channel,
             # because ``start`` would wait for ever if the process died before it has read all.
-            self.channel.send([sender.dumps_initializer(start.initializer)])
+            with ctrl_c.allowed():
+                self.channel.send([sender.dumps_initializer(start.initializer)])
             passed = [Deferred(methodcaller("detach"), reduction.DupFd(end)) for end in ends]
             find_package = Deferred(spawn.prepare, {"sys_path": sys.path})
             return find_package, Deferred(worker_main.prepare, passed, variables, skipped)
@@ -161,13 +164,16 @@ class ExecutorWorker:
         code = self.exit_code
         return "has died" if code is None else "was " * (code < 0) + exit_cause(code)
 
-    def stack(self) -> str:
-        """Return the running call's traceback, which faulthandler wrote as the worker died."""
+    def last_report(self) -> tuple[str, bool]:
+        """Return the running call's traceback, which faulthandler wrote as the worker died, and
+        whether something other than the program's code may have ended its start."""
         dump = b""
         with suppress(BlockingIOError):
             dump = os.read(self._stack.fileno(), SMALL_BYTES)
         frames = (line for line in dump.decode(errors="replace").splitlines() if line[:2] == "  ")
-        return "\n".join(takewhile(lambda frame: worker_main.__file__ not in frame, frames))
+        stack = "\n".join(takewhile(lambda frame: worker_main.__file__ not in frame, frames))
+        may_be_ctrl_c = ctrl_c.INTERRUPTED in dump or ctrl_c.BEGUN not in dump
+        return stack, may_be_ctrl_c or self.exit_code in _SENT_BY_OTHERS
 
     def close(self) -> None:
         """Close the Executor's sockets and pipe to the worker. On Linux this kills the worker if it
@@ -192,3 +198,4 @@ class _NameWithSetup(str):
 _all: "weakref.WeakSet[ExecutorWorker]" = weakref.WeakSet()
 # A forked child closes its copies, so that the workers end with their Executor alone.
 os.register_at_fork(after_in_child=lambda: list(map(ExecutorWorker.close, list(_all))))
+os.register_at_fork(after_in_child=ctrl_c.restore_after_fork)

@@ -20,7 +20,7 @@ INTERRUPTS = 150
 @pytest.fixture(scope="module")
 def executor():
     with Executor(2) as executor:
-        executor.submit(calls.double, 1).result()  # an interrupted start would be final
+        executor.submit(calls.double, 1).result()  # test_interrupted_start.py has the start
         yield executor
 
 

@@ -1,0 +1,97 @@
+"""Keep Ctrl-C from breaking the start of an ``Executor``'s worker, in either process.
+
+``Process.start`` loses the new process if it is interrupted, and Python drops a KeyboardInterrupt
+in the hooks of a fork. So the program delays Ctrl-C until the process exists.
+
+A terminal sends Ctrl-C to the worker, too. Its exit code does not tell that from a failed import.
+So the worker writes the signals that it gets to a pipe, until it is ready.
+"""
+
+import os
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from types import FrameType
+from typing import Any
+
+BEGUN = b"\0"
+"""What a worker writes to the pipe before it runs any code of the program."""
+INTERRUPTED = bytes([signal.SIGINT])
+
+
+class _Delay:
+    """A handler for SIGINT that passes it on to the program's own handler, now or later."""
+
+    def __init__(self, handler: Callable[[int, FrameType | None], Any]) -> None:
+        self.handler, self.is_delaying = handler, True
+        self._pending: list[FrameType | None] = []
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        self._pending[:] = [frame]
+        if not self.is_delaying:
+            self.pass_on()
+
+    def pass_on(self) -> None:
+        self.is_delaying = False
+        if self._pending:
+            self.handler(signal.SIGINT, self._pending.pop())
+
+    def uninstall(self) -> None:
+        current: object = signal.getsignal(signal.SIGINT)
+        if current is self:
+            signal.signal(signal.SIGINT, self.handler)
+
+
+def _handler_of_this_thread() -> Any:
+    """Return the handler for SIGINT, or None in a thread that it cannot interrupt."""
+    is_main = threading.current_thread() is threading.main_thread()
+    return signal.getsignal(signal.SIGINT) if is_main else None
+
+
+@contextmanager
+def delayed() -> Iterator[None]:
+    """Run the program's handler for SIGINT after the block, instead of within it."""
+    handler = _handler_of_this_thread()
+    if not callable(handler) or (isinstance(handler, _Delay) and handler.is_delaying):
+        yield
+        return
+    delay = _Delay(handler)
+    try:
+        signal.signal(signal.SIGINT, delay)
+        yield
+    finally:
+        try:
+            delay.uninstall()
+        finally:
+            delay.pass_on()
+
+
+@contextmanager
+def allowed() -> Iterator[None]:
+    """Let Ctrl-C interrupt a part of a ``delayed`` block, which may take long."""
+    if not isinstance(delay := _handler_of_this_thread(), _Delay):
+        yield
+        return
+    try:
+        delay.pass_on()
+        yield
+    finally:
+        delay.is_delaying = True
+
+
+def restore_after_fork() -> None:
+    """Give a forked child the program's own handler. It never leaves the ``delayed`` block."""
+    while isinstance(delay := signal.getsignal(signal.SIGINT), _Delay):
+        delay.uninstall()
+
+
+def report_signals(pipe: int) -> None:
+    """Have this worker write ``BEGUN`` to the pipe, and then the number of each handled signal."""
+    signal.set_wakeup_fd(pipe)
+    os.write(pipe, BEGUN)
+
+
+def stop_reporting_signals(pipe: int) -> None:
+    if (current := signal.set_wakeup_fd(-1)) != pipe:  # the initializer has set its own
+        signal.set_wakeup_fd(current)

@@ -1,0 +1,61 @@
+"""The file descriptors in a pickled call: pipe ends, sockets and the memory of PyTorch tensors.
+
+multiprocessing pickles a descriptor as a key, and keeps a copy under that key until one process
+fetches it. A retry gets the same bytes as the first attempt, so here the copy stays for it.
+"""
+
+import copyreg
+import os
+import threading
+import weakref
+from multiprocessing import resource_sharer
+from typing import Any
+
+_sharer: Any = resource_sharer._resource_sharer  # type: ignore[attr-defined]
+_of_thread = threading.local()
+
+
+class PassedDescriptor:
+    """multiprocessing's copy of a descriptor, which a worker fetches as it unpickles the call."""
+
+    def __init__(self, key: int, is_repeatable: bool) -> None:
+        """Take over the copy. Unless ``is_repeatable``, the first fetch closes it."""
+        self._key, self._pid, self._is_repeatable = key, os.getpid(), is_repeatable
+        self._send, close = _sharer._cache[key]
+        self._close_once = weakref.finalize(self, close)
+        self._close_once.atexit = False
+        self._offer()
+
+    def close(self) -> None:
+        """Close the copy, so that the other end of a pipe can see its end."""
+        self._close_once()
+        _sharer._cache.pop(self._key, None)
+
+    def _offer(self) -> None:
+        _sharer._cache[self._key] = self._send, self._on_removed
+        if not self._close_once.alive:  # another thread has closed it meanwhile
+            self.close()
+
+    def _on_removed(self) -> None:
+        """multiprocessing calls this after a fetch, and in a forked child."""
+        if self._is_repeatable and os.getpid() == self._pid:
+            self._offer()
+        else:
+            self._close_once()
+
+
+def record_keys(keys: set[int]) -> None:
+    """From now on, add the key of each descriptor that this thread pickles to ``keys``."""
+    _of_thread.keys = keys
+
+
+def _reduce(wrapper: Any) -> Any:
+    """Record the key of a descriptor, and pickle it as usual."""
+    address, key = wrapper._id
+    if hasattr(_of_thread, "keys") and address == _sharer._address and key in _sharer._cache:
+        _of_thread.keys.add(key)
+    return wrapper.__reduce_ex__(2)
+
+
+copyreg.dispatch_table[resource_sharer.DupFd] = _reduce
+os.register_at_fork(after_in_child=lambda: vars(_of_thread).clear())

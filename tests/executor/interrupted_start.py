@@ -1,0 +1,101 @@
+"""A program that gets Ctrl-C while its first workers start, at the point that its argument says.
+
+It must lead its process group, because a terminal sends Ctrl-C to the whole group.
+"""
+
+import multiprocessing
+import os
+import signal
+import sys
+import threading
+import time
+from contextlib import suppress
+from multiprocessing import util
+from pathlib import Path
+
+from balancer import Executor
+
+WORKERS = 6
+"""More than the failed starts that break an Executor."""
+PRESSED = Path("pressed")
+
+
+def press_once():
+    if not PRESSED.exists():
+        PRESSED.touch()
+        os.killpg(0, signal.SIGINT)
+
+
+def press_when_all_workers_wait():
+    Path(f"worker-{os.environ['WORKER_NUMBER']}").touch()
+    while not PRESSED.exists():
+        if os.environ["WORKER_NUMBER"] == "1" and len([*Path().glob("worker-*")]) == WORKERS:
+            press_once()
+            time.sleep(600)
+        time.sleep(0.01)
+
+
+def initialize(point, _):
+    if point == "initializer":
+        press_when_all_workers_wait()
+
+
+class Table:
+    """While it is first pickled, another thread submits a call, and then Ctrl-C comes."""
+
+    thread = None
+
+    def __reduce__(self):
+        if thread := vars(self).pop("thread", None):
+            thread.start()
+            thread.join()
+            press_once()
+            time.sleep(600)
+        return dict, ()
+
+
+def press_after_new_process():
+    """Press Ctrl-C as soon as a worker or the fork server exists, before its pid is known."""
+    spawn = util.spawnv_passfds
+
+    def spawn_and_press(path, args, descriptors):
+        pid = spawn(path, args, descriptors)
+        if "resource_tracker" not in str(args):
+            press_once()
+        return pid
+
+    util.spawnv_passfds = spawn_and_press
+    os.register_at_fork(after_in_parent=press_once)
+
+
+def has_usual_signals():
+    is_usual = signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    return is_usual and signal.set_wakeup_fd(-1) == -1
+
+
+def main(point, method, then):
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    table, futures = Table(), []
+    executor = Executor(WORKERS, multiprocessing.get_context(method), initialize, (point, table))
+    if point == "pickling":
+        table.thread = threading.Thread(target=lambda: futures.append(executor.submit(abs, -1)))
+    elif point == "new process":
+        press_after_new_process()
+    with suppress(*[KeyboardInterrupt] * (then != "ends")):
+        for _ in range(WORKERS):
+            futures.append(executor.submit(abs, -1))
+        time.sleep(600)
+    if then == "submits":
+        assert all(future.result() == 1 for future in futures)
+        assert executor.submit(has_usual_signals).result()
+    executor.shutdown()
+    assert has_usual_signals()
+    with suppress(ChildProcessError):
+        assert method == "forkserver" or os.waitpid(-1, os.WNOHANG)[0] == 0, "a zombie is left"
+    print("done")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
+elif sys.argv[1:2] == ["import"]:
+    press_when_all_workers_wait()
