@@ -22,7 +22,7 @@ from time import sleep
 from traceback import format_exception
 from typing import Any
 
-from balancer.executor import worker_globals
+from balancer.executor import ctrl_c, worker_globals
 from balancer.executor.channel import Channel, Message
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Reducers, loads
@@ -56,6 +56,7 @@ def prepare(descriptors: list[int], variables: dict[str, str], skipped: dict[str
     (hangup := select.poll()).register(stack_pipe, select.POLLERR)
     if hangup.poll(0):
         os._exit(1)
+    ctrl_c.report_signals(stack_pipe)
     faulthandler.enable(stack_pipe, all_threads=False)
     faulthandler.register(DUMP_SIGNAL, stack_pipe, all_threads=False, chain=True)
     if skipped:
@@ -98,6 +99,7 @@ class _Worker:
     def serve(self, get_initializer: Callable[[], Any]) -> None:
         try:
             failure = self._initialize(get_initializer)
+            ctrl_c.stop_reporting_signals(_descriptors[2])
             self._channel.send([failure.encode()])
             expected = 0
             while not failure and (ticket := self._tickets.recv(TICKET.size)):
