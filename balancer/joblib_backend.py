@@ -18,6 +18,7 @@ from joblib._memmapping_reducer import (
 )
 from joblib._parallel_backends import FallbackToBackend, LokyBackend, SequentialBackend
 from joblib.externals.loky.backend import resource_tracker
+from joblib.externals.loky.backend.reduction import get_loky_pickler_name, set_loky_pickler
 from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, default_parallel_config
 
 from balancer.executor.executor import Executor
@@ -72,11 +73,13 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
         get_memmapping_reducers(*self._reducers, path, unlink_on_gc_collect=False, **options)
         for reducers in self._reducers:
             reducers.update({kind: partial(_reduce_view, one) for kind, one in reducers.items()})
+        of_calls = self._reducers[0]
+        of_calls.update({kind: partial(_reduce_writable, one) for kind, one in of_calls.items()})
 
     def start_call(self) -> None:
         """Begin a ``joblib.Parallel`` run: resend arrays and globals, which may have changed."""
-        if sender := getattr(self._executor._manager, "sender", None):
-            sender.epoch += 1
+        if (sender := getattr(self._executor._manager, "sender", None)) and sender.globals:
+            sender.globals.run += 1
         self._old_folders += filter(None, [self._folder])
         self._folder = None
         while self._old_folders and not self._executor._manager.open:  # open calls may need them
@@ -129,7 +132,8 @@ class _JoblibExecutor(Executor):
         self._joblib, self._variables = reducers, variables
         resource_tracker.ensure_running()  # it removes the files if this process is killed
         self._idle_s = idle_worker_timeout or self._idle_s
-        super().__init__(initializer=_initialize, initargs=(initializer, *initargs), **options)
+        initargs = get_loky_pickler_name(), initializer, *initargs
+        super().__init__(initializer=_initialize, initargs=initargs, **options)
 
 
 def _reduce_view(reduce: Callable[[Any], Any], array: Any) -> Any:
@@ -147,7 +151,20 @@ def _reduce_view(reduce: Callable[[Any], Any], array: Any) -> Any:
     return (numpy.transpose, (array.T,)) if is_transposed else reduce(array)
 
 
-def _initialize(initializer: Callable[..., object] | None, *initargs: Any) -> None:
+def _reduce_writable(reduce: Callable[[Any], Any], array: Any) -> Any:
+    """Pickle an array so that a call can write to it, unless it is a view of the program's file."""
+    if array.flags.writeable or _get_backing_memmap(array) is not None:
+        return reduce(array)
+    return _load_writable, reduce(array)
+
+
+def _load_writable(load: Callable[..., Any], args: tuple[Any, ...]) -> Any:
+    array = load(*args)
+    return array if array.flags.writeable else array.copy("K")
+
+
+def _initialize(pickler: str, initializer: Callable[..., object] | None, *initargs: Any) -> None:
+    set_loky_pickler(pickler)
     if initializer is not None:
         initializer(*initargs)
 

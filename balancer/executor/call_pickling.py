@@ -3,43 +3,47 @@
 import ast
 import sys
 from collections.abc import Iterator
+from copy import copy
 from functools import partial
+from io import BytesIO
 from multiprocessing import spawn
+from multiprocessing.reduction import ForkingPickler
 from operator import getitem
 from typing import Any, cast
 
 from balancer.executor import pickling
+from balancer.executor.caller_globals import CallerGlobals, Offers
 from balancer.executor.channel import Message
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Deferred, Reducers, has_cloudpickle, to_message
-from balancer.executor.worker_globals import fingerprint
 
 
 class CallSender(Sender):
     """Pickles an Executor's calls. Create it just before the first worker starts."""
 
-    epoch = 1
-
-    def __init__(self, start_method: str, joblib: tuple[Reducers, Reducers] | None) -> None:
-        """Record the globals of ``__main__``, and find out whether workers import that module. The
+    def __init__(self, start_method: str, joblib: Reducers | None, initializer: Any) -> None:
+        """Record the program's globals, and find out whether workers import the script. The
         workers of the joblib backend do not, like joblib's own."""
-        super().__init__(joblib[0] if joblib else None)
-        main = vars(sys.modules["__main__"]).copy()
-        self._at_start = {name: fingerprint(value) for name, value in main.items()}
+        super().__init__(joblib)
         self._inherited: dict[str, Any] = {}
-        self._versions: dict[str | int, dict[str, tuple[int, tuple[int, int]]]] = {}
         self._script: dict[str, str] = {}
         """The data with which ``spawn.prepare`` imports the user's script; empty if it must not."""
         self._below_guard: set[str] = set()
         self.hint = ""
         """Advice to add to the error message if a worker cannot start."""
-        if start_method == "fork":
-            kinds = pickling.DEFINITIONS
+        if start_method == "fork" and not self.is_for_joblib:
+            main, kinds = vars(sys.modules["__main__"]).copy(), pickling.DEFINITIONS
             self._inherited = {n: v for n, v in main.items() if issubclass(type(v), kinds)}
         else:
             self._read_script()
-        self.imports = {} if joblib else self._script
+        self.imports = {} if self.is_for_joblib else self._script
         """What ``spawn.prepare`` needs to give a worker the main module."""
+        self.globals: CallerGlobals | None = None
+        """None if workers keep nothing between calls for functions that go by value."""
+        if has_cloudpickle() and (initializer or not self.is_for_joblib):
+            by_item = not self.is_for_joblib and bool(self.imports or start_method == "fork")
+            self.globals = CallerGlobals(initializer, by_item)
+            self.globals.run = int(self.is_for_joblib)
 
     def _read_script(self) -> None:
         found = how_to_import_main()
@@ -68,7 +72,8 @@ class CallSender(Sender):
 
     def dumps(self, value: Any) -> Message:
         cloudpickle = sys.modules.get("cloudpickle")
-        if cloudpickle and not self.imports and cloudpickle.list_registry_pickle_by_value():
+        may_go_by_name = not self.imports and not self.is_for_joblib
+        if cloudpickle and may_go_by_name and cloudpickle.list_registry_pickle_by_value():
             return to_message(self.by_value, value)
         try:
             return super().dumps(value)
@@ -76,37 +81,48 @@ class CallSender(Sender):
             if self.imports or not self._script:
                 raise
             # A global of the script may be a lock or a connection, which its import creates.
-            by_name = Sender(self.reducers).by_name
+            by_name = Sender(self.reducers if self.is_for_joblib else None).by_name
             after_import = Deferred(getitem, (Deferred(spawn.prepare, self._script), value), 1)
             return to_message(by_name, after_import)
+
+    def by_value(self, file: Any, take_buffer: Any, *, is_call: bool = True) -> Any:
+        from balancer.executor.call_by_value import CallPickler
+
+        offers = Offers(self.globals, is_call=is_call) if self.globals else None
+        return CallPickler(file, take_buffer, self, offers, is_call=is_call)
 
     def dumps_initializer(self, value: Any) -> Message:
         """Pickle the workers' initializer and its arguments. This is tried only once, because
         pickling them passes file descriptors to the new process."""
-        if locks := sys.modules.get("multiprocessing.synchronize"):
-            self.reducers.update(dict.fromkeys(locks.SemLock.__subclasses__(), _reduce_lock))
         if value is None or not has_cloudpickle():
+            self.reducers.update(_reducers_for_locks())
             return self.dumps(value)
-        return to_message(partial(self.by_value, epoch=0), value)
-
-    def versions_of(self, owner: str | int, values: dict[str, Any]) -> dict[str, int]:
-        """Return a version number for each variable of a module or class, which grows when the
-        program changes it. ``values`` are the variables that are about to be sent."""
-        known = self._versions.setdefault(owner, {})
-        for name, value in values.items():
-            content = id(value), pickling.checksum(value, self.reducers)
-            if name not in known:
-                is_of_main = owner in pickling.MAIN_NAMES
-                is_new = is_of_main and self._at_start.get(name) != fingerprint(value)
-                known[name] = int(is_new), content
-            known[name] = known[name][0] + (known[name][1] != content), content
-        return {name: version for name, (version, _) in known.copy().items()}
+        sender = copy(self)
+        sender.reducers = self.reducers | _reducers_for_locks()
+        if self.is_for_joblib:  # with loky, these would fail
+            sender.reducers = _reducers_for_shared_values() | sender.reducers
+        try:
+            return to_message(partial(sender.by_value, is_call=False), value)
+        finally:
+            if self.globals:
+                self.globals.is_starting = False
 
 
 def how_to_import_main() -> dict[str, str]:
     """Return how multiprocessing would have a new process import the main module."""
     data = spawn.get_preparation_data("")
     return {key: value for key, value in data.items() if key.startswith("init_main")}
+
+
+def _reducers_for_locks() -> Reducers:
+    locks = sys.modules.get("multiprocessing.synchronize")
+    return dict.fromkeys(locks.SemLock.__subclasses__(), _reduce_lock) if locks else {}
+
+
+def _reducers_for_shared_values() -> Reducers:
+    reducers = ForkingPickler(BytesIO()).dispatch_table.items()
+    modules = "multiprocessing.sharedctypes", "multiprocessing.heap"
+    return {kind: one for kind, one in reducers if getattr(one, "__module__", "") in modules}
 
 
 def _reduce_lock(lock: Any) -> Any:

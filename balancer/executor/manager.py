@@ -32,6 +32,10 @@ EXIT_POLL_S = 0.001
 """How often to poll for the exit code of a worker that has closed its socket."""
 CLEANUP_S = 2.0
 """How long calls may take for their ``finally`` blocks after Ctrl-C."""
+IN_DOUBT = (
+    "the Executor cannot tell whether calls should get your value of the global %r or their "
+    "worker's, so their results may be wrong: pass it in initargs, or as an argument"
+)
 
 _BEFORE_QUEUES_CLOSE = 100
 _managers: "weakref.WeakSet[Manager]" = weakref.WeakSet()
@@ -59,6 +63,7 @@ class Manager(threading.Thread):
         self._is_asleep = self._is_closed = self._has_news = self._has_begun = False
         self._pool, self._start, self._pid = pool, start, os.getpid()
         self._lock, self._has_ended = InterruptibleLock(), threading.Event()
+        self._in_doubt: set[str] = set()
         self._pickled_keys: set[int] = set()
         """The keys of the descriptors in the call that is being pickled."""
         self._grace_s, self._look_at = EXIT_S, 0.0
@@ -122,7 +127,7 @@ class Manager(threading.Thread):
     def _start_process(self, worker: Worker) -> None:
         try:
             if not hasattr(self, "sender"):  # if two threads get here, both use the first one's
-                vars(self).setdefault("sender", CallSender(self._start.method, self._start.joblib))
+                vars(self).setdefault("sender", self._start.new_sender())
             self.processes[worker] = new = ExecutorWorker(self._start, self.sender, worker.slot)
             if self._is_done():  # the thread may have ended meanwhile
                 new.retire()
@@ -318,7 +323,7 @@ class Manager(threading.Thread):
             for call, outcome in zip(calls, outcomes, strict=True):
                 if call.descriptors:
                     _close_descriptors(call)
-                _settle(call.future, outcome)
+                _settle(call.future, outcome, self._in_doubt)
         return outcomes is not None
 
     def _on_outcomes(self, worker: Worker, count: int) -> tuple[list[Call], Call | None]:
@@ -408,9 +413,14 @@ def _close_descriptors(call: Call) -> None:
         descriptor.close()
 
 
-def _settle(future: CallFuture[Any], outcome: Any) -> None:
+def _settle(future: CallFuture[Any], outcome: Any, reported: set[str]) -> None:
+    """Complete a future. Warn of each global that was in doubt, unless it is ``reported``."""
     try:
-        value, traceback = loads(outcome)
+        value, traceback, *in_doubt = loads(outcome)
+        for name in in_doubt:
+            if name not in reported:
+                reported.add(name)
+                LOG.warning(IN_DOUBT, name)
         if traceback is not None:
             cause = _RemoteTraceback(f'\n"""\n{traceback}"""')  # type: ignore[arg-type]
             object.__setattr__(value, "__cause__", cause)  # the exception may be frozen

@@ -1,5 +1,9 @@
 """Pickle by name what the other process can import, and by value what it cannot."""
 
+import copyreg
+from collections.abc import Mapping
+from io import BytesIO
+from multiprocessing.reduction import ForkingPickler
 from typing import Any
 
 from balancer.executor.channel import Message
@@ -7,34 +11,54 @@ from balancer.executor.pickling import PROTOCOL, NamePickler, Reducers, has_clou
 
 
 class Sender:
-    """Pickles calls or results: by name what the other process can import, else by value."""
+    """Pickles calls or results: by name what the other process can import, else by value.
 
-    epoch: int | None = None
-    """A counter sent with each call. When it grows, workers drop the globals that earlier calls
-    have changed. None when results are sent."""
+    An Executor has the reducers of multiprocessing, as the standard pool does. The joblib backend
+    has those of loky, and always pickles as cloudpickle does.
+    """
 
-    def __init__(self, reducers: Reducers | None = None) -> None:
-        self.reducers = {} if reducers is None else reducers
+    def __init__(self, of_joblib: Reducers | None = None) -> None:
+        """``of_joblib`` are joblib's reducers for arrays, or None for a plain Executor."""
+        self.is_for_joblib = of_joblib is not None
+        self.reducers = {} if of_joblib is None else of_joblib
 
     def is_known(self, definition: Any) -> bool:
         """Return True if the other process can import this function or class of the script."""
         return True
 
     def dumps(self, value: Any) -> Message:
-        try:
-            return to_message(self.by_name, value)
-        except Exception:
-            if not has_cloudpickle():
-                raise
+        if not self.is_for_joblib:
+            try:
+                return to_message(self.by_name, value)
+            except Exception:
+                if not has_cloudpickle():
+                    raise
+        elif _loky().get_loky_pickler_name() != "cloudpickle":  # the program has chosen another
+            return bytes(_loky().dumps(value, self.reducers))
         return to_message(self.by_value, value)
 
     def by_name(self, file: Any, take_buffer: Any) -> Any:
         pickler = NamePickler(file, PROTOCOL, True, take_buffer)
         pickler.sender = self
-        pickler.dispatch_table.update(self.reducers)
+        if self.is_for_joblib:
+            pickler.dispatch_table = self.dispatch_table(copyreg.dispatch_table)
+        else:
+            pickler.dispatch_table.update(self.reducers)
         return pickler
 
-    def by_value(self, file: Any, take_buffer: Any, epoch: int | None = None) -> Any:
+    def by_value(self, file: Any, take_buffer: Any) -> Any:
         from balancer.executor.by_value import ValuePickler
 
-        return ValuePickler(file, take_buffer, self, self.epoch if epoch is None else epoch)
+        return ValuePickler(file, take_buffer, self)
+
+    def dispatch_table(self, of_pickler: Mapping[type, Any]) -> Reducers:
+        """Return the reducers of a pickler, together with those of this sender."""
+        if self.is_for_joblib:
+            return {**of_pickler, **_loky()._dispatch_table, **self.reducers}
+        return {**ForkingPickler(BytesIO()).dispatch_table, **of_pickler, **self.reducers}
+
+
+def _loky() -> Any:
+    from joblib.externals.loky.backend import reduction
+
+    return reduction

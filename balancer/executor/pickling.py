@@ -6,14 +6,13 @@ workers use this module, over sockets that have no address.
 
 import pickle
 import sys
-from collections.abc import Callable, Container
+from collections.abc import Callable
 from contextlib import suppress
-from functools import cache
+from functools import cache, reduce
 from importlib.util import find_spec
 from multiprocessing.reduction import ForkingPickler
-from types import FunctionType, ModuleType, WrapperDescriptorType
+from types import FunctionType, WrapperDescriptorType
 from typing import Any
-from zlib import crc32
 
 from balancer.executor.channel import SMALL_BYTES, Message, SharedFile
 
@@ -35,7 +34,7 @@ class NamePickler(ForkingPickler):
     def reducer_override(self, value: Any) -> Any:
         """Refuse a function or class that cannot be imported, and pickle exceptions safely."""
         if not issubclass(type(value), DEFINITIONS):
-            return reduce_exception(value, self.dispatch_table)
+            return reduce_object(value, self.dispatch_table)
         name = value.__qualname__
         if "<" in name or (value.__module__ in MAIN_NAMES and not self.sender.is_known(value)):
             raise pickle.PicklingError(
@@ -79,34 +78,6 @@ def loads(message: Message) -> Any:
     return pickle.loads(pickled, buffers=buffers)  # noqa: S301
 
 
-def checksum(value: Any, opaque: Container[type] = ()) -> int:
-    """Return a number that changes with the content of the value, for use in this process only.
-
-    Only the identity counts of code, of memory maps and of objects of the ``opaque`` types.
-    """
-    pickler = _ContentPickler(chunks := _Chunks(), PROTOCOL)
-    pickler.opaque = opaque
-    pickler.dispatch_table = sys.modules["cloudpickle"].Pickler.dispatch_table
-    with suppress(Exception):
-        pickler.dump(value)
-    return hash(tuple(map(crc32, chunks.views())))
-
-
-class _ContentPickler(pickle.Pickler):
-    opaque: Container[type]
-
-    def reducer_override(self, value: Any) -> Any:
-        kind = type(value)
-        if kind is CachedFunction:
-            return str, ((value.__wrapped__, value.cache_info().currsize),)
-        if kind is FunctionType:  # a new function may get the id of an old one
-            return str, ((id(value), hash(value.__code__)),)
-        is_opaque = issubclass(kind, type | ModuleType) or kind.__name__ == "memmap"
-        if value is not str and (is_opaque or kind in self.opaque):
-            return str, (id(value),)
-        return NotImplemented
-
-
 class Deferred:
     """A function call that is made on unpickling. Its result takes the place of this object."""
 
@@ -121,18 +92,36 @@ def has_cloudpickle() -> bool:
     return sys.modules.get("cloudpickle") is not None or find_spec("cloudpickle") is not None
 
 
+def has_name(definition: Any) -> bool:
+    """Return True if a function or class is found under its own name in its module."""
+    with suppress(KeyError, AttributeError):
+        module = sys.modules[definition.__module__]
+        return reduce(getattr, definition.__qualname__.split("."), module) is definition
+    return False
+
+
+def reduce_object(value: Any, reducers: Reducers) -> Any:
+    """Tell pickle how to send exceptions and read-only arrays, unless they have a reducer."""
+    kind = type(value)
+    if kind in reducers:
+        return NotImplemented
+    if issubclass(kind, BaseException):
+        return _reduce_exception(value)
+    if kind.__name__ == "ndarray" and kind.__module__ == "numpy" and not value.flags.writeable:
+        return value.copy("K").__reduce_ex__(PROTOCOL)  # this protocol would keep it read-only
+    return NotImplemented
+
+
 # --- exceptions -----------------------------------------------------------------------------------
 
 
-def reduce_exception(error: Any, reducers: Reducers) -> Any:
+def _reduce_exception(error: Any) -> Any:
     """Tell pickle how to rebuild an exception without calling its ``__init__`` or ``__setattr__``.
 
     Pickle would call ``__init__`` with ``args``, which are often not its arguments. Return
-    NotImplemented for other values, and for exceptions that say how to pickle them.
+    NotImplemented for exceptions that say how to pickle them.
     """
     kind = type(error)
-    if not issubclass(kind, BaseException) or kind in reducers:
-        return NotImplemented
     methods = kind.__reduce__, kind.__reduce_ex__, kind.__setstate__
     if any(isinstance(method, FunctionType) for method in methods):
         return NotImplemented

@@ -1,204 +1,257 @@
-"""Keep a worker's globals in step with the caller's, for functions that are pickled by value.
+"""The globals of a worker, for functions that are pickled by value.
 
-Such a function sees the caller's value, unless the worker has changed its own and the caller has
-not done so since. The same holds for the attributes of a class that came by value. A value that the
-worker has from the import of a module is replaced only for one call, because functions that come by
-name must see it in every worker.
+While a call is unpickled, its functions announce the caller's values with ``receive``. Some of
+these are still incomplete then, so ``before_call`` decides, by the rule in ``variable.py``.
 """
 
 import gc
-import os
 import sys
-from contextlib import suppress
-from math import inf
-from types import FunctionType, ModuleType
+from types import FunctionType
 from typing import Any
 
-from balancer.executor.pickling import MAIN_NAMES, checksum
-
-_CODE = (FunctionType, ModuleType, type)
-_LOOKED_AT_MAX = 1000
-_MISSING = object()
-_HAS_LAZY_DICT = 1 << 4  # Py_TPFLAGS_MANAGED_DICT
-_LIBRARIES = os.path.dirname(os.__file__), os.path.dirname(os.path.dirname(__file__)) + "/"
-
-
-class _Variables:
-    """Tracks changes to one namespace in a worker: of a module, class or object, or a dict."""
-
-    def __init__(self, owner: Any, *, has_inner: bool = False) -> None:
-        self.owner, self.values = owner, _variables_in(owner)
-        self.imported = {name: fingerprint(value) for name, value in dict(self.values).items()}
-        found = dict(self.values).items() if has_inner else ()
-        small = {name: one for name, one in found if len(_variables_in(one)) <= _LOOKED_AT_MAX}
-        self.inner = {name: _Variables(one) for name, one in small.items()}
-        """A tracker for the attributes or items of each global of the script. Caller and worker may
-        change different ones."""
-        self.received: dict[str, tuple[int, int]] = {}
-        """The id and checksum of each value from the caller, to detect later changes."""
-        self._versions: dict[str, tuple[int, float]] = {}
-        self.changed: set[str] = set()
-
-    def takes(self, name: str, version: int, epoch: int) -> bool:
-        """Return True if the caller's value of a variable should replace the worker's: the worker
-        has not changed it, or the caller's ``version`` or ``epoch`` counter has grown since. The
-        initializer has epoch 0: it precedes each change by the caller, also in a late worker."""
-        if (self, name) in _taken:
-            return False
-        is_changed = self.is_changed(name)
-        # What was changed before any call brought the variable outlasts all epochs.
-        seen = self._versions.get(name, (0, inf if is_changed else epoch))
-        if epoch:
-            self._versions[name] = max(version, seen[0]), max(epoch, seen[1])
-        return not is_changed or (epoch > 0 and (version > seen[0] or epoch > seen[1]))
-
-    def offer(self, name: str, value: Any, *, is_lent: bool = False) -> None:
-        """Set a worker's variable to the value sent with a call. The old value is restored after
-        the call if it came from an import, or if ``is_lent`` is set."""
-        own = self.values.get(name, _MISSING)
-        is_imported = name in self.imported and name not in self.received
-        is_imported = is_imported and not self.is_changed(name)
-        _taken[self, name] = (own,) if is_imported or is_lent else ()
-        if not is_imported or checksum(own) != checksum(value):
-            self.put(name, value)
-
-    def put(self, name: str, value: Any) -> None:
-        if isinstance(self.owner, type):
-            delattr(self.owner, name) if value is _MISSING else setattr(self.owner, name, value)
-        elif value is _MISSING:
-            self.values.pop(name, None)
-        else:
-            self.values[name] = value
-
-    def is_changed(self, name: str) -> bool:
-        """Return True if the initializer or a call has set the variable or changed its content."""
-        value = self.values.get(name, _MISSING)
-        if value is _MISSING or name in self.changed:
-            return value is not _MISSING
-        if name in self.received:
-            value_id, content = self.received[name]
-            is_same = value_id == id(value) and content == checksum(value)
-        else:
-            is_same = self.imported.get(name) == fingerprint(value)
-        if not is_same:
-            self.changed.add(name)
-        return not is_same
+from balancer.executor import snapshots
+from balancer.executor.pickling import has_cloudpickle
+from balancer.executor.shared_objects import replace_parts
+from balancer.executor.snapshots import MISSING, Missing
+from balancer.executor.variable import Variable
+from balancer.executor.versions import Key, Offer
 
 
-_modules: dict[str, _Variables] = {}
-classes: dict[type, _Variables] = {}
-_seen_modules: set[str] = set()
-_taken: dict[tuple[_Variables, str], tuple[Any, ...]] = {}
-"""The variables that the current call has replaced, each with the value to restore, if any."""
+class Namespace:
+    """The variables of a module or of a class in this worker."""
+
+    def __init__(self, owner: Any, *, is_imported: bool, by_item: bool = False) -> None:
+        self.owner, self._by_item = owner, by_item
+        self._bases = snapshots.take_all(self.values, by_item=by_item)
+        self.variables: dict[str, Variable] = {}
+        self.initial: dict[str, Any] = {}
+        """What the initializer has stored. Only the joblib backend keeps it here."""
+        self.is_imported, self.calls_before = is_imported, _state.calls
+
+    @property
+    def values(self) -> Any:
+        return vars(self.owner) if isinstance(self.owner, type) else self.owner
+
+    def variable(self, name: str) -> Variable:
+        if name not in self.variables:
+            base = self._bases.pop(name, MISSING)
+            is_imported = self.is_imported and base is not MISSING
+            options = {"is_imported": is_imported, "by_item": self._by_item}
+            self.variables[name] = Variable(self.owner, name, base, **options)
+            if base.full is None and self.calls_before == _state.calls:
+                self.variables[name].complete_snapshot()  # nothing can have changed it yet
+        return self.variables[name]
+
+    def distrust(self) -> None:
+        """Note that the snapshots were taken late, and may include what a call has stored."""
+        self._bases = {name: base._replace(full=None) for name, base in self._bases.items()}
+        self.calls_before = -1
+
+
+class _State:
+    """What this worker knows about its globals."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        self.is_tracking = self.by_item = False
+        self.calls = 0
+        """How many calls have begun, with the initializer."""
+        self.seen_modules: set[str] = set()
+        self.namespaces: dict[str | int, Namespace] = {}
+        self.superseded: list[tuple[Namespace, Namespace]] = []
+        """Namespaces of modules that the worker had not imported, each with the real one."""
+        self.offers: dict[Variable, tuple[Offer, Any]] = {}
+        """What the current call has brought, each with the worker's own value."""
+        self.functions: list[FunctionType] = []
+        self.is_decided = False
+
+
+_state = _State()
+classes: dict[type, Namespace] = {}
+"""The classes of the caller."""
+
+
+# --- called by the worker's loop ------------------------------------------------------------------
+
+
+def begin(*, by_item: bool) -> None:
+    """Take the first snapshots. ``by_item`` is set if the worker has the script's globals."""
+    _state.reset()  # a worker that another has forked must forget that one's
+    classes.clear()
+    _state.is_tracking, _state.by_item = has_cloudpickle(), by_item
+    _record_new_modules()
 
 
 def before_call() -> None:
-    """Record a worker's globals before a call runs, to detect later which ones it has changed."""
-    if len(sys.modules) != len(_seen_modules):
+    """Give each variable that the call has brought its value."""
+    if len(sys.modules) != len(_state.seen_modules):
         _record_new_modules()
-    for variables, name in _taken:
-        value = variables.values.get(name, _MISSING)
-        variables.received[name] = id(value), checksum(value)
-        variables.changed.discard(name)
+    if _state.offers:
+        _decide()
+    _state.calls += 1
+
+
+def in_doubt() -> list[str]:
+    """Return the names of the call's variables for which the rule could not be applied exactly."""
+    return [_name_of(one) for one in _state.offers if one.is_in_doubt] if _state.offers else []
 
 
 def after_call(*, restores: bool = True) -> None:
-    """Restore the worker's globals that were replaced for the call, unless it changed them."""
-    while _taken:
-        (variables, name), hidden = _taken.popitem()
-        if restores and hidden and not variables.is_changed(name):
-            variables.put(name, hidden[0])
-            variables.received.pop(name, None)
+    """Put back the imported values that were replaced for the call."""
+    if _state.offers or _state.functions:
+        for variable, (_, own) in _state.offers.items():
+            variable.restore(is_wanted=restores) if _state.is_decided else variable.put(own)
+            variable.is_in_doubt = False
+        _state.offers, _state.functions, _state.is_decided = {}, [], False
+    if len(sys.modules) != len(_state.seen_modules):
+        for namespace in _record_new_modules():
+            namespace.distrust()
+    while _state.superseded:
+        _move_stored(*_state.superseded.pop())
 
 
-def _record_new_modules() -> None:
-    """Begin to track the globals of the user's newly imported modules. Libraries are left out:
-    their closures get copies of the caller's globals."""
-    modules = sys.modules.copy()
-    for name in modules.keys() - _seen_modules:
-        values = vars(modules[name]) if type(modules[name]) is ModuleType else {}
-        path = values.get("__file__") or ""
-        is_own = path and "-packages/" not in path and not path.startswith(_LIBRARIES)
-        if name == "__main__" or (is_own and name != "__mp_main__"):
-            _modules[name] = _Variables(values, has_inner=name == "__main__")
-    _seen_modules.clear()
-    _seen_modules.update(modules)
+def after_initializer(*, is_for_joblib: bool) -> None:
+    """Note what the initializer has stored."""
+    after_call(restores=False)  # every worker runs it, so all stay alike
+    for namespace in {*_state.namespaces.values(), *classes.values()}:
+        for name, value in list(namespace.values.items()):
+            if name != "__builtins__" and namespace.variable(name).look_after_initializer():
+                namespace.initial |= {name: value} if is_for_joblib else {}
+    _state.is_tracking &= not is_for_joblib
 
 
-def _variables_in(owner: Any) -> Any:
-    if type(owner) is dict:
-        return owner
-    if issubclass(type(owner), type) or type(owner).__flags__ & _HAS_LAZY_DICT:
-        with suppress(Exception):
-            return object.__getattribute__(owner, "__dict__")
-    return {}
+def _record_new_modules() -> list[Namespace]:
+    """Begin to track the program's newly imported modules. Libraries are left out: their closures
+    get copies of the caller's globals."""
+    names, recorded = set(sys.modules.copy()), []
+    new_names = names - _state.seen_modules if _state.is_tracking else ()
+    for name, values in snapshots.own_modules(new_names):
+        earlier = _state.namespaces.get(name)
+        by_item = _state.by_item and name == "__main__"
+        values = _globals_of_script(values) if name == "__main__" else values
+        recorded.append(Namespace(values, is_imported=True, by_item=by_item))
+        _state.namespaces[name] = recorded[-1]
+        _state.superseded += [(earlier, recorded[-1])] if earlier else []
+        for kind in snapshots.script_classes(values) if name == "__main__" else ():
+            classes[kind] = Namespace(kind, is_imported=True)
+    _state.seen_modules = names
+    return recorded
 
 
-def fingerprint(value: Any) -> int:
-    """Return a cheap hash of a value and of the objects near it, to detect changes. Unlike
-    ``checksum`` it runs no code of the program, which may never send a function by value."""
-    found, level = [], [value]
-    for _ in range(4):
-        found += [one if type(one) in (int, float) else id(one) for one in level]
-        data = [one for one in level if not issubclass(type(one), _CODE)]
-        for one in data:
-            _variables_in(one)  # an object that got its dict later would look changed
-        level = gc.get_referents(*data)
-        found.append(len(level))
-        del level[_LOOKED_AT_MAX:]
-        if not level:
-            break
-    if type(value).__name__ in ("ndarray", "bytearray", "array"):
-        with suppress(TypeError, ValueError):
-            memory = memoryview(value).cast("B")
-            found.append(hash(memory[:: 1 + len(memory) // (100 * _LOOKED_AT_MAX)].tobytes()))
-    return hash(tuple(found))
+def _globals_of_script(main: dict[str, Any]) -> dict[str, Any]:
+    """Return the globals of the script's functions. multiprocessing leaves ``main`` a copy."""
+    if main["__name__"] == "__mp_main__":
+        for find_objects in (main.values, gc.get_objects):
+            for one in find_objects():
+                if type(one) is FunctionType and one.__globals__.get("__name__") == "__mp_main__":
+                    return one.__globals__
+    return main
+
+
+def _move_stored(old: Namespace, new: Namespace) -> None:
+    new.initial |= old.initial
+    for name, value in list(old.values.items()):
+        if not name.startswith("__") and (variable := old.variable(name)).look():
+            variable.owner, new.variables[name] = new.owner, variable
+            variable.put(value)
+
+
+def _name_of(variable: Variable) -> str:
+    owner = variable.owner
+    return f"{owner.__qualname__}.{variable.name}" if isinstance(owner, type) else variable.name
+
+
+def _decide() -> None:
+    offers = {variable: offer for variable, (offer, _) in _state.offers.items()}
+    for variable, (_, own) in _state.offers.items():
+        if own is not Missing or variable.base is not MISSING:
+            variable.put(own)
+    _state.is_decided = True
+    stored = {one for one, offer in offers.items() if one.stays(offer.value, offer.version)}
+    shared = {one for offer in offers.values() for one in _find(offer.sharers)}
+    others = [one for one in offers if one not in stored]
+    kept = {one for one in others if _must_stay(one, offers[one], is_shared=one in shared)}
+    own_by_id = {id(offers[one].value): one.value for one in stored | kept if one.is_same_object}
+    for value in [*_state.functions, *(one.value for one in offers.values())] if own_by_id else ():
+        replace_parts(value, own_by_id)
+    for one, offer in offers.items():
+        if one in stored:
+            one.merge(offer.value, offer.version)
+        elif one not in kept:
+            one.take(own_by_id.get(id(offer.value), offer.value))
+
+
+def _must_stay(variable: Variable, offer: Offer, *, is_shared: bool) -> bool:
+    """Return True if a value in which nothing is stored stays, because other objects of the worker
+    refer to it. If the caller's copy parts it from a changed object, the variable is in doubt."""
+    changed = _is_any_changed(offer.sharers)
+    if variable.is_imported and variable.value is not Missing:
+        # Copies that share an object must all be taken, or none.
+        is_free = changed or not (is_shared or offer.sharers)
+        if is_free and variable.is_unchanged_by(offer.value):
+            return True
+    elif variable.is_current and _is_any_changed(offer.holders):
+        return True
+    variable.is_in_doubt |= changed
+    return False
+
+
+def _is_any_changed(keys: tuple[Key, ...]) -> bool:
+    return any(one.is_same_object and one.look() for one in _find(keys))
+
+
+def _find(keys: tuple[Key, ...]) -> list[Variable]:
+    known = ((_state.namespaces.get(owner), name) for owner, name in keys)
+    return [namespace.variable(name) for namespace, name in known if namespace]
 
 
 # --- called while a call is unpickled -------------------------------------------------------------
 
 
-def globals_of(module: str, basic_globals: dict[str, Any]) -> Any:
-    """Return the worker's globals for an unpickled function from this module of the caller."""
-    return _variables_of(module, basic_globals).values
+def namespace_of(module: str, basic_globals: dict[str, Any]) -> Namespace:
+    """Return the worker's globals for the functions of a module of the caller."""
+    if module not in _state.namespaces:
+        _state.namespaces[module] = Namespace(dict(basic_globals), is_imported=False)
+    return _state.namespaces[module]
 
 
-def _variables_of(module: str, basic_globals: dict[str, Any]) -> _Variables:
-    if module in MAIN_NAMES:
-        variables = _modules["__main__"]
-        main = vars(sys.modules["__main__"])
-        if variables.values is main and main["__name__"] == "__mp_main__":
-            # multiprocessing has put a copy of the script's globals into the module.
-            functions = (one for one in gc.get_objects() if type(one) is FunctionType)
-            found = (one.__globals__ for one in functions if one.__module__ == "__mp_main__")
-            variables.values = next((g for g in found if g["__name__"] == "__mp_main__"), {**main})
-        return variables
-    return _modules.get(module) or _modules.setdefault(module, _Variables(basic_globals))
+def namespace_of_class(kind: type, key: int) -> Namespace:
+    """Return the attributes of a class, which the caller knows by a key."""
+    if kind not in classes:
+        classes[kind] = Namespace(kind, is_imported=False)
+    _state.namespaces[key] = classes[kind]
+    return classes[kind]
 
 
-def fill_function(function: FunctionType, state: tuple[Any, ...]) -> None:
-    set_state, own_state, module, sent, versions, epoch, deleted, of_classes = state
-    set_state(function, own_state)
-    variables = _variables_of(module, {})
-    for name in variables.received.keys() & deleted:
-        if not variables.is_changed(name):
-            variables.put(name, _MISSING)
-    for name, value in sent.items():
-        inner = variables.inner.get(name)
-        is_taken = variables.takes(name, versions[name], epoch)
-        if is_taken:
-            variables.offer(name, value)
-        is_kept = inner and inner.owner is variables.values.get(name)
-        if inner and is_kept and (name in of_classes or not (is_taken or isinstance(value, type))):
-            for key, item in dict(of_classes.get(name, _variables_in(value))).items():
-                is_removed = key in inner.imported and key not in inner.values
-                if not is_removed and inner.takes(key, 0, 0):
-                    inner.offer(key, item, is_lent=True)
+def receive(namespace: Namespace, offers: dict[str, Offer], function: Any = None) -> None:
+    """Note the caller's values. Until ``before_call`` decides, a variable has the caller's unless
+    the worker has stored one, because unpickling may run functions that need it."""
+    _state.functions += [function] if function else []
+    for name, offer in offers.items():
+        if (variable := namespace.variable(name)) not in _state.offers:
+            _state.offers[variable] = offer, variable.value
+            if not variable.look():
+                variable.put(offer.value)
 
 
-def fill_class(kind: type, state: tuple[Any, ...]) -> None:
-    set_state, (sent, slots), versions, epoch = state
-    variables = classes.get(kind) or classes.setdefault(kind, _Variables(kind))
-    taken = {name: sent[name] for name in sent if variables.takes(name, versions[name], epoch)}
-    _taken.update({(variables, name): () for name in taken})
-    set_state(kind, (taken, slots))
+def initial_values(offered: list[tuple[Namespace, dict[str, Offer]]], function: Any = None) -> Any:
+    """Return the first namespace's offered values, but with what the initializer has stored where
+    the program has changed nothing since. The joblib backend uses this instead of ``receive``."""
+    own_by_id = {
+        id(offers[name].value): namespace.initial[name]
+        for namespace, offers in offered
+        for name in _initial_names(namespace, offers)
+        if namespace.variable(name).is_same_object
+    }
+    namespace, offers = offered[0]
+    for value in [function, *(offer.value for offer in offers.values())] if own_by_id else ():
+        replace_parts(value, own_by_id)
+    values = {name: own_by_id.get(id(offer.value), offer.value) for name, offer in offers.items()}
+    values |= {name: namespace.initial[name] for name in _initial_names(namespace, offers)}
+    return {name: value for name, value in values.items() if value is not Missing}
+
+
+def _initial_names(namespace: Namespace, offers: dict[str, Offer]) -> list[str]:
+    return [name for name in namespace.initial.keys() & offers if not offers[name].version.changes]

@@ -81,6 +81,7 @@ def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None) -> No
     _main_attributes.clear()
     # Python forgets the path of a script when its last line has run, and so does multiprocessing.
     spawn.prepare(imports)
+    worker_globals.begin(by_item=reducers is None and bool(imports or forked))
     worker = _Worker(reducers)
     with suppress(KeyboardInterrupt, EOFError):  # between calls, these only end the worker
         worker.serve((lambda: forked[2]) if forked else lambda: loads(worker.next_message()))
@@ -116,13 +117,12 @@ class _Worker:
     def _initialize(self, get_initializer: Callable[[], Any]) -> str:
         """Run the initializer. Return why it has failed, or an empty text."""
         try:
-            worker_globals.before_call()
             if initializer := get_initializer():
                 _call(initializer[0], initializer[1], {})
+                worker_globals.after_initializer(is_for_joblib=self._sender.is_for_joblib)
         except (Exception, SystemExit) as error:
             getLogger("concurrent.futures").critical("Exception in initializer:", exc_info=True)
             return describe(error)
-        worker_globals.after_call(restores=False)  # every worker runs it, so all stay alike
         return ""
 
     def next_message(self) -> Message:
@@ -131,13 +131,13 @@ class _Worker:
         return self._received.popleft()
 
     def _run(self, message: Message) -> Message:
-        """Run one pickled call. Return the pickled pair of its result and None, or of its exception
-        and the traceback."""
+        """Run one pickled call. Return the pickle of its result and None, or of its exception and
+        the traceback. The names of the globals that were in doubt follow."""
         try:
             result = _call(*loads(message))
             if os.getpid() != self._pid:
                 os._exit(0)  # the function returned in a child that it forked
-            return self._sender.dumps((result, None))
+            return self._sender.dumps((result, None, *worker_globals.in_doubt()))
         # SystemExit, too, is the answer to the call and not the end of the worker.
         except BaseException as error:
             if os.getpid() != self._pid:
@@ -154,11 +154,14 @@ class _Worker:
         while frames and frames.tb_next and frames.tb_frame.f_globals is globals():
             frames = frames.tb_next
         text = "".join(format_exception(type(error), error, frames))
-        with suppress(Exception):
-            loads(message := self._sender.dumps((error, text)))
-            return message
+        # tblib has the traceback pickled, too, which fails for a long one.
+        for traceback in (error.__traceback__, None):
+            with suppress(Exception):
+                outcome = error.with_traceback(traceback), text, *worker_globals.in_doubt()
+                loads(message := self._sender.dumps(outcome))
+                return message
         substitute = RuntimeError(f"{describe(error)} (which cannot be pickled)")
-        return self._sender.dumps((substitute, text))
+        return self._sender.dumps((substitute, text, *worker_globals.in_doubt()))
 
 
 def _call(function: Callable[..., Any], args: Any, kwargs: dict[str, Any]) -> Any:

@@ -32,6 +32,12 @@ class Start(NamedTuple):
     joblib: tuple[Reducers, Reducers] | None
     """The reducers of the joblib backend, for calls and for outcomes."""
 
+    def new_sender(self) -> CallSender:
+        function, args = self.initializer or (None, ())
+        if self.joblib is None:
+            return CallSender(self.method, None, function)
+        return CallSender(self.method, self.joblib[0], args[1])  # the backend wraps the program's
+
 
 class ExecutorWorker:
     """The Executor's handle on one worker process: sends it calls, reads results, and kills it."""

@@ -249,8 +249,10 @@ def test_each_use_of_joblib_keeps_only_what_the_initializer_has_stored(tmp_path)
         with parallel_config("balancer", n_jobs=2, initializer=prepare):
             for weight in (2, 3, 4):
                 print(*set(Parallel()(delayed(predict)() for _ in range(9))))
+            offset = 200
+            print(*set(Parallel()(delayed(predict)() for _ in range(9))))
     """
-    assert output_of(tmp_path, {"job.py": script}, "job.py") == "102\n103\n104\n"
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "102\n103\n104\n204\n"
 
 
 @pytest.mark.parametrize("method", ["spawn", "fork"])
@@ -283,6 +285,19 @@ def test_the_two_sides_may_change_different_parts_of_a_global(tmp_path, method):
     assert output_of(tmp_path, {"job.py": script}, "job.py", method) == (
         "[('db', 'open'), ('new', 4), ('rate', 2)] Model(size=5, depth=3) 6\nTrue 3\n"
     )
+
+
+def test_an_exception_arrives_although_a_reducer_fails_on_its_traceback(tmp_path):
+    script = """
+        import balancer, copyreg
+        copyreg.pickle(RecursionError, lambda error: (RecursionError, (error.__traceback__,)))
+        def descend():
+            descend()
+        if __name__ == "__main__":
+            with balancer.Executor(1) as executor:
+                print(type(executor.submit(descend).exception()).__name__)
+    """
+    assert output_of(tmp_path, {"job.py": script}, "job.py") == "RecursionError\n"
 
 
 def test_an_initializer_that_is_a_lambda_can_pass_on_a_global(tmp_path):

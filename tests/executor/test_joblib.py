@@ -6,7 +6,9 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
+from fractions import Fraction
 from functools import partial
+from multiprocessing.reduction import ForkingPickler
 from pathlib import Path
 
 import joblib
@@ -183,3 +185,16 @@ def test_each_view_of_a_memory_map_arrives_as_it_is(tmp_path: Path, order, mode)
     expected = [view.tolist() for view in views]
     assert Parallel()(delayed(numpy.ndarray.tolist)(view) for view in views) == expected
     assert [one.tolist() for one in Parallel()(map(delayed(numpy.asarray), views))] == expected
+
+
+@pytest.mark.parametrize("size_bytes", [8, 2**21])
+def test_a_call_may_write_to_its_copy_of_a_read_only_array(size_bytes) -> None:
+    array = numpy.frombuffer(bytes(size_bytes))
+    [(seen, _)] = Parallel()([delayed(calls.write_first)(array)])
+    assert (seen, array[0]) == (1, 0)
+
+
+def test_reducers_that_are_registered_with_multiprocessing_are_left_out(monkeypatch) -> None:
+    """PyTorch registers one that shares the memory of a tensor with every call."""
+    monkeypatch.setitem(ForkingPickler._extra_reducers, Fraction, lambda _: (str, ("shared",)))
+    assert Parallel()([delayed(calls.double)(Fraction(1, 2))]) == [1]

@@ -1,0 +1,199 @@
+"""The Executor's record of the program's globals: their versions, and the objects they share."""
+
+import sys
+from collections.abc import Callable, Iterable
+from types import FunctionType
+from typing import Any
+
+from balancer.executor import snapshots
+from balancer.executor.digests import ATOMS, ids_within, is_mutable
+from balancer.executor.pickling import MAIN_NAMES
+from balancer.executor.shared_objects import parts_of
+from balancer.executor.snapshots import MISSING, Missing, Snapshot
+from balancer.executor.versions import FIRST, Key, Offer, Version
+
+NOTHING: frozenset[Any] = frozenset()
+
+
+class _Record:
+    """What is known of one variable."""
+
+    def __init__(self, snapshot: Snapshot, version: Version = FIRST) -> None:
+        self.snapshot, self.version = snapshot, version
+        self.run = 0
+        """The run of ``joblib.Parallel`` in which the snapshot was taken."""
+        self.links: frozenset[Key] | None = None
+        """The globals that are this value or are held directly by it. None until it is sent."""
+        self.ids = self.ids_beside_links = NOTHING
+        """The ids of the mutable objects in the value: all, and those not reached by a link."""
+        self.deeper: frozenset[Key] = NOTHING
+        """The globals that lie deeper in the value. They may never be sent themselves."""
+
+
+class CallerGlobals:
+    """Tracks the globals of the program and the attributes of its script's classes."""
+
+    def __init__(self, initializer: Callable[..., object] | None, by_item: bool) -> None:
+        """Take the first snapshots. With ``by_item``, the items of the script's globals have
+        versions of their own."""
+        self.run = 0
+        """The number of the ``joblib.Parallel`` run, or 0. A global is read only once in a run."""
+        self.is_starting = True
+        """True until the initializer has been pickled for the first worker."""
+        self._by_item = by_item
+        self.scripts = _running_scripts()
+        self._of_initializer = getattr(initializer, "__globals__", None)
+        self._records: dict[Key, _Record] = {}
+        self._relations: dict[Key, tuple[tuple[Key, ...], tuple[Key, ...]]] = {}
+        modules = dict(snapshots.own_modules(list(sys.modules))) | {"__main__": self.scripts[0]}
+        classes = {id(one): vars(one) for one in snapshots.script_classes(self.scripts[0])}
+        owners: list[tuple[str | int, Any]] = [*modules.items(), *classes.items()]
+        self._known_at_start = {owner for owner, _ in owners}
+        for owner, variables in owners:
+            taken = snapshots.take_all(variables, by_item=self._has_items(owner))
+            self._records |= {(owner, name): _Record(one) for name, one in taken.items()}
+
+    def module_of(self, function: FunctionType) -> str | None:
+        """Return the name under which workers keep the globals of a function. It is None if they
+        are the function's own, as after ``exec`` or ``cloudpickle.loads``."""
+        variables = function.__globals__
+        name = variables.get("__name__", "")
+        if any(variables is script for script in self.scripts):
+            return "__main__"
+        if variables is getattr(sys.modules.get(name), "__dict__", None):
+            return "__main__" if name in MAIN_NAMES else str(name)
+        return "<initializer>" if variables is self._of_initializer else None
+
+    def has_seen(self, key: Key) -> bool:
+        return key in self._records
+
+    def record(self, key: Key, value: Any, *, is_start: bool) -> None:
+        """Note the value of a variable that is about to be sent. ``is_start`` means that the
+        program has not run since the first snapshots."""
+        if (record := self._records.get(key)) is None and key[0] in self._known_at_start:
+            record = self._records[key] = _Record(MISSING)
+        if record and self.run and record.run == self.run and record.snapshot.identity == id(value):
+            return
+        old, by_item = record.snapshot if record else MISSING, self._has_items(key[0])
+        new = snapshots.take(value, is_quick=False, by_item=by_item, earlier=old)
+        if record is None:
+            # A class is new to all workers. A module may have been changed since its import.
+            is_unknown = isinstance(key[0], str) and not is_start
+            record = self._records[key] = _Record(new, Version(doubts=is_unknown))
+        elif new != old or (new.items is not None and record.version.items is None):
+            record.version = record.version.after(new if is_start else old, new)
+            record.links = None
+        record.snapshot, record.run = new, self.run
+
+    def link(self, key: Key, value: Any, module: str, names: dict[int, str]) -> list[str]:
+        """Note what a recorded variable shares with the globals of a module, whose ``names`` are
+        given by id. Return those that it is or holds directly."""
+        record, parts = self._records[key], parts_of(value)
+        linked = [name for name in _named([value, *parts], names) if (module, name) != key]
+        if (links := frozenset((module, name) for name in linked)) != record.links:
+            if links or record.ids or type(value) not in ATOMS:
+                self._relations.clear()
+            record.links = links
+            record.ids = record.ids_beside_links = ids_within(value)
+            if linked:
+                others = [one for one in parts if id(one) not in names]
+                others += value if isinstance(value, dict) else ()
+                record.ids_beside_links = (ids_within(others) | {id(value)}) & record.ids
+            deeper = (names.keys() & record.ids_beside_links) - {id(value)}
+            record.deeper = frozenset((module, names[one]) for one in deeper)
+        return linked
+
+    def offer(self, key: Key, value: Any) -> Offer:
+        record = self._records[key]
+        if not record.ids:
+            return Offer(value, record.version)
+        if (relations := self._relations.get(key)) is None:
+            relations = self._relations[key] = self._holders_and_sharers(key, record)
+        return Offer(value, record.version, *relations)
+
+    def _holders_and_sharers(self, key: Key, record: _Record) -> tuple[Any, Any]:
+        holders, sharers = [], set(record.deeper)
+        for other_key, other in list(self._records.items()):
+            if other is record or not other.ids:
+                continue
+            if is_holder := key in (other.links or ()):
+                holders.append(other_key)
+            is_linked = is_holder or bool(record.links)
+            is_alias = is_linked and other.snapshot.identity == record.snapshot.identity
+            outer, inner = (other, record) if is_holder else (record, other)
+            if not is_alias and not outer.ids_beside_links.isdisjoint(inner.ids):
+                sharers.add(other_key)
+        return tuple(holders), tuple(sharers)
+
+    def _has_items(self, owner: str | int) -> bool:
+        return self._by_item and owner == "__main__"
+
+
+class Offers:
+    """Creates the offers of one pickle, and records each variable once for it."""
+
+    def __init__(self, known: CallerGlobals, *, is_call: bool) -> None:
+        self._known, self._is_call = known, is_call
+        self.module_of, self.script = known.module_of, known.scripts[0]
+        self._links: dict[Key, list[str]] = {}
+        self._names: dict[str, dict[int, str]] = {}
+
+    def deleted(self, module: str, variables: Any, names: Iterable[str]) -> list[str]:
+        """Return those names that the program has deleted from its globals."""
+        absent = (name for name in names if name not in variables)
+        return [name for name in absent if self._known.has_seen((module, name))]
+
+    def of_globals(
+        self, module: str, variables: dict[str, Any], names: list[str], parts: list[Any]
+    ) -> dict[str, Offer]:
+        """Return offers for the named globals, for those among the ``parts`` of a function, and for
+        those that any of these holds directly."""
+        by_id = self._names_by_id(module, variables)
+        values, wanted = {}, names + _named(parts, by_id)
+        for name in wanted:  # the list grows
+            if name not in values:
+                values[name] = variables.get(name, Missing)
+                wanted += self._record((module, name), values[name], module, by_id)
+        return {name: self._offer((module, name), value) for name, value in values.items()}
+
+    def of_class(self, kind: type, attributes: dict[str, Any]) -> tuple[Any, Any]:
+        """Return offers for the attributes of a class, and for the script's globals among them."""
+        by_id, linked = self._names_by_id("__main__", self.script), []
+        for name, value in attributes.items():
+            linked += self._record((id(kind), name), value, "__main__", by_id)
+        of_script = self.of_globals("__main__", self.script, linked, [])
+        offers = {name: self._offer((id(kind), name), one) for name, one in attributes.items()}
+        return offers, of_script
+
+    def _record(self, key: Key, value: Any, module: str, by_id: dict[int, str]) -> list[str]:
+        if key not in self._links:
+            self._known.record(key, value, is_start=not self._is_call and self._known.is_starting)
+            self._links[key] = self._known.link(key, value, module, by_id)
+        return self._links[key]
+
+    def _offer(self, key: Key, value: Any) -> Offer:
+        offer = self._known.offer(key, value)
+        # The initializer precedes every change by the program, also in a worker that starts late.
+        return offer if self._is_call else offer._replace(version=FIRST)
+
+    def _names_by_id(self, module: str, variables: dict[str, Any]) -> dict[int, str]:
+        if module not in self._names:
+            found = variables.copy()
+            self._names[module] = dict(zip(map(id, found.values()), found, strict=True))
+        return self._names[module]
+
+
+def _named(values: list[Any], names: dict[int, str]) -> list[str]:
+    """Return the names of those values that are globals and can change."""
+    return [names[id(one)] for one in values if id(one) in names and is_mutable(one)]
+
+
+def _running_scripts() -> list[dict[str, Any]]:
+    """Return the globals of the script, the innermost first. Under a profiler or a debugger, and in
+    a worker, they are not those of the module ``__main__``."""
+    found, frame = [], sys._getframe()
+    while frame is not None:
+        if frame.f_globals.get("__name__") in MAIN_NAMES:
+            found.append(frame.f_globals)
+        frame = frame.f_back  # type: ignore[assignment]
+    return [*found, vars(sys.modules["__main__"])]

@@ -1,0 +1,207 @@
+"""Digests of values, to tell whether a value has changed or equals another in the same process.
+
+A *full* digest covers all that pickle would send. A *quick* one runs no code of the program or of
+its libraries and reads only the beginning of a large value, so it can be taken of every global
+before anything runs. It says whether it is complete. Digests that differ always prove a change.
+"""
+
+import copyreg
+import gc
+import sys
+from contextlib import suppress
+from math import inf
+from pickle import PickleBuffer, Pickler, dumps
+from types import (
+    CellType,
+    CodeType,
+    FunctionType,
+    GetSetDescriptorType,
+    MappingProxyType,
+    MemberDescriptorType,
+    ModuleType,
+)
+from typing import Any, NamedTuple
+
+from balancer.executor.pickling import MAIN_NAMES, PROTOCOL, CachedFunction, has_name
+
+QUICK_BYTES = 1024 * 1024
+QUICK_OBJECTS = 1000
+ATOMS = (type(None), bool, int, float, str, bytes)
+_SAMPLE_BYTES = 100_000
+_IS_HEAP_TYPE = 1 << 9
+_VIEWS: tuple[type, ...] = (type({}.keys()), type({}.values()), type({}.items()), MappingProxyType)
+_WRAPPERS = (CellType, classmethod, staticmethod, property, *_VIEWS)
+"""Types that pickle refuses but cloudpickle sends. They only refer to other objects."""
+_NATIVE_GETTERS = (GetSetDescriptorType, MemberDescriptorType)
+_HOOKS = (
+    *("__reduce__", "__reduce_ex__", "__getstate__", "__getnewargs__", "__getnewargs_ex__"),
+    *("__getattribute__", "__class__"),
+)
+
+
+class Digest(NamedTuple):
+    """A hash of the content of a value."""
+
+    content: int
+    is_complete: bool = True
+    """False if a part was left out: one that cannot be pickled, or is beyond the quick limits."""
+    is_plain: bool = True
+    """True if it has only arrays and types of the standard library, which change when they are
+    written to. Any other object may also change when it is read, by filling a cache."""
+
+
+def digest(value: Any, *, is_quick: bool = False) -> Digest:
+    kind = type(value)
+    if kind in ATOMS and sys.getsizeof(value) < QUICK_BYTES:
+        return Digest(hash(dumps(value)))
+    if issubclass(kind, type | ModuleType):
+        return Digest(id(value))
+    return _Hasher(is_quick, _Hash(QUICK_BYTES if is_quick else inf)).digest(value)
+
+
+def ids_within(value: Any) -> frozenset[int]:
+    """Return the ids of the objects in a value whose identity matters, because they can change."""
+    if type(value) in ATOMS:
+        return frozenset()
+    memos = []
+    for hasher in (_Hasher(False, _NoHash(inf)), _Hasher(False, _NoHash(inf))):
+        hasher.digest(value)
+        memos.append(hasher.memo.copy())
+    # What only one of two runs has met was created for its pickle.
+    found = (memos[0][key][1] for key in memos[0].keys() & memos[1].keys())
+    return frozenset(id(one) for one in found if is_mutable(one))
+
+
+def is_mutable(value: Any) -> bool:
+    """Return True for an object that can change and of which a pickle makes a copy."""
+    kind = type(value)
+    if kind in ATOMS or issubclass(kind, type | ModuleType | FunctionType | CachedFunction):
+        return False
+    hasher: Any = kind.__hash__
+    return hasher in (None, object.__hash__) and kind.__module__ != "logging"
+
+
+def is_standard(definition: Any) -> bool:
+    """Return True for a class or function of the standard library."""
+    module = str(definition.__module__).partition(".")[0]
+    is_extension = module == "builtins" and getattr(definition, "__flags__", 0) & _IS_HEAP_TYPE
+    return module in sys.stdlib_module_names and not is_extension
+
+
+class _Hash:
+    """A file that hashes what is written to it. It samples a chunk that exceeds its limit."""
+
+    def __init__(self, limit_bytes: float) -> None:
+        self.content, self.left_bytes = 0, limit_bytes
+
+    def write(self, chunk: Any) -> None:
+        if self.left_bytes < 0:
+            raise OverflowError
+        with PickleBuffer(chunk).raw() as memory:
+            self.left_bytes -= len(memory)
+            step = 1 + len(memory) // _SAMPLE_BYTES if self.left_bytes < 0 else 1
+            for at in range(0, len(memory), QUICK_BYTES * step):
+                part = memory[at : at + QUICK_BYTES * step : step].tobytes()
+                self.content = hash((self.content, len(memory), part))
+
+
+class _NoHash(_Hash):
+    def write(self, chunk: Any) -> None:
+        pass
+
+
+class _Hasher(Pickler):
+    """A pickler for one digest. What it writes cannot be loaded."""
+
+    def __init__(self, is_quick: bool, file: _Hash) -> None:
+        self._hash = file
+        self._is_quick, self._objects_left = is_quick, QUICK_OBJECTS if is_quick else inf
+        self._is_complete = self._is_plain = True
+        self._has_own_hooks: dict[int, bool] = {}
+        super().__init__(self._hash, PROTOCOL)
+
+    def digest(self, value: Any) -> Digest:
+        length = len(value) if type(value) in (list, dict, set) else 0
+        try:
+            self.dump(value)
+        except Exception:
+            self._is_complete = False
+        is_complete = self._is_complete and self._hash.left_bytes >= 0
+        return Digest(hash((self._hash.content, length)), is_complete, self._is_plain)
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = type(value)
+        if value is object:
+            return NotImplemented
+        if issubclass(kind, type | ModuleType):
+            return _standing_for(id(value))
+        self._objects_left -= 1
+        if self._objects_left < 0:
+            self._is_complete = False
+            return _standing_for(kind)
+        if kind is FunctionType:
+            return _standing_for(_content_of_function(value))
+        if kind is CachedFunction:
+            return _standing_for(value.__wrapped__, value.cache_info().currsize)
+        if kind is CodeType:
+            return _standing_for(hash(value))
+        if kind in _WRAPPERS:
+            return _standing_for(kind, gc.get_referents(value))
+        return self._reduce_array(value) or self._reduce_object(value)
+
+    def _reduce_array(self, value: Any) -> Any:
+        """Hash the memory of an array without a copy. Return None for any other value."""
+        with suppress(TypeError, ValueError, BufferError), memoryview(value) as memory:
+            if type(value).__name__ == "memmap" and value.mode in ("r", "r+", "w+"):
+                return _standing_for(id(value))  # all processes see the content of its file
+            if memory.contiguous and "O" not in memory.format:
+                self._hash.write(memory)
+                layout = memory.format, memory.shape, memory.strides
+                return _standing_for(type(value), layout, attributes_of(value))
+        return None
+
+    def _reduce_object(self, value: Any) -> Any:
+        kind = type(value)
+        self._is_plain = self._is_plain and is_standard(kind)
+        if id(kind) not in self._has_own_hooks:
+            self._has_own_hooks[id(kind)] = _has_own_hooks(kind)
+        if self._is_quick and self._has_own_hooks[id(kind)]:
+            self._is_complete = False
+            attributes_of(value)  # an object that got its dict later would look changed
+            return _standing_for(kind, gc.get_referents(value))
+        try:
+            reduce = copyreg.dispatch_table.get(kind)
+            reduced = reduce(value) if reduce else value.__reduce_ex__(PROTOCOL)
+        except Exception:
+            self._is_complete = False
+            return _standing_for(id(value))
+        return _standing_for(reduced) if isinstance(reduced, str) else reduced
+
+
+def attributes_of(value: Any) -> dict[str, Any] | None:
+    """Return the ``__dict__`` of an object or None, without running its code."""
+    if type(value).__dictoffset__:
+        for base in type(value).__mro__:
+            if type(getter := vars(base).get("__dict__")) in _NATIVE_GETTERS:
+                return getter.__get__(value)  # type: ignore[union-attr,no-any-return]
+    return None
+
+
+def _standing_for(*content: Any) -> Any:
+    # As a state, the content may refer back to the object.
+    return object, (), content
+
+
+def _content_of_function(function: FunctionType) -> Any:
+    if function.__module__ not in MAIN_NAMES and has_name(function):
+        return id(function)
+    state = function.__defaults__, function.__kwdefaults__, function.__closure__, vars(function)
+    return function.__code__, state
+
+
+def _has_own_hooks(kind: type) -> bool:
+    """Return True if pickling an object would run code from outside the standard library."""
+    names = (*_HOOKS, "__iter__", "items") if issubclass(kind, list | dict) else _HOOKS
+    others = [vars(base) for base in kind.__mro__ if not is_standard(base)]
+    hooks = (attributes[name] for attributes in others for name in names if name in attributes)
+    return any(type(hook) is not FunctionType or not is_standard(hook) for hook in hooks)

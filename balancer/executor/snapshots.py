@@ -1,0 +1,112 @@
+"""Snapshots of globals. An Executor and its workers take them to learn who has changed what."""
+
+import os
+import sys
+from collections.abc import Iterator
+from enum import Enum
+from types import FunctionType, ModuleType, SimpleNamespace
+from typing import Any, NamedTuple
+
+from balancer.executor.digests import ATOMS, Digest, attributes_of, digest, is_standard
+from balancer.executor.pickling import MAIN_NAMES
+
+ITEMS_MAX = 1000
+"""The most items or attributes that are compared one by one."""
+_KEYS = (*ATOMS, tuple, Enum)
+_OWN_STATE = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getattribute__")
+_LIBRARIES = os.path.dirname(os.__file__), os.path.dirname(os.path.dirname(__file__)) + "/"
+
+
+class Missing:
+    """Stands for the value of a variable that does not exist."""
+
+
+class Snapshot(NamedTuple):
+    """What a value was at one moment. It does not keep the value alive."""
+
+    identity: int
+    """The id of the value. It is 0 where only the content counts, as for a number."""
+    quick: Digest
+    full: Digest | None
+    """None if the value was not read whole. Then a change may go unseen."""
+    items: "dict[Any, Snapshot] | None" = None
+
+    def differs_from(self, value: Any) -> bool:
+        """Return True if the value is seen to have another content than this snapshot."""
+        if self.full is None or self.quick.is_complete:
+            return digest(value, is_quick=True) != self.quick
+        return digest(value) != self.full
+
+
+MISSING = Snapshot(0, digest(Missing), digest(Missing))
+
+
+def take(value: Any, *, is_quick: bool, by_item: bool, earlier: Snapshot = MISSING) -> Snapshot:
+    """Take a snapshot, with one of each item if ``by_item`` is set. An ``earlier`` one with the
+    same content saves that work."""
+    if value is Missing:
+        return MISSING
+    quick = digest(value, is_quick=True)
+    full = quick if quick.is_complete else None if is_quick else digest(value)
+    identity = 0 if type(value) in (*ATOMS, tuple, frozenset) else id(value)
+    if not by_item or (items := items_of(value)) is None or len(items) > ITEMS_MAX:
+        return Snapshot(identity, quick, full)
+    if full is not None and full == earlier.full and earlier.items is not None:
+        return Snapshot(identity, quick, full, earlier.items)
+    if not all(issubclass(type(key), _KEYS) for key in list(items)):
+        return Snapshot(identity, quick, full)
+    taken = {key: take(item, is_quick=is_quick, by_item=False) for key, item in list(items.items())}
+    by_content = {key: one._replace(identity=0) for key, one in taken.items()}
+    return Snapshot(identity, quick, full, by_content)
+
+
+def take_all(variables: Any, *, by_item: bool) -> dict[str, Snapshot]:
+    """Take a quick snapshot of each variable of a module or class."""
+    found = [pair for pair in list(variables.items()) if pair[0] != "__builtins__"]
+    return {name: take(value, is_quick=True, by_item=by_item) for name, value in found}
+
+
+def items_of(value: Any) -> dict[Any, Any] | None:
+    """Return a dict itself, or the attributes of an object that has no other state; else None."""
+    kind = type(value)
+    if issubclass(kind, dict):
+        return value if is_standard(kind) else None
+    is_simple = kind is SimpleNamespace or (
+        kind.__dictoffset__
+        and kind.__basicsize__ <= Missing.__basicsize__
+        and not any(name in vars(base) for base in kind.__mro__[:-1] for name in _OWN_STATE)
+        and not any(vars(base).get("__slots__") for base in kind.__mro__)
+    )
+    return attributes_of(value) if is_simple else None
+
+
+def data_of(kind: type) -> dict[str, Any]:
+    """Return the attributes of a class without the methods of its body and Python's own."""
+
+    def is_data(value: Any) -> bool:
+        if type(value) is FunctionType:
+            return "." not in value.__qualname__
+        return not hasattr(type(value), "__get__")
+
+    found = list(vars(kind).items())
+    return {name: value for name, value in found if not name.startswith("__") and is_data(value)}
+
+
+def own_modules(names: Any) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the name and the globals of those modules that are the program's, and no library's."""
+    for name in names:
+        module = sys.modules.get(name)
+        variables = vars(module) if type(module) is ModuleType else {}
+        path = variables.get("__file__") or ""
+        is_own = path and "-packages/" not in path and not path.startswith(_LIBRARIES)
+        if name == "__main__" or (is_own and name != "__mp_main__"):
+            yield name, variables
+
+
+def script_classes(variables: Any, prefix: str = "") -> Iterator[type]:
+    """Yield the classes that a script defines in these variables, and their nested classes."""
+    for name, value in list(variables.items()):
+        is_class = issubclass(type(value), type)
+        if is_class and value.__module__ in MAIN_NAMES and value.__qualname__ == f"{prefix}{name}":
+            yield value
+            yield from script_classes(vars(value), f"{value.__qualname__}.")

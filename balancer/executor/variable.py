@@ -1,0 +1,217 @@
+"""One variable of a worker, and the rule that says whether it stays when the caller's arrives.
+
+A variable is a global, an attribute of a class, or an item or attribute of a global.
+
+    stored by the worker   changed by the program since   the call gets
+    no                     either                         the caller's value
+    yes                    no                             the worker's value
+    yes                    yes                            the caller's value
+    yes, in some items     either                         the same rule for each item
+
+Where the snapshots cannot tell which row holds, the variable is *in doubt*, and the caller warns.
+"""
+
+from functools import cached_property
+from typing import Any
+
+from balancer.executor import snapshots
+from balancer.executor.digests import digest, is_standard
+from balancer.executor.snapshots import MISSING, Missing, Snapshot, items_of
+from balancer.executor.versions import FIRST, Version
+
+
+class Variable:
+    """A variable of a worker, with a snapshot of the value that it was imported with or sent."""
+
+    def __init__(
+        self, owner: Any, name: Any, base: Snapshot, *, is_imported: bool, by_item: bool = False
+    ) -> None:
+        self.owner, self.name, self.base, self._by_item = owner, name, base, by_item
+        self.is_imported = is_imported
+        """True while the snapshot is of the worker's own import."""
+        self.is_stored = self.is_in_doubt = False
+        self._is_initial = False
+        """True if it was the initializer that has stored something."""
+        self._seen = self._seen_before = FIRST
+        """The caller's latest version that has arrived: with the current call, and before it."""
+        self._items: dict[Any, Variable] = {}
+        self._hidden: tuple[Any, Snapshot] | None = None
+        """The imported value and its snapshot, while the caller's is in its place for one call."""
+
+    @property
+    def value(self) -> Any:
+        variables = vars(self.owner) if isinstance(self.owner, type) else self.owner
+        return variables.get(self.name, Missing)
+
+    def put(self, value: Any) -> None:
+        if value is self.value:
+            return
+        if isinstance(self.owner, type) and value is Missing:
+            delattr(self.owner, self.name)
+        elif isinstance(self.owner, type):
+            setattr(self.owner, self.name, value)
+        elif value is Missing:
+            del self.owner[self.name]
+        else:
+            self.owner[self.name] = value
+
+    @property
+    def is_same_object(self) -> bool:
+        return self.base.identity == id(self.value)
+
+    # --- what the worker has done ---------------------------------------------------------------
+
+    def look(self) -> bool:
+        """Return True if the initializer or a call has been seen to store something here."""
+        value, base = self.value, self.base
+        if value is Missing:  # a deleted global is sent again
+            self.is_stored = False
+        elif not self.is_stored:
+            is_replaced = base.identity and not self.is_same_object and not base.quick.is_plain
+            self.is_stored = bool(is_replaced) or base.differs_from(value)
+        return self.is_stored
+
+    def look_after_initializer(self) -> bool:
+        """Return True if the initializer has stored something here."""
+        if not self.look() and self.value is not Missing and not self.base.quick.is_complete:
+            # A quick digest also sees what an object leaves out of its pickle: a connection.
+            self.is_stored = digest(self.value, is_quick=True) != self.base.quick
+        if self.is_stored and self._has_items():
+            for key in self._keys(None if isinstance(self.value, dict) else items_of(self.value)):
+                self._item(key).look_after_initializer()
+        self._is_initial = self.is_stored
+        return self.is_stored
+
+    def complete_snapshot(self) -> None:
+        """Read the whole value, which must not have changed since its quick snapshot."""
+        self.base = snapshots.take(self.value, is_quick=False, by_item=self._by_item)
+
+    # --- what the caller has done ---------------------------------------------------------------
+
+    def stays(self, theirs: Any, version: Version) -> bool:
+        """Return True if the worker's value stays, because of what it has stored."""
+        seen = self._seen_before = self._seen
+        is_changed = version.changes > seen.changes
+        if version.changes >= seen.changes:  # a call that was withdrawn may arrive late
+            self._seen = version
+        if not self.is_stored:
+            is_unknown = self.base.full is None
+            self.is_in_doubt |= is_unknown and not self.equals(theirs)
+            return False
+        is_same_object = self.is_same_object and version.assigned_at <= seen.changes
+        if is_same_object and self._has_items() and version.items is not None:
+            return True
+        self.is_in_doubt |= self._is_unclear(theirs, version.doubts > seen.doubts, is_changed)
+        self.is_in_doubt |= is_changed and is_same_object and self._by_item and _has_parts(theirs)
+        self.is_imported = False
+        if is_changed:
+            self.is_stored = self._is_initial = False
+        return not is_changed
+
+    def _is_unclear(self, theirs: Any, has_new_doubt: bool, is_changed: bool) -> bool:
+        """Return True if the worker has stored something, but the rule may not be what decides."""
+        if is_changed or not (has_new_doubt or self.is_imported):
+            return has_new_doubt
+        # An object that was changed in place may only have been read, with its old content.
+        is_in_place = self.is_same_object or not self.base.identity
+        may_be_read = is_in_place and not self.base.quick.is_plain
+        return (has_new_doubt or may_be_read) and not self.is_unchanged_by(theirs)
+
+    @property
+    def is_current(self) -> bool:
+        """True if the worker has a value, and the call has brought no later version."""
+        return self.base is not MISSING and self._seen.changes == self._seen_before.changes
+
+    def is_unchanged_by(self, theirs: Any) -> bool:
+        """Return True if the caller's value is known to be the one of the snapshot."""
+        return self.equals(theirs) if self.base.full is None else not self.base.differs_from(theirs)
+
+    def equals(self, theirs: Any) -> bool:
+        return digest(self.value) == digest(theirs)
+
+    def take(self, theirs: Any) -> None:
+        """Give the variable the caller's value. An imported one returns with ``restore``, because
+        functions that come by name must see it in every worker."""
+        if self.is_imported:
+            self._hidden = self.value, self.base
+        self.put(theirs)
+        self._items.clear()
+        self.base = snapshots.take(theirs, is_quick=False, by_item=self._by_item, earlier=self.base)
+
+    def restore(self, *, is_wanted: bool = True) -> None:
+        """Put the imported values back after a call, unless the call has changed the caller's."""
+        for item in self._items.values():
+            item.restore(is_wanted=is_wanted)
+        if self._hidden is not None:
+            (value, base), self._hidden = self._hidden, None
+            if is_wanted and not self.look():
+                self.put(value)
+                self.base = base
+            else:
+                self.is_imported = False
+
+    # --- items ----------------------------------------------------------------------------------
+
+    def merge(self, theirs: Any, version: Version) -> None:
+        """Apply the rule to each item of a value that stays."""
+        items = items_of(theirs)
+        if version.items is None or items is None or not self._has_items():
+            return
+        if not version.changes and (not self.is_imported or self.is_unchanged_by(theirs)):
+            return
+        own = items_of(self.value) or {}
+        are_attributes = own is not self.value
+        keys = self._keys(items | version.items | (own if are_attributes else {}))
+        variables = [self._item(key) for key in keys]
+        if are_attributes:
+            self._check_attributes(variables, items, version)
+        for item in variables:
+            other = items.get(item.name, Missing)
+            if not item.stays(other, version.of_item(item.name)) and not item.equals(other):
+                item.take(other)
+            self.is_in_doubt |= item.is_in_doubt
+
+    def _check_attributes(
+        self, attributes: "list[Variable]", theirs: Any, version: Version
+    ) -> None:
+        """Deal with what calls have stored in an object that the program has changed, too. It may
+        be a cache of what followed from the old attributes."""
+        is_changed = any(version.of_item(a.name).changes > a._seen.changes for a in attributes)
+        others = (one for one in attributes if not one.is_stored)
+        if not is_changed and all(one.equals(theirs.get(one.name, Missing)) for one in others):
+            return
+        for one in attributes:
+            is_cache = isinstance(getattr(type(self.value), one.name, None), cached_property)
+            is_replaced = version.of_item(one.name).changes > one._seen.changes
+            if one.is_stored and not is_replaced and (is_cache or not one._is_initial):
+                self.is_in_doubt |= not is_cache
+                if is_cache or is_changed:
+                    one.take(theirs.get(one.name, Missing))
+                    one.is_stored = False
+
+    def _has_items(self) -> bool:
+        return self.base.items is not None and self.is_same_object
+
+    def _keys(self, further: Any) -> list[Any]:
+        return list((self.base.items or {}) | (further or {}))
+
+    def _item(self, key: Any) -> "Variable":
+        if key not in self._items:
+            base = (self.base.items or {}).get(key, MISSING)
+            self._items[key] = _Item(items_of(self.value), key, base, is_imported=self.is_imported)
+            self._items[key]._seen = self._seen_before.of_item(key)
+        self._items[key].look()
+        return self._items[key]
+
+
+class _Item(Variable):
+    """An item or an attribute of a global. To delete it is to store something."""
+
+    def look(self) -> bool:
+        self.is_stored = self.is_stored or self.base.differs_from(self.value)
+        return self.is_stored
+
+
+def _has_parts(value: Any) -> bool:
+    """Return True for a dict or an object, whose parts the manual tells apart."""
+    return isinstance(value, dict) or not is_standard(type(value))

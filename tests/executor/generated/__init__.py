@@ -1,0 +1,1 @@
+"""Generated programs that set, change and read globals, for an Executor and for joblib."""
