@@ -8,74 +8,36 @@ import os
 import re
 import socket
 import sys
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
 from balancer.text.run_and_install_commands import how_to_install
 
+COPIED_MEMORY = r"/dev/(?:shm/sem\.|zero )"
+"""Matches the kernel's path for an anonymous ``mmap`` or a ``multiprocessing`` lock."""
 _MAP_FIXED = 0x10
 
 
-def make_private(descriptors: Iterable[int]) -> None:
-    """Replace what this new worker shares with its template, such as these descriptors."""
+def make_private(descriptors: Iterable[int], connections: Iterable[int]) -> None:
+    """Replace what this new worker shares with its template: the files among ``descriptors``, the
+    idle ``connections`` of pools, shared memory and the state of random generators."""
     for descriptor in descriptors:
-        with _as_socket(descriptor) as shared:
-            if shared is not None:
-                _replace_socket(shared)
-            elif os.path.isfile(f"/proc/self/fd/{descriptor}"):
-                _open_again(descriptor)
+        if os.path.isfile(path := f"/proc/self/fd/{descriptor}") or os.path.isdir(path):
+            _open_again(descriptor)
+    for descriptor in connections:
+        _disconnect(descriptor)
     for address, size_bytes in _shared_memory():
         _copy_in_place(address, size_bytes)
     _seed_generators()
 
 
-def connections_among(descriptors: Iterable[int]) -> Iterator[str]:
-    """Yield the peer's address of each socket that a worker will find closed."""
-    for descriptor in descriptors:
-        with _as_socket(descriptor) as found:
-            if found is not None and found.type != socket.SOCK_DGRAM:
-                peer = _peer_of(found)
-                yield f"{peer[0]}:{peer[1]}" if isinstance(peer, tuple) else str(peer or "no peer")
-
-
-@contextmanager
-def _as_socket(descriptor: int) -> Iterator[socket.socket | None]:
-    """Yield the socket with this descriptor, or None. It stays open, in its blocking mode."""
-    try:
-        is_blocking = os.get_blocking(descriptor)
-        found = socket.socket(fileno=descriptor)
-    except OSError:
-        yield None
-        return
-    try:
-        yield found
-    finally:
-        os.set_blocking(found.detach(), is_blocking)
-
-
-def _peer_of(shared: socket.socket) -> Any:
-    with suppress(OSError):
-        return shared.getpeername()
-
-
-def _replace_socket(shared: socket.socket) -> None:
-    """Put another socket under the same descriptor, which its owner may still use.
-
-    A connection then looks as if its peer had closed it, so a pool of connections opens another.
-    A socket for datagrams, as for syslog or statsd, is opened again.
-    """
-    if shared.type == socket.SOCK_DGRAM:
-        own = socket.socket(shared.family, shared.type)
-        if peer := _peer_of(shared):
-            own.connect_ex(peer)
-    else:
-        own, other_end = socket.socketpair()
-        other_end.close()
-    with own:
-        os.dup2(own.fileno(), shared.fileno(), inheritable=False)
+def _disconnect(descriptor: int) -> None:
+    """Make a connection look as if its peer had closed it, so that its pool opens another."""
+    own, other_end = socket.socketpair()
+    with own, other_end:
+        os.dup2(own.fileno(), descriptor, inheritable=False)
 
 
 def _open_again(descriptor: int) -> None:
@@ -91,7 +53,7 @@ def _shared_memory() -> list[tuple[int, int]]:
     """Return the address and size of each anonymous ``mmap`` and lock of ``multiprocessing``, such
     as that of tqdm. A worker that is killed with a shared lock would block all others."""
     maps = Path("/proc/self/maps").read_text("latin-1")
-    spans = re.findall(r"^(\w+)-(\w+) rw-s .* /dev/(?:shm/sem\.|zero )", maps, re.MULTILINE)
+    spans = re.findall(rf"^(\w+)-(\w+) rw-s .* {COPIED_MEMORY}", maps, re.MULTILINE)
     return [(int(start, 16), int(end, 16) - int(start, 16)) for start, end in spans]
 
 

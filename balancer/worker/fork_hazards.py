@@ -1,34 +1,102 @@
-"""Find what a handler's import has left behind that a forked worker could not use. Linux only.
+"""Find what a handler's import has left behind that a fork would break or share. Linux only.
 
-A fork copies only the thread that calls it, and shares all open files. A worker would wait for ever
-for a thread pool that it lacks, or mix its data with that of the other workers.
+A fork copies only the thread that calls it, drops timers, and shares all open files. Whatever of
+these kinds is not listed in ``fork_safe`` counts as a hazard.
 """
 
-import dis
 import fcntl
+import gc
 import os
+import re
+import signal
+import stat
 import sys
-import sysconfig
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
-from traceback import walk_stack
-from types import BuiltinFunctionType, FrameType, ModuleType, NoneType
+from types import FunctionType
+from typing import Any
 
 from balancer.process.process_state import descendants
+from balancer.worker import fork_safe
+from balancer.worker.after_fork import COPIED_MEMORY
+from balancer.worker.fork_safe import instances_of, is_among
+from balancer.worker.import_watch import ImportRecord
 
-MOVE_TO_SETUP = "move that into setup()"
-
-_FORK_SAFE_THREADS = {"jemalloc_bg_thd"}
-_SERVING_MODULES = {"asyncio", "concurrent", "multiprocessing", "queue"}
-"""A thread that waits in one of these modules does work that other threads wait for."""
-_STATELESS = (ModuleType, BuiltinFunctionType, NoneType, int, float, str, bytes)
-_STORES = {"STORE_GLOBAL", "STORE_DEREF", "STORE_ATTR", "STORE_SUBSCR"}
+_MOVE_TO_SETUP = "move that into setup()"
 
 
-def open_descriptors() -> dict[int, str]:
-    """Return what each open file descriptor refers to, such as a path or ``socket:[123]``."""
+class Leftovers:
+    """What this process has gained since this object was created."""
+
+    def __init__(self) -> None:
+        self._pid, self._old_descriptors = os.getpid(), _open_descriptors()
+        self._old_threads, self._old_thread_ids = threading.enumerate(), _thread_ids()
+        self._old_finalizers = _finalizers()
+
+    def descriptors(self) -> dict[int, str]:
+        """Return what each new file descriptor refers to, such as a path or ``socket:[123]``."""
+        return dict(sorted(_open_descriptors().items() - self._old_descriptors.items()))
+
+    def threads(self) -> list[threading.Thread]:
+        """Return the new threads that ``threading`` has started."""
+        new = [one for one in threading.enumerate() if one not in self._old_threads]
+        # By name, because eventlet has copies of these classes. The kernel lists a dummy's thread.
+        return [one for one in new if type(one).__name__ not in ("_MainThread", "_DummyThread")]
+
+    def running(self) -> Iterator[str]:
+        """Yield each hazard that is a GPU, a thread or a process, with the fix."""
+        cuda, paths = sys.modules.get("torch.cuda"), self.descriptors().values()
+        has_gpu = any(path.startswith(("/dev/nvidia", "/dev/kfd")) for path in paths)
+        if has_gpu or (cuda is not None and cuda.is_initialized()):
+            yield "CUDA is initialised; use the GPU only from setup() on"
+        ids, threads = _thread_ids() - self._old_thread_ids, self.threads()
+        for thread in threads:
+            if not fork_safe.is_harmless_thread(thread):
+                yield f"it has started the thread {thread.name!r}; {_MOVE_TO_SETUP}"
+        others = map(_thread_name, ids - {getattr(one, "native_id", None) for one in threads})
+        if names := [name for name in others if name not in fork_safe.NATIVE_THREADS]:
+            yield (
+                f"a native thread pool runs ({', '.join(sorted(set(names)))}: {len(names)}); "
+                "load with one thread, and set more threads or create the session in setup()"
+            )
+        for pid in descendants(self._pid):
+            yield f"it has started a process (pid {pid}); {_MOVE_TO_SETUP}"
+
+    def hazards(self, record: ImportRecord) -> Iterator[str]:
+        """Yield each other hazard, with the fix. Call this only once nothing is ``running``."""
+        for cause in chain(
+            self._descriptor_causes(),
+            _shared_memory_causes(),
+            _timer_causes(),
+            _identity_causes(record),
+            self._exit_causes(record),
+        ):
+            yield f"{cause}; {_MOVE_TO_SETUP}"
+
+    def _descriptor_causes(self) -> Iterator[str]:
+        safe_sockets = {*fork_safe.pooled_connections(), *fork_safe.log_sockets()}
+        for descriptor, target in self.descriptors().items():
+            if descriptor in self._old_descriptors:
+                yield f"it has redirected the descriptor {descriptor} to {target}"
+            elif descriptor not in safe_sockets and target not in fork_safe.DEVICES:
+                yield from _causes_in(descriptor, target)
+
+    def _exit_causes(self, record: ImportRecord) -> Iterator[str]:
+        """An exit function may remove what all workers share, or save what only one has."""
+        for _, caller in record.exit_functions:
+            if not is_among(caller.module, fork_safe.EXIT_FUNCTIONS):
+                yield f"it has registered an exit function ({caller})"
+        for key, (_, function) in _finalizers().items():
+            module = str(getattr(function, "__module__", None))
+            if key not in self._old_finalizers and not is_among(module, fork_safe.FINALIZERS):
+                name = getattr(function, "__qualname__", type(function).__qualname__)
+                yield f"it keeps an object with a finalizer ({module}.{name})"
+
+
+def _open_descriptors() -> dict[int, str]:
     found = {}
     for name in os.listdir("/proc/self/fd"):
         with suppress(OSError):  # the descriptor of this listing
@@ -36,81 +104,83 @@ def open_descriptors() -> dict[int, str]:
     return found
 
 
-def thread_ids() -> set[int]:
+def _thread_ids() -> set[int]:
     """Return the kernel's ids of all threads of this process."""
     return {*map(int, os.listdir("/proc/self/task"))}
 
 
-def find_hazard(
-    descriptors: Mapping[int, str], threads: Iterable[threading.Thread], own_ids: set[int]
-) -> str:
-    """Return why this process cannot be forked safely, with the fix; empty if it can.
-
-    ``descriptors`` and ``threads`` are those that the handler has opened and started. ``own_ids``
-    are the threads that the process had before.
-    """
-    return next(_hazards(descriptors, threads, own_ids), "")
+def _thread_name(thread_id: int) -> str:
+    try:
+        return Path(f"/proc/self/task/{thread_id}/comm").read_text("latin-1").strip()
+    except OSError:
+        return "ended"  # it still counts, because it may have started another one
 
 
-def _hazards(
-    descriptors: Mapping[int, str], threads: Iterable[threading.Thread], own_ids: set[int]
-) -> Iterator[str]:
-    cuda = sys.modules.get("torch.cuda")
-    has_gpu = any(path.startswith(("/dev/nvidia", "/dev/kfd")) for path in descriptors.values())
-    if has_gpu or (cuda is not None and cuda.is_initialized()):
-        yield "CUDA is initialised; use the GPU only from setup() on"
-    if names := _native_threads(own_ids):
-        yield (
-            f"a native thread pool runs ({', '.join(sorted(set(names)))}: {len(names)}); "
-            "load with one thread, and set more threads or create the session in setup()"
-        )
-    frames = sys._current_frames()
-    for thread in threads:
-        if thread.ident in frames and (need := _why_needed(frames[thread.ident])):
-            yield f"the thread {thread.name!r} {need}; {MOVE_TO_SETUP}"
-    for pid in descendants(os.getpid()):
-        yield f"it has started a process (pid {pid}); {MOVE_TO_SETUP}"
-    for descriptor, target in descriptors.items():
-        if target.startswith(("pipe:", "anon_inode:")):
-            yield f"it holds an event loop or a pipe ({target}); {MOVE_TO_SETUP}"
-        elif os.path.isfile(f"/proc/self/fd/{descriptor}") and _writes_in_place(descriptor):
-            yield f"it has opened {target} for writing; {MOVE_TO_SETUP}"
+def _causes_in(descriptor: int, target: str) -> Iterator[str]:
+    """Yield a cause unless this is a file that is only read or appended to, without a lock."""
+    mode, flags = os.fstat(descriptor).st_mode, fcntl.fcntl(descriptor, fcntl.F_GETFL)
+    is_written = flags & os.O_ACCMODE != os.O_RDONLY
+    if stat.S_ISSOCK(mode):
+        yield f"it holds a socket ({_address_of(descriptor) or target})"
+    elif target.startswith(("pipe:", "anon_inode:")):
+        yield f"it holds an event loop or a pipe ({target})"
+    elif not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)):
+        yield f"it has opened {target}, which is not a regular file"
+    elif "\nlock:" in Path(f"/proc/self/fdinfo/{descriptor}").read_text():
+        yield f"it has locked {target}"
+    elif is_written and (not flags & os.O_APPEND or target.endswith(" (deleted)")):
+        yield f"it has opened {target} for writing"
 
 
-def _native_threads(own_ids: set[int]) -> list[str]:
-    """Return the names of the threads that Python has not started."""
-    others = thread_ids() - own_ids - {thread.native_id for thread in threading.enumerate()}
-    names = []
-    for number in others:
-        with suppress(OSError):  # it has ended
-            names.append(Path(f"/proc/self/task/{number}/comm").read_text().strip())
-    return [name for name in names if name not in _FORK_SAFE_THREADS]
-
-
-def _why_needed(innermost: FrameType) -> str:
-    """Return why a worker would need the Python thread of this stack; empty if it would not.
-
-    Other threads, such as the monitor of a progress bar, are simply missing in the workers.
-    """
-    for frame, _ in walk_stack(innermost):
-        if frame.f_globals.get("__name__", "").partition(".")[0] in _SERVING_MODULES:
-            return "serves a pool, a queue or an event loop"
-        path = frame.f_code.co_filename
-        is_library = path.startswith(sysconfig.get_path("stdlib")) or "-packages/" in path
-        if not is_library and _touches_state(frame):
-            return "shares data or a lock with the handler"
+def _address_of(descriptor: int) -> str:
+    """Return the peer or else the own address of a Python socket; empty if there is none."""
+    for found in instances_of("_socket", "socket"):
+        for word, ask in (("to", found.getpeername), ("on", found.getsockname)):
+            with suppress(OSError):
+                if found.fileno() == descriptor and (address := ask()):
+                    text = f"{address[0]}:{address[1]}" if isinstance(address, tuple) else address
+                    return f"{word} {text}"
     return ""
 
 
-def _touches_state(frame: FrameType) -> bool:
-    """Return True unless the running function uses only modules and constants."""
-    named = [frame.f_globals.get(name) for name in frame.f_code.co_names]
-    if not all(isinstance(one, _STATELESS) for one in (*named, *frame.f_locals.values())):
-        return True
-    return any(one.opname in _STORES for one in dis.get_instructions(frame.f_code))
+def _shared_memory_causes() -> Iterator[str]:
+    maps = Path("/proc/self/maps").read_text("latin-1")
+    for path in re.findall(r"^\S+ .w.s \S+ \S+ \S+ *(.*)", maps, re.MULTILINE):
+        if not re.match(COPIED_MEMORY, path):
+            yield f"it has mapped {path} for writing"
 
 
-def _writes_in_place(descriptor: int) -> bool:
-    """Return True for a file that is written like a database. Appending is safe to share."""
-    flags = fcntl.fcntl(descriptor, fcntl.F_GETFL)
-    return flags & os.O_ACCMODE != os.O_RDONLY and not flags & os.O_APPEND
+def _timer_causes() -> Iterator[str]:
+    kinds = signal.ITIMER_REAL, signal.ITIMER_VIRTUAL, signal.ITIMER_PROF
+    posix_timers = Path("/proc/self/timers")
+    has_posix_timer = posix_timers.exists() and posix_timers.read_text()
+    if has_posix_timer or any(any(signal.getitimer(kind)) for kind in kinds):
+        yield "it has set a timer for a signal"
+
+
+def _identity_causes(record: ImportRecord) -> Iterator[str]:
+    """These values differ between fresh workers, so a handler may rely on them to keep apart."""
+    if record.has_read_number:
+        yield "it reads WORKER_NUMBER, which differs between workers"
+    for caller in record.pid_readers:
+        if not is_among(caller.module, fork_safe.PID_READERS):
+            yield f"it reads its pid ({caller}), which differs between workers"
+    for path, caller in record.temporary_paths.items():
+        if os.path.lexists(path) and not is_among(caller.module, fork_safe.TEMPORARY_FILES):
+            yield f"it keeps a temporary file or directory ({caller}), which workers would share"
+
+
+def _finalizers() -> dict[int, tuple[Any, Any]]:
+    """Return each object with ``__del__`` in Python and each finalizer of ``weakref`` and
+    ``multiprocessing``, with its function, by the object's id."""
+    objects = gc.get_objects()
+    methods = {kind: getattr(kind, "__del__", None) for kind in set(map(type, objects))}
+    methods = {kind: one for kind, one in methods.items() if isinstance(one, FunctionType)}
+    found = {id(one): (one, methods[type(one)]) for one in objects if type(one) in methods}
+    for finalizer in instances_of("weakref", "finalize"):
+        if finalizer.atexit and (call := finalizer.peek()):
+            found[id(finalizer)] = finalizer, call[1]
+    for finalizer in instances_of("multiprocessing.util", "Finalize"):
+        if finalizer.still_active():
+            found[id(finalizer)] = finalizer, finalizer._callback
+    return found

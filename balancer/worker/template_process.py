@@ -9,12 +9,10 @@ import fcntl
 import gc
 import os
 import socket
-import threading
 import time
 import warnings
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from contextlib import suppress
 from os import fork, waitpid  # those of gevent would start its event loop, and may hang
 from typing import Any, NamedTuple
 
@@ -23,20 +21,16 @@ from balancer.process.parent_death import kill_group_on_hangup
 from balancer.process.working_directory import WorkingDirectory
 from balancer.text.number_format import plural
 from balancer.worker import fork_guard
-from balancer.worker.after_fork import NativeThreads, connections_among, make_private
-from balancer.worker.before_fork import flush_buffers, keep_temporary_files
+from balancer.worker.after_fork import NativeThreads, make_private
+from balancer.worker.before_fork import disarm_finalizers, flush_buffers
 from balancer.worker.exception_text import describe
 from balancer.worker.finalizers import remember_files
-from balancer.worker.fork_hazards import (
-    MOVE_TO_SETUP,
-    find_hazard,
-    open_descriptors,
-    thread_ids,
-)
+from balancer.worker.fork_hazards import Leftovers
+from balancer.worker.fork_safe import pooled_connections
+from balancer.worker.import_watch import watch_import
 
 HAZARD_CHECKS, HAZARD_CHECK_INTERVAL_S = 20, 0.05
-"""A thread or a process of the import may be about to end, so a hazard is checked again."""
-_READS_NUMBER = f"it reads WORKER_NUMBER, which differs between workers; {MOVE_TO_SETUP}"
+"""A thread or a process of the import may be about to end, so the template waits for that."""
 
 
 class Descriptors(NamedTuple):
@@ -55,52 +49,46 @@ class Template:
 
     def __init__(self, build: Callable[[], Any]) -> None:
         """Call ``build``, which imports the handler and creates its instance. It may raise."""
-        self._own_descriptors, began_at = open_descriptors(), time.monotonic()
-        self._own_threads = threading.enumerate()
-        own_ids = thread_ids()
-        with _watched_environment() as self._environment:
+        self._leftovers, began_at = Leftovers(), time.monotonic()
+        with watch_import() as self._record:
             self.built = build()
-        self.load_s = time.monotonic() - began_at
+            self.load_s = time.monotonic() - began_at
+            running = self._wait_for_threads_and_processes()
         self._working_directory = WorkingDirectory()
+        gc.unfreeze()  # else no search finds the objects that the handler has frozen
+        gc.collect()
+        self._threads = NativeThreads()
+        hazards = self._leftovers.hazards(self._record)
+        self.hazard = running or next(hazards, "") or self._threads.problem
+        """Why no worker can be forked, with the fix; empty if they can."""
+        self._connections = pooled_connections()
+
+    def _wait_for_threads_and_processes(self) -> str:
+        """Return the hazard of a thread or a process that does not end soon; else an empty text."""
         for _ in range(HAZARD_CHECKS):
             _in_child(lambda: None)  # OpenBLAS, for example, stops its threads at a fork
-            gc.collect()
-            self.hazard = find_hazard(
-                self._opened_by_handler(), self._started_by_handler(), own_ids
-            )
-            """Why no worker can be forked, with the fix; empty if they can."""
-            if not self.hazard:
+            if not (running := next(self._leftovers.running(), "")):
                 break
             time.sleep(HAZARD_CHECK_INTERVAL_S)
-        if self._environment.has_read_number:
-            self.hazard = _READS_NUMBER
-        self._threads = NativeThreads()
-        self.hazard = self.hazard or self._threads.problem
-
-    def _opened_by_handler(self) -> dict[int, str]:
-        return dict(open_descriptors().items() - self._own_descriptors.items())
-
-    def _started_by_handler(self) -> list[threading.Thread]:
-        return [thread for thread in threading.enumerate() if thread not in self._own_threads]
+            gc.collect()  # a pool that is garbage ends its threads
+        return running
 
     @property
     def left_out(self) -> str:
-        """A sentence that names what the template has and its workers lack; empty if nothing."""
-        names = sorted(thread.name for thread in self._started_by_handler())
+        """A sentence that names the harmless things that its workers lack; empty if nothing."""
+        names = sorted(thread.name for thread in self._leftovers.threads())
         parts = (
             [f"{plural(len(names), 'thread')} ({', '.join(dict.fromkeys(names))})"] if names else []
         )
-        if peers := [*connections_among(self._opened_by_handler())]:
-            parts.append(f"{plural(len(peers), 'open connection')} ({', '.join(peers[:3])})")
-        text = f"workers do not get {' and '.join(parts)}; create what they need in setup()"
-        return text if parts else ""
+        if self._connections:
+            parts.append(plural(len(self._connections), "idle HTTP connection"))
+        return f"workers do without {' and '.join(parts)}" if parts else ""
 
     def fork_workers(self, launcher: socket.socket) -> tuple[list[str], int]:
         """Answer the launcher until it stops this process. Return only in a new worker: its
         command-line arguments, and the descriptor for its reports."""
-        gc.unfreeze()  # the next three calls do not find objects that the handler has frozen
         flush_buffers()
-        keep_temporary_files()
+        disarm_finalizers()
         remember_files()
         gc.freeze()  # else each worker's collector would write to all pages, and so copy them
         for message, descriptors in _messages(launcher):
@@ -131,14 +119,15 @@ class Template:
         self._working_directory.follow()
         fork_guard.is_original[0] = 1
         for name, value in message["environment"].items():
-            if name in self._environment.assigned:
+            if name in self._record.assigned_variables:
                 continue
-            value = self._environment.defaults.get(name) if value is None else value
+            value = self._record.default_variables.get(name) if value is None else value
             if value is None:
                 os.environ.pop(name, None)
             else:
                 os.environ[name] = value
-        make_private(self._opened_by_handler().keys() - {*descriptors})
+        shared = self._leftovers.descriptors().keys() - {*descriptors}
+        make_private(shared, shared & self._connections)  # a library may close its own at a fork
         self._threads.follow_environment()
 
 
@@ -208,38 +197,3 @@ def _in_child(work: Callable[[], bool | None]) -> None:
             if work():
                 return
     os._exit(0)
-
-
-@dataclass
-class _EnvironmentUse:
-    """What a handler did with ``os.environ`` while it was loaded."""
-
-    has_read_number: bool = False
-    assigned: set[str] = field(default_factory=set)
-    defaults: dict[str, str] = field(default_factory=dict)
-
-
-@contextmanager
-def _watched_environment() -> Iterator[_EnvironmentUse]:
-    """Record the use of ``os.environ`` in this block."""
-    use, usual = _EnvironmentUse(), type(os.environ)
-
-    class Watched(usual):  # type: ignore[valid-type, misc]  # the class has no public name
-        def __getitem__(self, name: str) -> str:
-            # The template lacks this variable, so a copy of all variables does not read it.
-            use.has_read_number |= name == "WORKER_NUMBER"
-            return "1" if name == "WORKER_NUMBER" else str(super().__getitem__(name))
-
-        def __setitem__(self, name: str, value: str) -> None:
-            use.assigned.add(name)
-            super().__setitem__(name, value)
-
-        def setdefault(self, name: str, value: str) -> str:
-            use.defaults.setdefault(name, value)
-            return str(super().setdefault(name, value))
-
-    os.environ.__class__ = Watched
-    try:
-        yield use
-    finally:
-        os.environ.__class__ = usual

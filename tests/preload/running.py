@@ -1,21 +1,22 @@
 """Clusters with ``--preload`` whose handler is a text, for the tests in this folder."""
 
+import subprocess
 import textwrap
 from contextlib import contextmanager
 
 from balancer import Client
 from balancer.process.process_state import descendants
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, run_cluster_command
 from tests.support.waiting import PATIENCE_S, wait_until
 
 MODULE = """
 import os, time
-LOADED_IN = os.getpid()
+LOADED_IN = int(os.readlink("/proc/self"))  # a call of getpid() would rule out the template
 {top}
 
 class Jobs:
     def __init__(self):
-        self.built_in = os.getpid()
+        self.built_in = int(os.readlink("/proc/self"))
 
     def setup(self):
         self.set_up_in = os.getpid()
@@ -29,6 +30,12 @@ class Jobs:
 def write_handler(folder, top="", setup=""):
     """Write the module ``model``, whose handler evaluates each request as Python."""
     (folder / "model.py").write_text(MODULE.format(top=textwrap.dedent(top), setup=setup))
+
+
+def check(folder, *arguments):
+    """Return what the command ``check`` prints."""
+    command = run_cluster_command("check", *arguments, cwd=folder)
+    return subprocess.check_output(command, cwd=folder, text=True, timeout=PATIENCE_S)
 
 
 class Preloaded(Cluster):

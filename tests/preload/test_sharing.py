@@ -1,108 +1,20 @@
-"""What forked workers must not share, and the handlers whose workers are not forked at all."""
+"""What forked workers must not share."""
 
 import re
 import socket
-import subprocess
 import sys
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
 
 import pytest
 
-from tests.preload.running import preloaded, write_handler
-from tests.support.cluster import command_here, run_cluster_command
-from tests.support.processes import is_alive
+from tests.preload.running import check, preloaded, write_handler
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
 
-HAZARDS = {
-    "a native thread pool runs": """
-        import ctypes
-        libc = ctypes.CDLL(None)
-        libc.pthread_create(ctypes.byref(ctypes.c_ulong()), None, libc.pause, None)""",
-    "CUDA is initialised": """
-        import sys, types
-        sys.modules["torch.cuda"] = types.SimpleNamespace(is_initialized=lambda: True)""",
-    "serves a pool": """
-        from concurrent.futures import ThreadPoolExecutor
-        pool = ThreadPoolExecutor(1)
-        pool.submit(int).result()""",
-    "shares data or a lock": """
-        import threading
-        lock = threading.Lock()
-        def refresh():
-            with lock:
-                time.sleep(600)
-        threading.Thread(target=refresh, daemon=True).start()""",
-    "shares data": """
-        import threading
-        def load():
-            global MODEL
-            time.sleep(600)
-            MODEL = 1
-        threading.Thread(target=load, daemon=True).start()""",
-    "has started a process": "import subprocess; child = subprocess.Popen(['sleep', '600'])",
-    "holds an event loop": "import asyncio; loop = asyncio.new_event_loop()",
-    "data.db for writing": """
-        import sqlite3
-        db = sqlite3.connect("data.db")
-        db.execute("pragma user_version")""",
-    "reads WORKER_NUMBER": "number = os.environ.get('WORKER_NUMBER', '0')",
-    "reads WORKER_NUMBER,": "number = os.environ['WORKER_NUMBER']",
-}
-
-
-def check(folder, *arguments):
-    command = run_cluster_command("check", *arguments, cwd=folder)
-    return subprocess.check_output(command, cwd=folder, text=True, timeout=PATIENCE_S)
-
-
-@pytest.mark.parametrize("cause", HAZARDS)
-def test_check_and_log_name_the_hazard_and_the_workers_load_by_themselves(tmp_path, cause):
-    with preloaded(tmp_path, top=HAZARDS[cause]) as cluster:
-        assert cause in cluster.wait_for_log("template is not used")
-        assert all(pid == origin for pid, origin in cluster.in_every_worker("LOADED_IN").items())
-    assert cause in check(tmp_path, "model:Jobs", "--preload").partition("cannot be preloaded")[2]
-
-
-def test_workers_with_different_environments_load_by_themselves(tmp_path):
-    tables = "".join(f"[[pool.worker]]\nenv = {{ DEVICE = {n} }}\n" for n in (0, 1))
-    (tmp_path / "c.toml").write_text(f'[[pool]]\nhandler = "model:Jobs"\n{tables}')
-    arguments = ["--config", "c.toml", "--preload"]
-    with preloaded(tmp_path, top="DEVICE = os.environ['DEVICE']", arguments=arguments) as cluster:
-        assert sorted(cluster.in_every_worker("DEVICE").values()) == ["0", "1"]
-        assert cluster.log().count("different environments") == 1
-    assert "different environments" in check(tmp_path, *arguments)
-
-
-def test_check_says_what_the_workers_would_lack(tmp_path):
-    top = """
-        import threading
-        def idle():
-            while True:
-                time.sleep(600)
-        threading.Thread(target=idle, name="idle").start()"""
-    write_handler(tmp_path, top)
-    assert "; can be preloaded; workers do not get 1 thread (idle)" in check(
-        tmp_path, "model:Jobs", "--preload"
-    )
-
-
-def test_no_worker_can_use_a_connection_of_the_template(tmp_path):
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        top = f"import socket; db = socket.create_connection({server.getsockname()})"
-        with preloaded(tmp_path, top=top) as cluster, server.accept()[0] as accepted:
-            assert (
-                f"1 open connection (127.0.0.1:{server.getsockname()[1]})"
-                in cluster.wait_for_log("template has loaded")
-            )
-            assert set(cluster.in_every_worker("db.recv(1)").values()) == {b""}
-            assert "BrokenPipeError" in cluster.client.send("db.send(b'x')").error
-            with pytest.raises(BlockingIOError):
-                accepted.recv(1, socket.MSG_DONTWAIT)
-
-
 TOP = """
-    import mmap, multiprocessing, random, tempfile
+    import mmap, multiprocessing, random
     import numpy, threadpoolctl
     random.seed(1), numpy.random.seed(1)
     numpy.ones((300, 300)) @ numpy.ones((300, 300))
@@ -116,7 +28,6 @@ TOP = """
     log = open("log", "a")
     os.environ.setdefault("TOKENIZERS_PARALLELISM", "true")
     os.environ["NUMEXPR_NUM_THREADS"] = "1"
-    folder = tempfile.TemporaryDirectory(dir=".")
 """
 SETUP = "self.first = random.random(), numpy.random.rand(), source.read(6), lock.acquire(False)"
 SETUP += "; memory[0] = int(os.environ['WORKER_NUMBER'])"
@@ -138,9 +49,6 @@ def test_each_worker_has_its_own_generators_offsets_locks_and_threads(tmp_path):
             "NUMEXPR_NUM_THREADS",
         )
         assert cluster.evaluate(f"[*map(os.environ.get, {names})]") == ["2", None, "true", "1"]
-        stopped = cluster.kill("Jobs-1", 15)
-        wait_until(lambda: stopped not in cluster.processes())
-        assert cluster.evaluate("os.path.isdir(folder.name)")
 
 
 def test_max_rss_counts_only_what_a_worker_adds(tmp_path):
@@ -155,31 +63,65 @@ def test_max_rss_counts_only_what_a_worker_adds(tmp_path):
         assert 100 < float(mebibytes) < 200
 
 
-def test_each_worker_gets_the_replies_to_its_own_datagrams(tmp_path):
+def test_workers_log_through_the_syslog_socket_of_the_template(tmp_path):
     with socket.socket(type=socket.SOCK_DGRAM) as server:
         server.bind(("127.0.0.1", 0))
-        top = f"import socket; s = socket.socket(type=2); s.connect({server.getsockname()})"
-        with preloaded(tmp_path, top=top, setup="s.send(b'x')") as cluster:
-            cluster.template_pid()
-            server.settimeout(PATIENCE_S)
-            assert server.recvfrom(1)[1] != server.recvfrom(1)[1]
+        server.settimeout(PATIENCE_S)
+        top = f"""
+            import logging.handlers
+            logging.root.addHandler(logging.handlers.SysLogHandler({server.getsockname()}))"""
+        with preloaded(tmp_path, top=top, setup="logging.error('oak')") as cluster:
+            assert cluster.evaluate("LOADED_IN") == cluster.template_pid()
+            assert [server.recv(99), server.recv(99)] == [b"<11>oak\0"] * 2
 
 
-def test_check_fails_for_broken_code_that_reads_the_number_of_its_worker(tmp_path):
-    write_handler(tmp_path, "os.environ['WORKER_NUMBER']; import missing_module")
-    with pytest.raises(subprocess.CalledProcessError):
-        check(tmp_path, "model:Jobs", "--preload")
+class TellsThePort(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        self.send_response(200)
+        self.send_header("Port", str(self.client_address[1]))
+        self.send_header("Content-Length", "0")
+        self.end_headers()
 
 
-def test_a_worker_that_ends_leaves_the_temporary_file_of_the_template(tmp_path):
-    top = """
-        import gc, tempfile
-        kept = tempfile.NamedTemporaryFile(dir=".", prefix="kept")
-        kept.file.close()
-        gc.freeze()"""
+@pytest.fixture
+def url(monkeypatch):
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    with ThreadingHTTPServer(("127.0.0.1", 0), TellsThePort) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+@pytest.mark.parametrize("client", ["urllib3.PoolManager", "httpx.Client"])
+def test_each_worker_replaces_the_idle_connection_of_a_pool(tmp_path, url, client):
+    top = f"""
+        import httpx, urllib3
+        client = {client}()
+        def port():
+            return client.request("GET", {url!r}).headers["Port"]
+        FIRST = port()"""
     with preloaded(tmp_path, top=top) as cluster:
+        assert "without 1 idle HTTP connection" in cluster.wait_for_log("template has loaded")
+        ports = {cluster.evaluate("FIRST"), *cluster.in_every_worker("port()").values()}
+        assert len(ports) == 3
+
+
+@pytest.mark.parametrize(
+    "unread",
+    [
+        "urllib3.request('GET', url, preload_content=False)",
+        "(client := httpx.Client()).send(client.build_request('GET', url), stream=True)",
+    ],
+)
+def test_a_connection_that_is_in_use_rules_out_the_template(tmp_path, url, unread):
+    write_handler(tmp_path, f"import httpx, urllib3; url = {url!r}; response = {unread}")
+    assert "cannot be preloaded: it holds a socket" in check(tmp_path, "model:Jobs", "--preload")
+
+
+def test_a_function_that_was_watched_during_the_import_works_in_the_workers(tmp_path):
+    with preloaded(tmp_path, top="import pickle; from os import getpid") as cluster:
         assert cluster.evaluate("LOADED_IN") == cluster.template_pid()
-        pids = cluster.in_every_worker("0")
-        command_here("scale", "Jobs", "1", "--name", cluster.name)
-        wait_until(lambda: not all(map(is_alive, pids)))
-        assert cluster.evaluate("os.path.exists(kept.name)")
+        found = cluster.in_every_worker("getpid(), pickle.loads(pickle.dumps(getpid))()")
+        assert all(list(pids) == [pid, pid] for pid, pids in found.items())

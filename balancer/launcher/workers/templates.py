@@ -105,8 +105,7 @@ class TemplateProcess(SupervisedProcess):
             case {"op": "loaded", "left_out": left_out} if self.is_wanted:
                 self.is_loaded = self._was_ever_loaded = True
                 loaded = f"has loaded {self.handler} (pid {self.pid})"
-                level = "warning" if "connection" in left_out else "info"
-                self._log(f"{loaded}; {left_out}" if left_out else loaded, level)
+                self._log(f"{loaded}; {left_out}" if left_out else loaded)
                 for worker in self._take_waiting():
                     self.start_worker(worker)
 
