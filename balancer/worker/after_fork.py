@@ -42,8 +42,10 @@ def _disconnect(descriptor: int) -> None:
 
 def _open_again(descriptor: int) -> None:
     """Give an open file an offset of its own. Else one worker's read would move that of all."""
-    flags = fcntl.fcntl(descriptor, fcntl.F_GETFL) & (os.O_ACCMODE | os.O_APPEND)
-    own = os.open(f"/proc/self/fd/{descriptor}", flags)
+    flags = fcntl.fcntl(descriptor, fcntl.F_GETFL)
+    if flags & os.O_PATH:
+        return  # it has no offset
+    own = os.open(f"/proc/self/fd/{descriptor}", flags & (os.O_ACCMODE | os.O_APPEND))
     os.lseek(own, os.lseek(descriptor, 0, os.SEEK_CUR), os.SEEK_SET)
     os.dup2(own, descriptor, inheritable=False)
     os.close(own)

@@ -94,6 +94,10 @@ HAZARDS = {
     ),
     "alarm": (TIMER, "import signal; signal.alarm(600)"),
     "setitimer": (TIMER, "import signal; signal.setitimer(signal.ITIMER_PROF, 600, 600)"),
+    "timer_create": (
+        TIMER,
+        "import ctypes as c; c.CDLL(None).timer_create(1, None, c.byref(c.c_void_p()))",
+    ),
     "WORKER_NUMBER": ("reads WORKER_NUMBER", "number = os.environ['WORKER_NUMBER']"),
     "WORKER_NUMBER by get": ("reads WORKER_NUMBER", "number = os.environ.get('WORKER_NUMBER')"),
     "pid": (f"{PID} (model, line 4)", "name = f'input-{os.getpid()}'"),

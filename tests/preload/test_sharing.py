@@ -26,6 +26,7 @@ TOP = """
     lock = multiprocessing.get_context("fork").Lock()
     memory = mmap.mmap(-1, 1)
     log = open("log", "a")
+    folders = os.open(".", os.O_RDONLY), os.open(".", os.O_PATH)
     os.environ.setdefault("TOKENIZERS_PARALLELISM", "true")
     os.environ["NUMEXPR_NUM_THREADS"] = "1"
 """
