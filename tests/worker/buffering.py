@@ -49,7 +49,6 @@ class SlowEnd:
             sleep(0.01)
 
 
-slow_end = SlowEnd()
 text = (FOLDER / "text").open("a")
 binary = (FOLDER / "binary").open("ab")
 table = csv.writer((FOLDER / "csv").open("a"), lineterminator="\n")
@@ -58,10 +57,20 @@ log = logging.getLogger("rows")
 log.addHandler(logging.handlers.MemoryHandler(99, target=logging.FileHandler(FOLDER / "logging")))
 # Not in text mode, which ends with two writes: those of two workers could be mixed.
 compressed = gzip.open(FOLDER / "gzip", "ab")  # noqa: SIM115
-imported = Collector("imported")
-imported.rows.append("import\n")
 at_exit = []
-atexit.register(append, "atexit", at_exit)
+
+
+def add_exit_code():
+    """Register an exit function, and return objects with finalizers."""
+    imported = Collector("imported")
+    imported.rows.append("import\n")
+    atexit.register(append, "atexit", at_exit)
+    return SlowEnd(), imported
+
+
+IS_FORKED = "FORKED" in os.environ
+"""Exit code at the import would rule out the template, so ``setup()`` adds it."""
+finalized_at_exit = None if IS_FORKED else add_exit_code()
 
 
 def write_buffered(row):
@@ -82,6 +91,7 @@ def append_after_main_thread(line):
 
 class Rows:
     def setup(self):
+        self.finalized_at_exit = add_exit_code() if IS_FORKED else None
         self.collector, self.in_cycle = Collector("__del__"), Collector("cycle")
         self.in_cycle.itself = self.in_cycle
         self.finalized = []

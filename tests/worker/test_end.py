@@ -25,7 +25,15 @@ pytestmark = pytest.mark.system
 WRITTEN_BY_IMPORT = ("text", "binary", "csv", "stdio", "logging")
 OTHERS = ("gzip", "zip", "__del__", "cycle", "atexit", "finalize", "thread")
 HANDLER = "tests.worker.buffering:Rows"
-EACH_WAY = pytest.mark.parametrize("preload", [(), ("--preload",)], ids=["fresh", "forked"])
+
+
+@pytest.fixture(params=["fresh", "forked"])
+def preload(request, monkeypatch):
+    """The options for a cluster with this kind of workers."""
+    if request.param == "fresh":
+        return ()
+    monkeypatch.setenv("FORKED", "1")
+    return ("--preload",)
 
 
 @pytest.fixture
@@ -58,7 +66,6 @@ def test_a_plain_program_leaves_complete_files(folder):
     assert rows_in(folder) == complete(["oak"])
 
 
-@EACH_WAY
 @pytest.mark.parametrize("end", ["stop", "recycle", "restart", "scale", "replace"])
 def test_a_worker_of_a_cluster_leaves_complete_files(folder, preload, end):
     options = ["-w", "2", *LONG_TIMEOUTS, *preload]
@@ -84,11 +91,9 @@ def test_a_worker_of_a_cluster_leaves_complete_files(folder, preload, end):
         assert "template is not used" not in cluster.log()
     templates = 2 if end == "restart" else 1
     assert rows_in(folder) == complete(rows, templates if preload else started)
-    # What a template has created is shared, so no worker finalizes it.
-    assert len((folder / "imported").read_text().split()) == (0 if preload else started)
+    assert len((folder / "imported").read_text().split()) == started
 
 
-@EACH_WAY
 @pytest.mark.parametrize("app", ["wsgi", "asgi"])
 def test_an_application_leaves_complete_files(folder, preload, app):
     address = f"127.0.0.1:{free_port()}"
