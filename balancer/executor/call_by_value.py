@@ -20,7 +20,7 @@ from balancer.executor.digests import digest
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import MAIN_NAMES, Deferred, has_name
 from balancer.executor.shared_objects import parts_of
-from balancer.executor.snapshots import data_of
+from balancer.executor.snapshots import Missing, data_of
 
 _BASIC_GLOBALS = ("__package__", "__name__", "__path__", "__file__")
 
@@ -35,40 +35,69 @@ class CallPickler(ValuePickler):
         super().__init__(file, take_buffer, sender)
         self._offers, self._has_own_globals = offers, is_call and sender.is_for_joblib
         self._namespaces: dict[str, Deferred] = {}
+        self._names: set[str] = set()
+        """The globals and attributes that the functions so far name."""
+        self._classes: list[type] = []
+        """The classes so far that workers import from the script."""
+        self._sent: set[tuple[type, str]] = set()
 
     def _reduce_function(self, function: Any, reduced: Reduced) -> Reduced:
         if self._offers is None or (module := self._offers.module_of(function)) is None:
             return reduced
         make, args, state, _, _, set_state = reduced
-        variables = function.__globals__
-        names = self._offers.deleted(module, variables, _names_in(function.__code__))
-        names += state[1]["__globals__"]
-        offers = self._offers.of_globals(module, variables, names, parts_of(function))
+        variables, sent = function.__globals__, state[1]["__globals__"]
         state[1]["__globals__"] = {}
+        names = set(_names_in(function.__code__))
+        self._names |= names
+        wanted = [*sent, *self._offers.deleted(module, variables, names)]
+        offers = self._offers.of_globals(module, variables, wanted, parts_of(function))
+        named = [kind for value in sent.values() for kind in self._imported_classes(value)]
+        classes = [self._with_data(kind, is_named=kind in named) for kind in named + self._classes]
         namespace = self._namespace(module, variables)
         if not self._has_own_globals:
             args = args[0], Deferred(getattr, namespace, "owner"), *args[2:]
         fill = _fill_own_globals if self._has_own_globals else _fill_function
-        return make, args, (set_state, state, namespace, offers), None, None, fill
+        return make, args, (set_state, state, namespace, offers, classes), None, None, fill
 
     def _reduce_class(self, kind: Any, reduced: Reduced) -> Reduced:
         if "<locals>" in kind.__qualname__:
             return reduced
         make, args, (attributes, slots), _, _, set_state = reduced
-        is_tracked = self._offers is not None and not issubclass(kind, Enum)
-        names = [name for name in attributes if is_tracked and not name.startswith(("__", "_abc"))]
-        tracked = {name: attributes.pop(name) for name in names}
+        tracked = {}
+        if self._offers is not None and not issubclass(kind, Enum):
+            names = [name for name in attributes if not name.startswith(("__", "_abc"))]
+            tracked = dict.fromkeys(
+                self._offers.deleted(id(kind), vars(kind), self._names), Missing
+            )
+            tracked |= {name: attributes.pop(name) for name in names}
         state = set_state, (attributes, slots), *self._offer_attributes(kind, tracked)
         return make, args, state, None, None, _fill_class
 
     def _reduce_imported_class(self, kind: type) -> Any:
-        """Send a class of the script by name, with its data and that of its base classes."""
-        if issubclass(kind, Enum):
+        """Send a class of the script by name, with the attributes that the call's code names."""
+        self._classes += (classes := self._imported_classes(kind))
+        if not any(data := [self._with_data(one, is_named=False) for one in classes]):
             return NotImplemented
-        data = {name: value for name, value in data_of(kind).items() if _travels(value, kind)}
-        bases = [base for base in kind.__mro__[1:] if base.__module__ in MAIN_NAMES]
-        state = None, list(filter(has_name, bases)), *self._offer_attributes(kind, data)
-        return _find_class, (kind.__qualname__,), state, None, None, _fill_class
+        return _find_class, (kind.__qualname__,), data, None, None, _ignore
+
+    def _imported_classes(self, value: Any) -> list[type]:
+        """Return a class and its bases, as far as workers have them from the script."""
+        if not issubclass(type(value), type) or issubclass(value, Enum):
+            return []
+        of_script = (kind for kind in value.__mro__ if kind.__module__ in MAIN_NAMES)
+        return [kind for kind in of_script if self._sender.is_known(kind) and has_name(kind)]
+
+    def _with_data(self, kind: type, *, is_named: bool) -> Deferred | None:
+        """Return what gives an imported class the caller's data: all if a function names the class,
+        else the attributes that one names."""
+        assert self._offers is not None
+        data = {name: one for name, one in data_of(kind).items() if is_named or name in self._names}
+        data |= dict.fromkeys(self._offers.deleted(id(kind), vars(kind), self._names), Missing)
+        new = {name: one for name, one in data.items() if (kind, name) not in self._sent}
+        self._sent |= {(kind, name) for name in new}
+        if new := {name: value for name, value in new.items() if _travels(value, kind)}:
+            return Deferred(_fill_class, kind, (None, None, *self._offer_attributes(kind, new)))
+        return None
 
     def _offer_attributes(self, kind: type, attributes: dict[str, Any]) -> Reduced:
         if self._offers is None:
@@ -106,14 +135,18 @@ def _find_class(qualified_name: str) -> Any:
     return reduce(getattr, qualified_name.split("."), sys.modules["__main__"])
 
 
+def _ignore(kind: type, data: Any) -> None:
+    """Do nothing: the data has been set while it was unpickled."""
+
+
 def _fill_function(function: FunctionType, state: Reduced) -> None:
-    set_state, own_state, namespace, offers = state
+    set_state, own_state, namespace, offers, _ = state
     set_state(function, own_state)
     worker_globals.receive(namespace, offers, function)
 
 
 def _fill_own_globals(function: FunctionType, state: Reduced) -> None:
-    set_state, own_state, namespace, offers = state
+    set_state, own_state, namespace, offers, _ = state
     set_state(function, own_state)
     for name in namespace.initial.keys() - offers.keys():  # the caller may lack these
         function.__globals__.setdefault(name, namespace.initial[name])

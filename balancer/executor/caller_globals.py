@@ -20,6 +20,8 @@ class _Record:
 
     def __init__(self, snapshot: Snapshot, version: Version = FIRST) -> None:
         self.snapshot, self.version = snapshot, version
+        self.value: Any = None
+        """Small, plain data is kept, so that no new object can get its id."""
         self.run = 0
         """The run of ``joblib.Parallel`` in which the snapshot was taken."""
         self.links: frozenset[Key] | None = None
@@ -84,6 +86,7 @@ class CallerGlobals:
             record.version = record.version.after(new if is_start else old, new)
             record.links = None
         record.snapshot, record.run = new, self.run
+        record.value = value if new.quick.is_complete and new.quick.is_plain else None
 
     def link(self, key: Key, value: Any, module: str, names: dict[int, str]) -> list[str]:
         """Note what a recorded variable shares with the globals of a module, whose ``names`` are
@@ -138,10 +141,10 @@ class Offers:
         self._links: dict[Key, list[str]] = {}
         self._names: dict[str, dict[int, str]] = {}
 
-    def deleted(self, module: str, variables: Any, names: Iterable[str]) -> list[str]:
-        """Return those names that the program has deleted from its globals."""
+    def deleted(self, owner: str | int, variables: Any, names: Iterable[str]) -> list[str]:
+        """Return those names that the program has deleted from a module or class."""
         absent = (name for name in names if name not in variables)
-        return [name for name in absent if self._known.has_seen((module, name))]
+        return [name for name in absent if self._known.has_seen((owner, name))]
 
     def of_globals(
         self, module: str, variables: dict[str, Any], names: list[str], parts: list[Any]

@@ -1,8 +1,8 @@
 """Digests of values, to tell whether a value has changed or equals another in the same process.
 
 A *full* digest covers all that pickle would send. A *quick* one runs no code of the program or of
-its libraries and reads only the beginning of a large value, so it can be taken of every global
-before anything runs. It says whether it is complete. Digests that differ always prove a change.
+its libraries and reads only a part of a large value, so it can be taken of every global
+before anything runs. It says whether it is complete.
 """
 
 import copyreg
@@ -56,20 +56,28 @@ def digest(value: Any, *, is_quick: bool = False) -> Digest:
         return Digest(hash(dumps(value)))
     if issubclass(kind, type | ModuleType):
         return Digest(id(value))
-    return _Hasher(is_quick, _Hash(QUICK_BYTES if is_quick else inf)).digest(value)
+    found = _Hasher(is_quick, _Hash(QUICK_BYTES if is_quick else inf)).digest(value)
+    if is_quick and not found.is_complete and kind is list:  # a list most often changes at its end
+        end = _Hasher(True, _Hash(QUICK_BYTES)).digest(value[:-QUICK_OBJECTS:-1])
+        return found._replace(content=hash((found.content, end.content)))
+    return found
 
 
 def ids_within(value: Any) -> frozenset[int]:
     """Return the ids of the objects in a value whose identity matters, because they can change."""
     if type(value) in ATOMS:
         return frozenset()
-    memos = []
-    for hasher in (_Hasher(False, _NoHash(inf)), _Hasher(False, _NoHash(inf))):
-        hasher.digest(value)
-        memos.append(hasher.memo.copy())
-    # What only one of two runs has met was created for its pickle.
-    found = (memos[0][key][1] for key in memos[0].keys() & memos[1].keys())
-    return frozenset(id(one) for one in found if is_mutable(one))
+    first = _mutable_objects_in(value)
+    if first.keys() <= {id(value)}:
+        return frozenset(first)
+    # What only one of two runs meets was created for its pickle.
+    return frozenset(first.keys() & _mutable_objects_in(value).keys())
+
+
+def _mutable_objects_in(value: Any) -> dict[int, Any]:
+    (hasher := _Hasher(False, _NoHash(inf))).digest(value)
+    found = (one for _, one in hasher.memo.copy().values() if type(one) not in ATOMS)
+    return {id(one): one for one in found if is_mutable(one)}
 
 
 def is_mutable(value: Any) -> bool:
@@ -118,6 +126,8 @@ class _Hasher(Pickler):
         self._is_quick, self._objects_left = is_quick, QUICK_OBJECTS if is_quick else inf
         self._is_complete = self._is_plain = True
         self._has_own_hooks: dict[int, bool] = {}
+        self._ordinary: set[int] = set()
+        """The ids of the classes whose objects pickle handles by itself, which is faster."""
         super().__init__(self._hash, PROTOCOL)
 
     def digest(self, value: Any) -> Digest:
@@ -139,6 +149,8 @@ class _Hasher(Pickler):
         if self._objects_left < 0:
             self._is_complete = False
             return _standing_for(kind)
+        if id(kind) in self._ordinary:
+            return NotImplemented
         if kind is FunctionType:
             return _standing_for(_content_of_function(value))
         if kind is CachedFunction:
@@ -175,6 +187,8 @@ class _Hasher(Pickler):
         except Exception:
             self._is_complete = False
             return _standing_for(id(value))
+        if not self._has_own_hooks[id(kind)] and not any(map(is_standard, kind.__mro__[:-1])):
+            self._ordinary.add(id(kind))
         return _standing_for(reduced) if isinstance(reduced, str) else reduced
 
 

@@ -4,10 +4,19 @@ import copyreg
 from collections.abc import Mapping
 from io import BytesIO
 from multiprocessing.reduction import ForkingPickler
+from types import MethodType
 from typing import Any
 
 from balancer.executor.channel import Message
-from balancer.executor.pickling import PROTOCOL, NamePickler, Reducers, has_cloudpickle, to_message
+from balancer.executor.pickling import (
+    MAIN_NAMES,
+    PROTOCOL,
+    NamePickler,
+    Reducers,
+    has_cloudpickle,
+    has_name,
+    to_message,
+)
 
 
 class Sender:
@@ -33,7 +42,7 @@ class Sender:
             except Exception:
                 if not has_cloudpickle():
                     raise
-        elif _loky().get_loky_pickler_name() != "cloudpickle":  # the program has chosen another
+        elif _loky().get_loky_pickler_name() not in ("cloudpickle", "pickle"):  # such as dill
             return bytes(_loky().dumps(value, self.reducers))
         return to_message(self.by_value, value)
 
@@ -54,8 +63,24 @@ class Sender:
     def dispatch_table(self, of_pickler: Mapping[type, Any]) -> Reducers:
         """Return the reducers of a pickler, together with those of this sender."""
         if self.is_for_joblib:
-            return {**of_pickler, **_loky()._dispatch_table, **self.reducers}
+            return {
+                **of_pickler,
+                **_loky()._dispatch_table,
+                MethodType: _reduce_method,
+            } | self.reducers
         return {**ForkingPickler(BytesIO()).dispatch_table, **of_pickler, **self.reducers}
+
+
+def _reduce_method(method: MethodType) -> Any:
+    """Pickle a method as loky does. But a class that goes by value may hold one of its own class
+    methods, which it lacks until it is loaded."""
+    if isinstance(method.__self__, type) and not _is_importable(method.__self__):
+        return MethodType, (method.__func__, method.__self__)
+    return _loky()._dispatch_table[MethodType](method)
+
+
+def _is_importable(kind: type) -> bool:
+    return kind.__module__ not in MAIN_NAMES and has_name(kind)
 
 
 def _loky() -> Any:

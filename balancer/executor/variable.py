@@ -11,11 +11,12 @@ A variable is a global, an attribute of a class, or an item or attribute of a gl
 Where the snapshots cannot tell which row holds, the variable is *in doubt*, and the caller warns.
 """
 
+from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
 from balancer.executor import snapshots
-from balancer.executor.digests import digest, is_standard
+from balancer.executor.digests import attributes_of, digest
 from balancer.executor.snapshots import MISSING, Missing, Snapshot, items_of
 from balancer.executor.versions import FIRST, Version
 
@@ -34,6 +35,8 @@ class Variable:
         """True if it was the initializer that has stored something."""
         self._seen = self._seen_before = FIRST
         """The caller's latest version that has arrived: with the current call, and before it."""
+        self._attribute_ids: dict[str, int] | None = None
+        """They show what an object leaves out of its pickle, such as a connection."""
         self._items: dict[Any, Variable] = {}
         self._hidden: tuple[Any, Snapshot] | None = None
         """The imported value and its snapshot, while the caller's is in its place for one call."""
@@ -73,9 +76,8 @@ class Variable:
 
     def look_after_initializer(self) -> bool:
         """Return True if the initializer has stored something here."""
-        if not self.look() and self.value is not Missing and not self.base.quick.is_complete:
-            # A quick digest also sees what an object leaves out of its pickle: a connection.
-            self.is_stored = digest(self.value, is_quick=True) != self.base.quick
+        if not self.look() and self._attribute_ids is not None and self.is_same_object:
+            self.is_stored = self._attribute_ids != _attribute_ids(self.value)
         if self.is_stored and self._has_items():
             for key in self._keys(None if isinstance(self.value, dict) else items_of(self.value)):
                 self._item(key).look_after_initializer()
@@ -83,8 +85,12 @@ class Variable:
         return self.is_stored
 
     def complete_snapshot(self) -> None:
-        """Read the whole value, which must not have changed since its quick snapshot."""
-        self.base = snapshots.take(self.value, is_quick=False, by_item=self._by_item)
+        """Replace the quick snapshot by one of the whole value."""
+        self._set_base(self.value)
+
+    def _set_base(self, value: Any) -> None:
+        self.base = snapshots.take(value, is_quick=False, by_item=self._by_item, earlier=self.base)
+        self._attribute_ids = None if self.base.quick.is_complete else _attribute_ids(value)
 
     # --- what the caller has done ---------------------------------------------------------------
 
@@ -95,14 +101,19 @@ class Variable:
         if version.changes >= seen.changes:  # a call that was withdrawn may arrive late
             self._seen = version
         if not self.is_stored:
-            is_unknown = self.base.full is None
-            self.is_in_doubt |= is_unknown and not self.equals(theirs)
+            if self.base.full is None:
+                self.complete_snapshot()
+                if self.base.differs_from(theirs):
+                    self.is_in_doubt |= not _are_equal_in_any_order(self.value, theirs)
             return False
         is_same_object = self.is_same_object and version.assigned_at <= seen.changes
         if is_same_object and self._has_items() and version.items is not None:
             return True
         self.is_in_doubt |= self._is_unclear(theirs, version.doubts > seen.doubts, is_changed)
-        self.is_in_doubt |= is_changed and is_same_object and self._by_item and _has_parts(theirs)
+        if is_changed and is_same_object:
+            # The program may only have read an object, and the rule for a dict is by item.
+            is_dict = self._by_item and isinstance(theirs, dict)
+            self.is_in_doubt |= is_dict or not digest(theirs, is_quick=True).is_plain
         self.is_imported = False
         if is_changed:
             self.is_stored = self._is_initial = False
@@ -136,7 +147,7 @@ class Variable:
             self._hidden = self.value, self.base
         self.put(theirs)
         self._items.clear()
-        self.base = snapshots.take(theirs, is_quick=False, by_item=self._by_item, earlier=self.base)
+        self._set_base(theirs)
 
     def restore(self, *, is_wanted: bool = True) -> None:
         """Put the imported values back after a call, unless the call has changed the caller's."""
@@ -212,6 +223,12 @@ class _Item(Variable):
         return self.is_stored
 
 
-def _has_parts(value: Any) -> bool:
-    """Return True for a dict or an object, whose parts the manual tells apart."""
-    return isinstance(value, dict) or not is_standard(type(value))
+def _attribute_ids(value: Any) -> dict[str, int]:
+    return {name: id(one) for name, one in (attributes_of(value) or {}).items()}
+
+
+def _are_equal_in_any_order(own: Any, theirs: Any) -> bool:
+    """Return True for equal plain data. A set has another order in each process."""
+    with suppress(ValueError, RecursionError):  # arrays have no single answer
+        return digest(own).is_plain and digest(theirs).is_plain and (own == theirs) is True
+    return False

@@ -170,9 +170,7 @@ def _decide() -> None:
             variable.put(own)
     _state.is_decided = True
     stored = {one for one, offer in offers.items() if one.stays(offer.value, offer.version)}
-    shared = {one for offer in offers.values() for one in _find(offer.sharers)}
-    others = [one for one in offers if one not in stored]
-    kept = {one for one in others if _must_stay(one, offers[one], is_shared=one in shared)}
+    kept = _that_stay(offers, stored)
     own_by_id = {id(offers[one].value): one.value for one in stored | kept if one.is_same_object}
     for value in [*_state.functions, *(one.value for one in offers.values())] if own_by_id else ():
         replace_parts(value, own_by_id)
@@ -183,19 +181,25 @@ def _decide() -> None:
             one.take(own_by_id.get(id(offer.value), offer.value))
 
 
-def _must_stay(variable: Variable, offer: Offer, *, is_shared: bool) -> bool:
-    """Return True if a value in which nothing is stored stays, because other objects of the worker
-    refer to it. If the caller's copy parts it from a changed object, the variable is in doubt."""
-    changed = _is_any_changed(offer.sharers)
-    if variable.is_imported and variable.value is not Missing:
-        # Copies that share an object must all be taken, or none.
-        is_free = changed or not (is_shared or offer.sharers)
-        if is_free and variable.is_unchanged_by(offer.value):
-            return True
-    elif variable.is_current and _is_any_changed(offer.holders):
-        return True
-    variable.is_in_doubt |= changed
-    return False
+def _that_stay(offers: dict[Variable, Offer], stored: set[Variable]) -> set[Variable]:
+    """Return the variables that stay although nothing is stored in them, because other objects of
+    the worker refer to them. One whose copy parts it from a changed object is in doubt."""
+    kept: set[Variable] = set()
+    equal: set[Variable] = set()
+    for one in offers.keys() - stored:
+        offer, is_imported = offers[one], one.is_imported and one.value is not Missing
+        shares_changed = _is_any_changed(offer.sharers)
+        if is_imported and one.is_unchanged_by(offer.value):
+            (kept if shares_changed else equal).add(one)
+        elif not is_imported and one.is_current and _is_any_changed(offer.holders):
+            kept.add(one)
+        else:
+            one.is_in_doubt |= shares_changed
+    # Copies that share an object are all taken, or none.
+    pairs = [{one, other} for one in offers for other in _find(offers[one].sharers)]
+    while parted := [p for p in pairs if p & equal and (p & offers.keys()) - equal - kept - stored]:
+        equal.difference_update(*parted)
+    return kept | equal
 
 
 def _is_any_changed(keys: tuple[Key, ...]) -> bool:

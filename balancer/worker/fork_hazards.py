@@ -168,6 +168,8 @@ def _identity_causes(record: ImportRecord) -> Iterator[str]:
     for path, caller in record.temporary_paths.items():
         if os.path.lexists(path) and not is_among(caller.module, fork_safe.TEMPORARY_FILES):
             yield f"it keeps a temporary file or directory ({caller}), which workers would share"
+    for caller in record.temporary_names:
+        yield f"it keeps a temporary file's name ({caller}), which workers would share"
 
 
 def _finalizers() -> dict[int, tuple[Any, Any]]:

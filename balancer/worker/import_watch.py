@@ -34,6 +34,8 @@ class ImportRecord:
     pid_readers: dict[Caller, None] = field(default_factory=dict)
     exit_functions: list[tuple[Any, Caller]] = field(default_factory=list)
     temporary_paths: dict[str, Caller] = field(default_factory=dict)
+    temporary_names: list[Caller] = field(default_factory=list)
+    """The callers of ``mktemp``, which chooses a name and creates nothing."""
 
 
 @contextmanager
@@ -53,6 +55,9 @@ def watch_import() -> Iterator[ImportRecord]:
     def on_temporary(caller: Caller, made: str | tuple[int, str], *_: Any) -> None:
         record.temporary_paths[made[1] if isinstance(made, tuple) else made] = caller
 
+    def on_name(caller: Caller, *_: Any) -> None:
+        record.temporary_names.append(caller)
+
     with ExitStack() as stack:
         stack.enter_context(_watch_environment(record))
         for module, name, on_call in (
@@ -60,6 +65,7 @@ def watch_import() -> Iterator[ImportRecord]:
             (threading, "get_native_id", on_pid),  # in the main thread, this is the pid
             (atexit, "register", on_register),
             (atexit, "unregister", on_unregister),
+            (tempfile, "mktemp", on_name),
             (tempfile, "mkdtemp", on_temporary),
             (tempfile, "_mkstemp_inner", on_temporary),  # it creates each named temporary file
         ):

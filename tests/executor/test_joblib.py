@@ -194,6 +194,16 @@ def test_a_call_may_write_to_its_copy_of_a_read_only_array(size_bytes) -> None:
     assert (seen, array[0]) == (1, 0)
 
 
+def test_a_class_that_goes_by_value_may_hold_its_own_class_method() -> None:
+    class Model:
+        @classmethod
+        def check(cls):
+            return cls.__name__
+
+    Model.validators = [Model.check]
+    assert Parallel()([delayed(lambda: Model.validators[0]())()]) == ["Model"]
+
+
 def test_reducers_that_are_registered_with_multiprocessing_are_left_out(monkeypatch) -> None:
     """PyTorch registers one that shares the memory of a tensor with every call."""
     monkeypatch.setitem(ForkingPickler._extra_reducers, Fraction, lambda _: (str, ("shared",)))

@@ -128,7 +128,7 @@ def test_a_large_global_that_differs_gives_a_warning_once_a_call_has_run(tmp_pat
 
 
 def test_a_new_equal_object_replaces_what_a_call_has_stored_with_a_warning(tmp_path):
-    body = "run(lambda: cache.update(a=1))\ncache = {}\nrun(lambda: cache)"
+    body = "run(lambda: cache.update(a=1))\ncache = None\ncache = {}\nrun(lambda: cache)"
     assert results_and_warnings(tmp_path, "cache = {}", body) == (["None", "{}"], ["cache"])
 
 
@@ -137,6 +137,20 @@ def test_a_module_that_the_initializer_imports_and_changes_gives_a_warning(tmp_p
     top = "def load():\n    import prices\n    prices.rate = 5"
     body = "import prices\nrun(prices.reader())"
     assert results_and_warnings(tmp_path, top, body) == (["1"], ["rate"])
+
+
+def test_an_object_whose_pickling_fills_a_cache_does_not_count_as_changed(tmp_path):
+    top = """
+        class Frame:
+            def __getstate__(self):
+                self.cache.append(1)
+                return {"rows": self.rows, "cache": []}
+        frame = Frame()
+        frame.rows, frame.cache = 1, []
+        def load(): ...
+    """
+    body = "frame.rows = 2\n" + "run(lambda: frame.rows)\n" * 3
+    assert results_and_warnings(tmp_path, top, body) == (["2"] * 3, ["frame"])
 
 
 def test_the_start_runs_no_pickling_code_of_the_program(tmp_path):
@@ -164,7 +178,7 @@ def test_a_connection_that_an_object_leaves_out_of_its_pickle_stays(tmp_path):
     assert results_and_warnings(tmp_path, top, body, has_guard=False) == (["open"], [])
 
 
-def test_the_class_of_an_argument_has_the_attributes_of_the_program(tmp_path):
+def test_a_class_has_the_programs_attribute_if_the_function_names_either(tmp_path):
     top = """
         import threading
         class Product:
@@ -173,8 +187,37 @@ def test_the_class_of_an_argument_has_the_attributes_of_the_program(tmp_path):
         def tax_of(book):
             return book._tax
     """
-    body = "Product._tax = 7\nrun(lambda book: book._tax, Book())\nrun(tax_of, Book())"
-    assert results_and_warnings(tmp_path, top, body) == (["7", "0"], [])
+    body = """
+        Product._tax, Book._tax = 7, 8
+        run(lambda book: book._tax, Book())
+        del Book._tax
+        run(lambda book: book._tax, Book())
+        run(lambda: tax_of(Book()))
+        run(lambda book: tax_of(book), Book())
+    """
+    assert results_and_warnings(tmp_path, top, body) == (["8", "7", "7", "0"], [])
+
+
+def test_imported_globals_that_share_an_object_and_equal_the_programs_stay(tmp_path):
+    top = """
+        UNSET = object()
+        CHOICES = (UNSET, 1)
+        def is_unset(value, default=UNSET):
+            return value is default
+    """
+    body = "run(lambda: is_unset(CHOICES[0]) and is_unset(UNSET))"
+    assert results_and_warnings(tmp_path, top, body) == (["True"], [])
+
+
+def test_a_large_set_that_nobody_changes_gives_no_warning(tmp_path):
+    top, body = "words = set(map(str, range(200_000)))", "run(int)\nrun(lambda: len(words))"
+    assert results_and_warnings(tmp_path, top, body) == (["0", "200000"], [])
+
+
+def test_a_cache_that_the_program_fills_gives_a_warning(tmp_path):
+    top = SQUARE.replace("@functools.cached_property", "") + "def load():\n    square.side = 5"
+    body = "run(lambda: square.side)\nsquare.border()\nrun(lambda: square.side)"
+    assert results_and_warnings(tmp_path, top, body, has_guard=False) == (["5", "1"], ["square"])
 
 
 def test_functions_that_were_loaded_keep_their_own_globals(tmp_path):

@@ -56,6 +56,7 @@ HAZARDS = {
         logging.handlers.QueueListener(queue.SimpleQueue()).start()""",
     ),
     "process": ("has started a process", "import subprocess; p = subprocess.Popen(['sleep', '9'])"),
+    "temporary name": (TEMPORARY, "import tempfile; scratch = tempfile.mktemp()"),
     "event loop": ("holds an event loop", "import asyncio; loop = asyncio.new_event_loop()"),
     "bound datagram socket": (
         f"{SOCKET} (on 127.0.0.1:",
@@ -124,7 +125,7 @@ HAZARDS = {
         gc.freeze()""",
     ),
     "Executor": ("balancer.executor", "import balancer; executor = balancer.Executor(1)"),
-    "Client": ("setup()", "import balancer; client = balancer.Client('ipc://nobody')"),
+    "Client": ("holds an event loop or a pipe", "import balancer; client = balancer.Client('ipc://nobody')"),
 }
 HARMLESS = {
     "standard library": """
