@@ -58,7 +58,7 @@ def digest(value: Any, *, is_quick: bool = False) -> Digest:
         return Digest(id(value))
     found = _Hasher(is_quick, _Hash(QUICK_BYTES if is_quick else inf)).digest(value)
     if is_quick and not found.is_complete and kind is list:  # a list most often changes at its end
-        end = _Hasher(True, _Hash(QUICK_BYTES)).digest(value[:-QUICK_OBJECTS:-1])
+        end = _Hasher(True, _Hash(QUICK_BYTES)).digest(value[-QUICK_OBJECTS:])
         return found._replace(content=hash((found.content, end.content)))
     return found
 

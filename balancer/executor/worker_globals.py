@@ -6,10 +6,11 @@ these are still incomplete then, so ``before_call`` decides, by the rule in ``va
 
 import gc
 import sys
-from types import FunctionType
+from types import FunctionType, ModuleType
 from typing import Any
 
 from balancer.executor import snapshots
+from balancer.executor.digests import ATOMS
 from balancer.executor.pickling import has_cloudpickle
 from balancer.executor.shared_objects import replace_parts
 from balancer.executor.snapshots import MISSING, Missing
@@ -142,12 +143,20 @@ def _record_new_modules() -> list[Namespace]:
 
 def _globals_of_script(main: dict[str, Any]) -> dict[str, Any]:
     """Return the globals of the script's functions. multiprocessing leaves ``main`` a copy."""
-    if main["__name__"] == "__mp_main__":
+    own = (value for name, value in main.items() if not name.startswith("__"))
+    if main["__name__"] == "__mp_main__" and any(map(_may_hold_a_function, own)):
         for find_objects in (main.values, gc.get_objects):
             for one in find_objects():
                 if type(one) is FunctionType and one.__globals__.get("__name__") == "__mp_main__":
                     return one.__globals__
     return main
+
+
+def _may_hold_a_function(value: Any) -> bool:
+    """Return False for what is surely not the script's. A search of all objects takes long."""
+    if issubclass(type(value), type):
+        return bool(value.__module__ == "__mp_main__")
+    return type(value) not in (*ATOMS, ModuleType)
 
 
 def _move_stored(old: Namespace, new: Namespace) -> None:
