@@ -125,7 +125,10 @@ HAZARDS = {
         gc.freeze()""",
     ),
     "Executor": ("balancer.executor", "import balancer; executor = balancer.Executor(1)"),
-    "Client": ("holds an event loop or a pipe", "import balancer; client = balancer.Client('ipc://nobody')"),
+    "Client": (
+        "holds an event loop or a pipe",
+        "import balancer; client = balancer.Client('ipc://nobody')",
+    ),
 }
 HARMLESS = {
     "standard library": """
