@@ -43,6 +43,12 @@ class Block:
         return "q quit" in self.text
 
     @property
+    def is_a_transcript(self) -> bool:
+        """It equals a file of ``tests/scenarios``, which the tests there play on the core."""
+        files = (PROJECT / "tests" / "scenarios").glob("*.txt")
+        return any(self.text == file.read_text(encoding="utf-8") for file in files)
+
+    @property
     def is_a_diagram(self) -> bool:
         return "──▶" in self.text
 

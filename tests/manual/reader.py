@@ -79,7 +79,7 @@ class Reader:
                 (self._directory / block.file_name).write_text(block.text)
             elif block.language == "bash" and not block.runs_for_minutes:
                 self._run(block)
-            elif block.language == "text" and not block.is_a_diagram:
+            elif block.language == "text" and not (block.is_a_diagram or block.is_a_transcript):
                 self._compare(block)
 
     def _run(self, block: Block) -> None:

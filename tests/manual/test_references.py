@@ -62,6 +62,18 @@ def test_the_model_that_is_shown_is_the_one_that_is_measured() -> None:
     assert shown == "# embed.py\n" + page("tests/preload/embed.py").text
 
 
+def test_each_place_in_the_code_that_is_named_exists() -> None:
+    places = re.findall(r"`(\w+/[\w/]+\.py)(?:: (\w+))?`", HOW_IT_WORKS.text.split("| path |")[0])
+    assert places
+    for path, name in places:
+        source = (HOW_IT_WORKS.path.parent / path).read_text(encoding="utf-8")
+        assert not name or re.search(rf"\b(def|class) {name}\b", source), f"{path}: {name}"
+
+
+def test_the_readme_has_at_most_200_lines() -> None:
+    assert len(README.text.splitlines()) <= 200
+
+
 def test_the_loop_that_is_shown_is_a_balancer() -> None:
     """Run it on the real parts: it answers a request, and ends when told to drain."""
     loop = next(block.text for block in HOW_IT_WORKS.blocks if LOOP_MARK in block.text)

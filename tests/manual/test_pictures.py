@@ -1,10 +1,10 @@
-"""The command that records the README's animation."""
+"""The commands that make the README's pictures."""
 
 from xml.etree import ElementTree
 
 import pytest
 
-from tests.manual import recording
+from tests.manual import recording, screenshot
 from tests.support.waiting import NEVER_S
 
 pytestmark = pytest.mark.system
@@ -28,3 +28,10 @@ def test_a_run_with_failed_requests_is_not_recorded(monkeypatch):
     monkeypatch.setattr(recording, "BENCH", f"{recording.BENCH} --timeout 10ms")
     with pytest.raises(RuntimeError, match="bench ended with"):
         recording.record(3)
+
+
+def test_a_new_screenshot_is_a_png_as_wide_as_the_stored_one(monkeypatch):
+    monkeypatch.setattr(screenshot, "BENCH", screenshot.BENCH.replace("15s", "1s"))
+    header_and_width = slice(20)
+    new = screenshot.screenshot(kills=1)
+    assert new[header_and_width] == screenshot.PICTURE.read_bytes()[header_and_width]
