@@ -5,27 +5,19 @@ from typing import Any, cast
 
 import pytest
 
-from balancer.launcher.workers.deaths_and_log_lines import DeathRecord
-from balancer.launcher.workers.worker_process import WorkerProcess
+from balancer.launcher.workers.death_record import DeathRecord
+from balancer.launcher.workers.worker_process import Boot, Ending, WorkerProcess
 from balancer.process.restart_policy import FAILED_STARTS_MAX, RestartCause
 
 NOW = 1000.0
 OF_A_QUICK_DEATH_S = pytest.approx(0.1, rel=0.2)
 
 
-def process(**fields: Any) -> WorkerProcess:
+def process(booted_at: float | None = NOW - 3600, **ending: Any) -> WorkerProcess:
     """One that served for an hour and was then killed while it held nothing."""
-    usual = {
-        "kill_reason": "",
-        "cause": "killed by SIGKILL",
-        "restart_cause": RestartCause.SIGNAL,
-        "recycle_reason": "",
-        "died_at": NOW,
-        "booted_at": NOW - 3600,
-        "stack": [],
-        "held_request": None,
-    }
-    return cast(WorkerProcess, SimpleNamespace(**usual | fields))
+    end = Ending(**{"died_at": NOW} | ending)
+    ended = SimpleNamespace(cause="killed by SIGKILL", boot=Boot(booted_at), end=end)
+    return cast(WorkerProcess, ended)
 
 
 def ended(record: DeathRecord, **fields: Any) -> float:

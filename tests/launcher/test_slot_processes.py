@@ -3,18 +3,20 @@
 from types import SimpleNamespace
 from typing import Any
 
-from balancer.launcher.workers.worker_slot import SlotProcesses
+from balancer.launcher.workers.slot_processes import SlotIdentity, SlotProcesses
+from balancer.launcher.workers.worker_process import BalancerLink
 
 
 class Recorded:
     """A process that records what it is told."""
 
     def __init__(self, *, is_booted: bool = True, is_linked: bool = False) -> None:
-        self.is_booted, self.is_linked = is_booted, is_linked
+        self.is_booted = is_booted
+        self.link = BalancerLink(is_open=is_linked)
         self.told: list[Any] = []
 
     def dial(self, incarnation: int, *, beside: bool) -> None:
-        self.is_linked = True
+        self.link.is_open = True
         self.told.append((incarnation, "beside" if beside else "alone"))
 
     def limit_start(self) -> None:
@@ -25,7 +27,7 @@ class Recorded:
 
 
 def slot(current: Recorded | None, successor: Recorded | None = None) -> SlotProcesses:
-    processes = SlotProcesses("a-1", 0, SimpleNamespace(), SimpleNamespace())
+    processes = SlotProcesses(SlotIdentity("a-1", "a", 1, 0), SimpleNamespace(), SimpleNamespace())
     processes.current, processes.successor = current, successor
     return processes
 

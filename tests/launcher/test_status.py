@@ -6,21 +6,21 @@ from typing import Any, cast
 import pytest
 
 from balancer.launcher.commands.status import why_not, why_not_endpoint
+from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.worker_slot import WorkerSlot
 
 NOW = 1000.0
 
 
-def slot(**fields: Any) -> WorkerSlot:
+def slot(*, is_retired: bool = False, **fields: Any) -> WorkerSlot:
     """What the words are made of, and nothing else of a slot."""
     death_record = SimpleNamespace(restarts=2, last_death="killed by SIGKILL", died_at=NOW - 3)
     usual = SimpleNamespace(
         name="a-1",
-        why="killed by SIGKILL",
+        why="",
         restart_at=None,
         death_record=death_record,
-        is_given_up=False,
-        is_retired=False,
+        state=SlotState.RETIRED if is_retired else SlotState.SUPERVISED,
     )
     return cast(WorkerSlot, SimpleNamespace(**vars(usual) | fields))
 
@@ -49,7 +49,7 @@ def test_one_that_is_retired_says_that_it_leaves() -> None:
 
 
 def test_one_that_nobody_fills_or_that_never_died_says_what_its_slot_knows() -> None:
-    given_up = slot(why="killed by SIGKILL: not restarted", is_given_up=True)
+    given_up = slot(why="killed by SIGKILL: not restarted", state=SlotState.VACANT)
     assert why_not(given_up, "down", {}, NOW) == "killed by SIGKILL: not restarted"
     fresh = slot(why="starting")
     fresh.death_record.last_death = ""

@@ -9,6 +9,7 @@ from typing import Any
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
 from balancer.launcher.services.balancer_process import BalancerProcess
+from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.process.memory_use import MemoryUse
@@ -29,7 +30,8 @@ def assemble(
 ) -> dict[str, Any]:
     """Return the reply to the command ``status``. ``counted`` has the balancer's counters, and is
     empty if the balancer does not answer."""
-    workers, now = counted.get("workers", {}), time.monotonic()
+    workers = counted.get("workers", {})
+    now = time.monotonic()
     queue = counted.get("queue", {"length": 0, "bytes": 0})
     ping_s = balancer.ping_s
     return {
@@ -77,7 +79,8 @@ def _slot_status(
     memory_by_pid: Mapping[int, MemoryUse | None],
     now: float,
 ) -> dict[str, Any]:
-    process, deaths = slot.processes.current or slot.processes.successor, slot.death_record
+    process = slot.processes.current or slot.processes.successor
+    deaths = slot.death_record
     pid = process.pid if process is not None else None
     state = _state(slot, figures)
     death_age_s = round(now - deaths.died_at, 1) if deaths.last_death else None
@@ -85,7 +88,7 @@ def _slot_status(
         "name": slot.name,
         "pool": slot.pool,
         "pid": pid,
-        "incarnation": process.incarnation if process is not None else slot.processes.incarnation,
+        "incarnation": process.link.incarnation if process else slot.processes.incarnation,
         "state": state,
         "why": why_not(slot, state, figures, now),
         "endpoint": process.endpoint if process is not None else "",
@@ -99,9 +102,9 @@ def _slot_status(
 
 
 def _state(slot: WorkerSlot, figures: Mapping[str, Any]) -> str:
-    if slot.has_failed:
+    if slot.state is SlotState.FAILED:
         return "failed"
-    if slot.is_drained or slot.is_retired:
+    if slot.state in (SlotState.DRAINED, SlotState.RETIRED):
         return "draining" if slot.processes.is_any_alive else "drained"
     state = str(figures.get("state", "down"))
     return "starting" if state == "down" and slot.processes.is_any_alive else state
@@ -165,10 +168,10 @@ def why_not(slot: WorkerSlot, state: str, figures: Mapping[str, Any], now: float
         return _why_not_up(state, figures)
     if state == "failed":
         return f"{slot.why}: 'ready {slot.name}' tries once more"
-    if slot.is_retired:
+    if slot.state is SlotState.RETIRED:
         return "leaves its pool after its current request"
     deaths = slot.death_record
-    if slot.is_given_up or not deaths.last_death:
+    if slot.state is not SlotState.SUPERVISED or not deaths.last_death:
         return slot.why
     return f"{deaths.last_death} {now - deaths.died_at:.1f} s ago, {_next_step(slot, now)}"
 
@@ -199,7 +202,7 @@ def _next_step(slot: WorkerSlot, now: float) -> str:
     restart = f"{_ordinal(deaths.restarts)} restart"
     if slot.restart_at is not None:
         return f"{restart} in {max(0.0, slot.restart_at - now):.1f} s"
-    return slot.why if slot.why not in ("", deaths.last_death) else f"{restart} under way"
+    return slot.why or f"{restart} under way"
 
 
 def _ordinal(number: int) -> str:

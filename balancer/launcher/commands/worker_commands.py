@@ -14,6 +14,7 @@ from balancer.launcher.context import LauncherContext
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.workers.rolling_restart import describe_failed_restart
+from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.text.number_format import plural
@@ -52,7 +53,7 @@ class Operations:
     def drain(self, worker: str) -> CommandResult:
         """Drain a worker: finish its current request, then stop it."""
         slot = self._slot(worker)
-        if slot.is_drained:
+        if slot.state is SlotState.DRAINED:
             return CommandResult(
                 f"{worker} is drained already: 'ready {worker}' brings it back", False
             )
@@ -64,7 +65,7 @@ class Operations:
         slot = self._slot(worker)
         if slot.processes.successor is not None:
             return CommandResult(f"{worker} is starting already", False)
-        if not slot.is_given_up:
+        if slot.state is SlotState.SUPERVISED:
             state = "running" if slot.processes.current is not None else "about to be restarted"
             return CommandResult(f"{worker} is {state} already", False)
         slot.fill(self._handler(slot), "asked for")
@@ -78,7 +79,7 @@ class Operations:
             self._dask.restart(worker)
             number = sum(pool.workers for pool in config.pools)
         elif worker is not None:
-            if self._slot(worker).is_drained:
+            if self._slot(worker).state is SlotState.DRAINED:
                 raise CommandRefused(f"{worker} is drained: 'ready {worker}' brings it back")
             if not (number := self._rolling_restart.restart([worker])):
                 return CommandResult(f"{worker} is about to be replaced already", False)
@@ -86,9 +87,7 @@ class Operations:
             self._refuse_in_reload()
             if not any(pool.handler for pool in config.pools):
                 return CommandResult(_ONLY_ENDPOINTS, False)
-            names = [
-                one.name for one in self._supervisor if not (one.is_given_up or one.is_retired)
-            ]
+            names = [one.name for one in self._supervisor if one.state is SlotState.SUPERVISED]
             if not names:
                 return CommandResult("no worker is running: 'ready WORKER' starts one", False)
             if not (number := self._rolling_restart.restart(names)):
@@ -113,9 +112,9 @@ class Operations:
         slots = self._slots_to_restart(worker)
         outdated = [slot for slot in slots if not slot.processes.serves_since(since)]
         for slot in outdated:
-            started_at, trouble = slot.failed_replacement
-            if started_at > since:
-                raise CommandRefused(f"{slot.name} {describe_failed_restart(trouble)}")
+            failed = slot.failed_replacement
+            if failed.started_at > since:
+                raise CommandRefused(f"{slot.name} {describe_failed_restart(failed.trouble)}")
         self._rolling_restart.restart(one.name for one in outdated if not one.processes.successor)
         processes = (process for slot in slots for process in slot.processes)
         return not outdated and all(process.code_from > since for process in processes)
@@ -123,7 +122,8 @@ class Operations:
     def _slots_to_restart(self, worker: str | None) -> list[WorkerSlot]:
         self._refuse_at_the_end()
         named = list(self._supervisor) if worker is None else [self._slot(worker)]
-        if slots := [slot for slot in named if not slot.is_drained and not slot.is_retired]:
+        passed_over = (SlotState.DRAINED, SlotState.RETIRED)
+        if slots := [slot for slot in named if slot.state not in passed_over]:
             return slots
         raise CommandRefused(_ALL_DRAINED if named else _ONLY_ENDPOINTS)
 
@@ -148,7 +148,7 @@ class Operations:
             return CommandResult(f"{worker} is down already", False)
         if process.pid is None:
             return CommandResult(f"{worker} has no process yet: it waits for its template", False)
-        if process.kill_reason:
+        if process.end.kill_reason:
             return CommandResult(f"{worker} (pid {process.pid}) is about to end already", False)
         process.kill("killed by hand")
         return CommandResult(f"{worker} (pid {process.pid}) is killed")
@@ -191,12 +191,15 @@ class Operations:
             fix = f", but {known}" if known else ": configure a [[pool]] with endpoints = []"
             raise CommandRefused(f"there is no pool {quoted(pool_name)} of endpoints here{fix}")
         entries = self._read_endpoints(pool_name, texts)
-        before, after = set(lists.entries[pool_name]), set(entries)
+        before = set(lists.entries[pool_name])
+        after = set(entries)
         if before == after:
             return CommandResult(f"pool {pool_name} has these endpoints already", False)
         lists.set_entries(pool_name, entries)
         self._supervisor.reconfigure_balancer()
-        added, removed, kept = len(after - before), len(before - after), len(before & after)
+        added = len(after - before)
+        removed = len(before - after)
+        kept = len(before & after)
         text = f"pool {pool_name}: {added} added, {removed} removed, {kept} kept"
         if not after:  # A user who expected to see the list needs it to undo the command.
             text += f"; it is now empty, and had {' '.join(sorted(before))}"
@@ -218,7 +221,7 @@ class Operations:
     def _slot(self, name: str) -> WorkerSlot:
         self._refuse_at_the_end()
         slot = self._supervisor.find(name)
-        if slot is not None and slot.is_retired:
+        if slot is not None and slot.state is SlotState.RETIRED:
             raise CommandRefused(f"{name} is leaving its pool, and gone when it has finished")
         if slot is not None:
             return slot

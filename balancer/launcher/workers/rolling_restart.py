@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from time import monotonic
 
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.text.number_format import plural
@@ -30,7 +31,7 @@ class RollingRestart:
         self,
         context: LauncherContext,
         slots: dict[str, WorkerSlot],
-        add: Callable[[str, str, str], WorkerSlot],
+        add: Callable[[str, str, str, SlotState], WorkerSlot],
         templates: Templates,
     ) -> None:
         self.is_reloading = False
@@ -71,12 +72,11 @@ class RollingRestart:
         self._pending_handlers = {slot: handler for slot, _, handler in config.worker_slots()}
         for name, pool, handler in config.worker_slots():
             if name not in self._slots:
-                self._add(name, pool, handler).is_given_up = True
-            if self._slots[name].is_drained:  # and no successor is starting
-                # The handler is used at its next start.
-                self._slots[name].handler = self._pending_handlers.pop(name)
-            elif not self._slots[name].is_retired:  # else it is added again after its end
-                self._queue.add(pool, name)
+                self._add(name, pool, handler, SlotState.VACANT)
+            if self._slots[name].state is SlotState.DRAINED:
+                self._slots[name].use_at_next_start(self._pending_handlers.pop(name))
+            elif self._slots[name].state is not SlotState.RETIRED:
+                self._queue.add(pool, name)  # a retired one is added again after its end
         self._begin_next()
         self._end_reload_if_done()
 
@@ -96,17 +96,16 @@ class RollingRestart:
         wanted = self._context.config.worker_slots()
         for name, pool, handler in wanted:
             if name not in self._slots:
-                slot = self._add(name, pool, handler)
-                slot.is_given_up = True
+                slot = self._add(name, pool, handler, SlotState.VACANT)
                 slot.replace(handler, "scaled", has_new_code=True)
-            elif self._slots[name].is_retired:
+            elif self._slots[name].state is SlotState.RETIRED:
                 self._pending_handlers[name] = handler  # started after its last process has ended
         names = {name for name, _, _ in wanted}
         self._pending_handlers = {
             name: handler for name, handler in self._pending_handlers.items() if name in names
         }
         for slot in [slot for slot in self._slots.values() if slot.name not in names]:
-            if not slot.is_retired:
+            if slot.state is not SlotState.RETIRED:
                 slot.retire()
 
     def on_not_replaced(self, slot: WorkerSlot, trouble: str) -> None:
@@ -120,7 +119,7 @@ class RollingRestart:
             if self.is_reloading and slot.name not in self._pending_handlers:
                 self._stop_reload(slot, trouble)
             return
-        if slot.name in self._by_request or slot.is_drained or slot.has_failed:
+        if slot.name in self._by_request or slot.state in (SlotState.DRAINED, SlotState.FAILED):
             self._requested.clear()
             slot.log.write(describe_failed_restart(trouble), "error")
             return
@@ -136,7 +135,7 @@ class RollingRestart:
     def on_taken_over(self, slot: WorkerSlot) -> None:
         """Handle a worker whose new process has taken over: queue it again if a newer reload came
         meanwhile. Do not wait for the old process, which may be busy for long."""
-        if slot.name in self._pending_handlers and not slot.is_retired:
+        if slot.name in self._pending_handlers and slot.state is not SlotState.RETIRED:
             self._queue.add(slot.pool, slot.name)
             self._begin_next()
 
@@ -147,9 +146,10 @@ class RollingRestart:
         self._queue.end(slot.name)
         self._by_reload.discard(slot.name)
         self._by_request.discard(slot.name)
-        if slot.name in (*self._pending_handlers, *self._requested) and not slot.is_retired:
+        is_due = slot.name in self._pending_handlers or slot.name in self._requested
+        if is_due and slot.state is not SlotState.RETIRED:
             self._queue.add(slot.pool, slot.name)  # a successor was starting at its turn
-        if slot.is_retired and self._slots.get(slot.name) is slot:
+        if slot.state is SlotState.RETIRED and self._slots.get(slot.name) is slot:
             self._forget(slot)
         self._begin_next()
         self._end_reload_if_done()
@@ -166,10 +166,9 @@ class RollingRestart:
         again."""
         del self._slots[slot.name]
         if slot.name in self._pending_handlers:
-            new_slot = self._add(slot.name, slot.pool, self._pending_handlers[slot.name])
-            new_slot.is_given_up = True
-            # The balancer may still know the old numbers.
-            new_slot.processes.incarnation = slot.processes.incarnation
+            handler = self._pending_handlers[slot.name]
+            new_slot = self._add(slot.name, slot.pool, handler, SlotState.VACANT)
+            new_slot.processes.number_links_after(slot.processes)
             self._queue.add(slot.pool, slot.name)
 
     def _begin_next(self) -> None:
@@ -185,7 +184,7 @@ class RollingRestart:
         was_requested = name in self._requested
         self._requested.discard(name)
         slot = self._slots.get(name)
-        if slot is not None and slot.is_retired:
+        if slot is not None and slot.state is SlotState.RETIRED:
             return False
         if slot is not None and slot.processes.successor is not None:
             # A successor that is starting is as good as a restart. A slot of the reload is queued
@@ -196,8 +195,8 @@ class RollingRestart:
         handler = self._pending_handlers.pop(name, None)
         if slot is None:
             return False
-        if slot.is_drained:
-            slot.handler = handler or slot.handler  # used at its next start
+        if slot.state is SlotState.DRAINED:
+            slot.use_at_next_start(handler or slot.handler)
             return False
         if handler is not None:
             under_way = self._by_reload if self.is_reloading else self._by_request
@@ -215,16 +214,14 @@ class RollingRestart:
     def _stop_reload(self, slot: WorkerSlot, trouble: str) -> None:
         """Give up the reload, and mark as failed the workers that it added but did not start."""
         self.is_reloading = False
-        leaving = {name for name, other in self._slots.items() if other.is_retired}
+        leaving = {name for name, other in self._slots.items() if other.state is SlotState.RETIRED}
         self._pending_handlers = {
             name: handler for name, handler in self._pending_handlers.items() if name in leaving
         }
         self._queue.clear()
         self._requested.clear()
         for other in self._slots.values():
-            if other.is_given_up and other.processes.is_settled and not other.is_drained:
-                other.has_failed = True
-                other.why = f"not started: the reload stopped at {slot.name}"
+            other.on_reload_stopped(slot.name)
         for other in self._slots.values():
             if other.processes.recycle_reason:
                 self._queue.add(other.pool, other.name)

@@ -2,6 +2,7 @@
 
 import signal
 import time
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from balancer.launcher.context import LauncherContext
@@ -40,10 +41,57 @@ class ProcessObserver(Protocol):
     def on_ended(self, process: "WorkerProcess") -> None: ...
 
 
-class WorkerProcess:
-    """One worker process as the launcher sees it, and whether the balancer is connected to it.
+@dataclass(slots=True)
+class Boot:
+    """What a process has reported about the loading of its handler."""
 
-    Each new link gets a higher incarnation, because the balancer numbers links, not processes.
+    finished_at: float | None = None
+    """When it bound its socket. From then on the balancer may connect."""
+    error: str = ""
+    load_ms: str = ""
+    routes: tuple[str, ...] = ()
+    descriptions: str = ""
+
+
+@dataclass(slots=True)
+class BalancerLink:
+    """The balancer's connection to a process. A process may have several, one after another."""
+
+    incarnation: int = 0
+    """Number of the latest link; 0 before the first. Each new link gets a higher one."""
+    is_open: bool = False
+    """True from when the balancer was told to connect until it has lost or released the link."""
+    in_rotation_at: float | None = None
+    """When the latest link became ready for requests."""
+    was_ever_in_rotation: bool = False
+    losses: int = 0
+    """Number of links in a row that were lost early."""
+
+
+@dataclass(slots=True)
+class Ending:
+    """Why a process is going to end, and how it has ended."""
+
+    is_stopping: bool = False
+    """True if it was told to finish its request and exit."""
+    recycle_reason: str = ""
+    """Why it asks to be recycled; empty if it does not."""
+    is_spoilt: bool = False
+    """True if it ends in order to be replaced, as at its handler's request."""
+    kill_reason: str = ""
+    restart_cause: RestartCause = RestartCause.SIGNAL
+    """Cause of its end, once it has ended."""
+    stack: list[str] = field(default_factory=list)
+    """Its output since it was told to write its stack."""
+    held_request: str | None = None
+    died_at: float = 0.0
+
+
+class WorkerProcess:
+    """One worker process as the launcher sees it.
+
+    It loads its handler (``boot``), serves the balancer (``link``), and exits (``end``). Others
+    read these three records; only this class writes them.
     """
 
     def __init__(
@@ -60,60 +108,44 @@ class WorkerProcess:
         self.handler = handler
         self.endpoint = endpoint
         self.template = template
-        self.incarnation = 0
-        """Number of its latest link; 0 before the first."""
-        self.is_linked = False
-        """True from when the balancer was told to connect until it has lost or released the
-        link."""
-        self.was_ever_in_rotation = False
-        self.is_stopping = False
-        self.recycle_reason = ""
-        """Why the process asks to be recycled; empty if it does not."""
-        self.is_spoilt = False
-        """True if the process ends in order to be replaced, as at its handler's request."""
-        self.boot_error = ""
-        self.kill_reason = ""
-        self.restart_cause = RestartCause.SIGNAL
-        """Cause of its end, once it has ended."""
-        self.stack: list[str] = []
-        """Its output since it was told to write its stack."""
-        self.held_request: str | None = None
         self.started_at = time.monotonic()
-        self.booted_at: float | None = None
-        """When it bound its socket. From then on the balancer may connect."""
-        self.died_at = 0.0
+        self.boot = Boot()
+        self.link = BalancerLink()
+        self.end = Ending()
         self._name = name
         self._context = context
         self._observer = observer
-        self._in_rotation_at: float | None = None
-        self._links_lost = 0
         self._timer = ResettableTimer(context.loop)
         """One is enough, because the process waits for one thing at a time."""
         self._stream_path = context.directory.stream_path(endpoint)
+        self._process = self._spawn(environment)
         selector = context.loop.selector
+        self._reports = read_reports(self._process.connection, selector, self._on_report)
+        context.loop.on_exit(self._process, self._on_exit)
+        self.limit_start()
+
+    def _spawn(self, environment: dict[str, str]) -> Process:
+        """Start a new interpreter, or have the template fork the process."""
+        context = self._context
         directory, executable = context.release() or (None, None)
         program = python("balancer.worker", executable)
-        arguments = worker_arguments(context.config, name, handler, endpoint, self._stream_path)
+        arguments = worker_arguments(
+            context.config, self._name, self.handler, self.endpoint, self._stream_path
+        )
         arguments += [f"--import-path={folder}" for folder in context.worker_import_path]
-        self._process: Process
-        if template is None:
-            self._process = Process(
+        if self.template is None:
+            return Process(
                 [*program, *arguments],
-                selector,
+                context.loop.selector,
                 self._on_output,
                 outlives_sigterm=True,
                 environment=environment,
                 directory=directory,
             )
-        else:
-            callbacks = self._on_output, self.limit_start
-            self._process = ForkedProcess(
-                program, arguments, context.loop, *callbacks, environment, directory
-            )
-            template.start_worker(self._process)
-        self._reports = read_reports(self._process.connection, selector, self._on_report)
-        context.loop.on_exit(self._process, self._on_exit)
-        self.limit_start()
+        callbacks = self._on_output, self.limit_start
+        forked = ForkedProcess(program, arguments, context.loop, *callbacks, environment, directory)
+        self.template.start_worker(forked)
+        return forked
 
     @property
     def pid(self) -> int | None:
@@ -132,7 +164,7 @@ class WorkerProcess:
     @property
     def is_booted(self) -> bool:
         """True if the process has bound its socket, so that the balancer may connect."""
-        return self.is_alive and self.booted_at is not None
+        return self.is_alive and self.boot.finished_at is not None
 
     @property
     def cause(self) -> str:
@@ -146,13 +178,14 @@ class WorkerProcess:
         the process that it replaces stays open."""
         if not self._context.directory.has(self.endpoint):
             # Only the worker could bind its socket again.
-            self.is_spoilt, self.recycle_reason = True, "its socket was removed"
-            self.is_linked = False
+            self.end.is_spoilt = True
+            self.end.recycle_reason = "its socket was removed"
+            self.link.is_open = False
             self.stop()
             return
-        self.incarnation = incarnation
-        self.is_linked = True
-        self._in_rotation_at = None
+        self.link.incarnation = incarnation
+        self.link.is_open = True
+        self.link.in_rotation_at = None
         self._send("dial", endpoint=self.endpoint, stream_path=self._stream_path, beside=beside)
 
     def limit_start(self) -> None:
@@ -161,33 +194,34 @@ class WorkerProcess:
 
     def on_in_rotation(self) -> None:
         """Handle the balancer's report that this worker process is ready for requests."""
-        if not self.is_spoilt:  # else the alarm limits its end
+        if not self.end.is_spoilt:  # else the alarm limits its end
             self._timer.cancel()
-        self.was_ever_in_rotation = True
-        self._in_rotation_at = time.monotonic()
+        self.link.was_ever_in_rotation = True
+        self.link.in_rotation_at = time.monotonic()
 
     def _on_report(self, report: Report | None) -> None:
         if report is None:
             self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
         elif report["event"] == "worn" and "ends" in report:
-            self.is_spoilt, self.recycle_reason = True, report["why"]
+            self.end.is_spoilt = True
+            self.end.recycle_reason = report["why"]
             self._timer.set(self._context.config.stop_grace_s, lambda: self.kill(report["why"]))
         elif report["event"] == "worn":
             delay_s = SIGTERM_TO_ALL_S if "signal" in report else 0.0
             self._context.loop.after(delay_s, lambda: self.request_recycling(report["why"]))
         elif report["event"] != "ready":
-            self.boot_error = report["error"]
+            self.boot.error = report["error"]
             self._observer.on_boot_error(self, report)
-        elif not self.is_stopping:
+        elif not self.end.is_stopping:
             self._timer.cancel()
-            self.booted_at = time.monotonic()
-            self.load_ms = report.get("load_ms", "")
-            self.routes = tuple(report.get("routes", "").split())
-            self.descriptions = report.get("descriptions", "")
+            self.boot.finished_at = time.monotonic()
+            self.boot.load_ms = report.get("load_ms", "")
+            self.boot.routes = tuple(report.get("routes", "").split())
+            self.boot.descriptions = report.get("descriptions", "")
             self._observer.on_booted(self)
 
     def request_recycling(self, why: str) -> None:
-        self.recycle_reason = why
+        self.end.recycle_reason = why
         self._observer.on_recycle_requested(self)
 
     def _on_startup_timeout(self) -> None:
@@ -195,8 +229,8 @@ class WorkerProcess:
         self.kill(f"not ready within startup_timeout ({limit_s:g} s)", RestartCause.STARTUP)
 
     def _on_output(self, line: str) -> None:
-        if self.restart_cause is RestartCause.HUNG and len(self.stack) < STACK_LINES_MAX:
-            self.stack.append(line)
+        if self.end.restart_cause is RestartCause.HUNG and len(self.end.stack) < STACK_LINES_MAX:
+            self.end.stack.append(line)
         self._context.console.write(
             self._name, f"| {line}", worker=self._name, pid=self.pid, output=True
         )
@@ -206,7 +240,7 @@ class WorkerProcess:
     def on_released(self) -> None:
         """Handle the balancer's report that it has disconnected from this worker, which has no
         request and gets no new one."""
-        self.is_linked = False
+        self.link.is_open = False
         self._observer.on_link_lost(self)
 
     def on_hung(self, request: str | None, task_timeout_s: float | None = None) -> None:
@@ -222,10 +256,11 @@ class WorkerProcess:
         self._context.console.write(
             self._name, text, "warning", event="hung", worker=self._name, request=request
         )
-        self.kill_reason = reason = f"hung in {doing}"
-        self.restart_cause = RestartCause.HUNG
-        self.held_request = request
-        self.is_linked = False
+        reason = f"hung in {doing}"
+        self.end.kill_reason = reason
+        self.end.restart_cause = RestartCause.HUNG
+        self.end.held_request = request
+        self.link.is_open = False
         self._process.abort()
         self._timer.set(ABORT_GRACE_S, lambda: self.kill(reason, RestartCause.HUNG))
 
@@ -234,73 +269,75 @@ class WorkerProcess:
         if not self.is_alive:
             return
         reason = f"busy with request {request}, which it need not finish"
-        self.held_request = request
-        self.is_linked = False
+        self.end.held_request = request
+        self.link.is_open = False
         self.kill(reason, RestartCause.RECYCLED)
 
     def on_lost(self, request: str | None) -> None:
         """Handle the balancer's report that it lost the connection to this worker. The worker is
         dead or frozen, or the balancer was frozen."""
-        self.held_request = request or self.held_request
+        self.end.held_request = request or self.end.held_request
         now = time.monotonic()
-        lasted_s = now - (self._in_rotation_at or now)
-        self.is_linked = False
+        lasted_s = now - (self.link.in_rotation_at or now)
+        self.link.is_open = False
         if not self.is_alive:
             self._settle()
-        elif not self.kill_reason and not self.is_stopping and not self.is_spoilt:
-            self._links_lost = 1 if lasted_s >= LINK_LONG_ENOUGH_S else self._links_lost + 1
+        elif not self.end.kill_reason and not self.end.is_stopping and not self.end.is_spoilt:
+            self.link.losses = 1 if lasted_s >= LINK_LONG_ENOUGH_S else self.link.losses + 1
             self._timer.set(LOST_LINK_GRACE_S, self._on_still_alive)
 
     def _on_still_alive(self) -> None:
         """Handle a worker that still runs after the balancer lost its connection: kill it if it is
         frozen or keeps losing connections, else have the balancer reconnect."""
-        if self._links_lost >= LINKS_LOST_MAX or self._process.is_frozen:
+        if self.link.losses >= LINKS_LOST_MAX or self._process.is_frozen:
             self.kill("it was frozen or its link broke", RestartCause.UNRESPONSIVE)
         else:
             # The request was lost with the link, not because the worker died.
-            self.held_request = None
+            self.end.held_request = None
             self._observer.on_link_lost(self)
 
     # --- the end ----------------------------------------------------------------------------------
 
     def stop(self) -> None:
         """Let the process finish its current request, and kill it if it does not stop in time."""
-        if self.is_alive and not self.is_stopping:
+        if self.is_alive and not self.end.is_stopping:
             # After a boot error it ends by itself. The signal would kill it before it has written
             # its log.
-            if not self.boot_error:
+            if not self.boot.error:
                 self._process.signal(STOP_SIGNAL)
                 self._process.signal(signal.SIGCONT)  # it may be frozen
             grace_s = self._context.config.stop_grace_s
             reason = f"it did not stop within {grace_s:g} s (--stop-grace allows more)"
             self._timer.set(grace_s, lambda: self.kill(reason))
-        self.is_stopping = True
+        self.end.is_stopping = True
 
     def kill(self, reason: str, restart_cause: RestartCause = RestartCause.BY_HAND) -> None:
         """Kill the process with all processes that it started; ``on_ended`` follows."""
         if self.is_alive:
-            self.kill_reason, self.restart_cause = reason, restart_cause
+            self.end.kill_reason = reason
+            self.end.restart_cause = restart_cause
             self._process.kill_group()
 
     def _on_exit(self) -> None:
         """Handle the exit of the worker process. ``on_ended`` is called once the balancer has
         reported which request the worker was running, or after a timeout."""
-        self.died_at = time.monotonic()
-        if not self.kill_reason:
-            self.restart_cause = self._cause_of_exit()
+        self.end.died_at = time.monotonic()
+        if not self.end.kill_reason:
+            self.end.restart_cause = self._cause_of_exit()
         self._reports.finish()  # the last report may say why the worker could not start
-        if self.is_spoilt:
-            self.kill_reason, self.restart_cause = self.recycle_reason, RestartCause.RECYCLED
+        if self.end.is_spoilt:
+            self.end.kill_reason = self.end.recycle_reason
+            self.end.restart_cause = RestartCause.RECYCLED
         self._context.directory.discard(self.endpoint)
-        if self.incarnation:
+        if self.link.incarnation:
             self._send("exited", cause=self.cause)
-        if not self.is_linked or self.is_stopping:
+        if not self.link.is_open or self.end.is_stopping:
             self._settle()
         else:
             self._timer.set(HELD_REQUEST_TIMEOUT_S, self._settle)
 
     def _cause_of_exit(self) -> RestartCause:
-        if self.booted_at is None:
+        if self.boot.finished_at is None:
             return RestartCause.STARTUP
         return RestartCause.EXIT if (self._process.exit_code or 0) >= 0 else RestartCause.SIGNAL
 
@@ -311,5 +348,5 @@ class WorkerProcess:
 
     def _send(self, op: str, **fields: Any) -> None:
         self._context.send_to_balancer(
-            {"op": op, "slot": self._name, "incarnation": self.incarnation, **fields}
+            {"op": op, "slot": self._name, "incarnation": self.link.incarnation, **fields}
         )

@@ -19,6 +19,8 @@ from balancer.control.channel import Message
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
 from balancer.launcher.workers.arguments_and_environment import why_not_preloaded
 from balancer.launcher.workers.rolling_restart import RollingRestart
+from balancer.launcher.workers.slot_processes import SlotIdentity
+from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.launcher.workers.worker_slot import WorkerSlot
@@ -36,7 +38,9 @@ class WorkerSupervisor:
     def __init__(self, context: LauncherContext) -> None:
         self._context = context
         self._slots: dict[str, WorkerSlot] = {}
-        self._slot_numbers = count()
+        self._slot_serials = count()
+        self.is_stopping = False
+        """True once the workers were told to end with the cluster. No slot starts a process."""
         self.templates = Templates(context)
         self.rolling_restart = RollingRestart(context, self._slots, self._add, self.templates)
         self._tracebacks = LogThrottle()
@@ -58,7 +62,7 @@ class WorkerSupervisor:
         """Number of restarts by cause."""
         context.endpoints.configure(context.config)
         for slot, pool, handler in context.config.worker_slots():
-            self._add(slot, pool, handler)
+            self._add(slot, pool, handler, SlotState.SUPERVISED)
         self._told_loading = self.loading_pools
 
     def __iter__(self) -> Iterator[WorkerSlot]:
@@ -82,7 +86,7 @@ class WorkerSupervisor:
         """Return True if a worker of the pool can still start without a command or a reload."""
         slots = [slot for slot in self._slots.values() if slot.pool == pool]
         return not slots or any(
-            slot.processes.is_any_alive or not (slot.has_failed or slot.is_drained)
+            slot.processes.is_any_alive or slot.state not in (SlotState.FAILED, SlotState.DRAINED)
             for slot in slots
         )
 
@@ -117,21 +121,25 @@ class WorkerSupervisor:
 
     def stop(self) -> None:
         """Let all workers finish their requests, and kill those that do not stop in time."""
+        self.is_stopping = True
         for slot in self:
             slot.stop()
 
     def kill(self) -> None:
         """Kill all workers and start no other."""
+        self.is_stopping = True
         for slot in self:
             slot.kill()
 
     def find(self, name: str) -> WorkerSlot | None:
         return self._slots.get(name)
 
-    def _add(self, name: str, pool: str, handler: str) -> WorkerSlot:
-        number = next(self._slot_numbers)
+    def _add(self, name: str, pool: str, handler: str, state: SlotState) -> WorkerSlot:
+        """Create the slot of a worker that the configuration lists. It has no process yet."""
+        names = next(one.slots for one in self._context.config.pools if one.name == pool)
+        identity = SlotIdentity(name, pool, names.index(name) + 1, next(self._slot_serials))
         self._slots[name] = WorkerSlot(
-            name, pool, handler, number, self._context, self, self.rolling_restart
+            identity, handler, state, self._context, self, self.rolling_restart
         )
         return self._slots[name]
 
@@ -143,19 +151,21 @@ class WorkerSupervisor:
             self.templates.on_worker_started(process.template, is_ready=True)
         elif pool not in self._routes:
             self._suggest_preload(pool, process)
-        self.on_routes(pool, process.routes, process.descriptions)
+        self.on_routes(pool, process.boot.routes, process.boot.descriptions)
 
     def on_routes(self, pool: str, routes: tuple[str, ...], descriptions: str) -> None:
         """Record the routes and descriptions that a new worker reports for its handler. The
         balancer and the HTTP gateway learn of a change before the worker is connected."""
         if (self._routes.get(pool), self.descriptions.get(pool)) != (routes, descriptions):
-            self._routes[pool], self.descriptions[pool] = routes, descriptions
+            self._routes[pool] = routes
+            self.descriptions[pool] = descriptions
             self.reconfigure_balancer()
 
     def _suggest_preload(self, name: str, process: WorkerProcess) -> None:
         """Log one line if the handler of a pool without a template is slow to load."""
         config = self._context.config
-        load_s = int(process.load_ms) / 1000 if re.fullmatch("[0-9]{1,9}", process.load_ms) else 0
+        load_ms = process.boot.load_ms
+        load_s = int(load_ms) / 1000 if re.fullmatch("[0-9]{1,9}", load_ms) else 0
         for pool in [pool for pool in config.pools if pool.name == name and load_s >= SLOW_LOAD_S]:
             if not why_not_preloaded(config, pool) and pool.preload is None:
                 self._context.log(
@@ -208,7 +218,7 @@ class WorkerSupervisor:
         return."""
         known = {slot for slot, _, _ in self._context.config.worker_slots()}
         for slot in self:
-            if slot.name not in known and not slot.is_retired:
+            if slot.name not in known and slot.state is not SlotState.RETIRED:
                 self._context.send_to_balancer({"op": "add", "slot": slot.name, "pool": slot.pool})
             slot.on_balancer_started()
         if self._removed_pools():

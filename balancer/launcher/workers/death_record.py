@@ -1,0 +1,65 @@
+"""Record the deaths of a worker's processes, and decide how long the next start waits."""
+
+import time
+
+from balancer.launcher.workers.worker_process import WorkerProcess
+from balancer.process.restart_policy import READY_LONG_ENOUGH_S, RestartCause, RestartPolicy
+
+
+class DeathRecord:
+    """Record the deaths of one worker's processes and decide when the next process starts."""
+
+    def __init__(self) -> None:
+        self.restarts = 0
+        self.last_death = ""
+        self.died_at = 0.0
+        self.down_since = time.monotonic()
+        """When the last process ended that had been ready, or when the worker was added."""
+        self.restart_cause = RestartCause.STARTUP
+        """Cause of the last death. Restarts are counted by cause."""
+        self.stack = ""
+        """Stack of the last process if it hung; kept until another process is in rotation."""
+        self.policy = RestartPolicy()
+        self.successor_policy = RestartPolicy()
+        """Kept separately, because a replacement that cannot start is no failure of the slot: its
+        current process keeps running."""
+        self._ready_for_s: float | None = None
+        self._held_request = False
+
+    def record_death(self, process: WorkerProcess) -> None:
+        """Record the end of a process."""
+        self.last_death = process.end.kill_reason or process.cause
+        self.restart_cause = process.end.restart_cause
+        self.died_at = process.end.died_at
+        self.stack = "\n".join(process.end.stack)
+        booted_at = process.boot.finished_at
+        self._ready_for_s = None if booted_at is None else process.end.died_at - booted_at
+        self._held_request = process.end.held_request is not None
+        if booted_at is not None:
+            self.down_since = process.end.died_at
+        if process.end.restart_cause is RestartCause.BY_HAND or process.end.recycle_reason:
+            # A process that was killed by hand, or that had asked to be replaced, is no sign that
+            # the worker cannot start or keep running. So the next one starts without a delay.
+            self._ready_for_s = READY_LONG_ENOUGH_S
+
+    def record_start_error(self, trouble: str) -> None:
+        """Record a failed start that is known only by this text."""
+        self.last_death = trouble
+        self.restart_cause = RestartCause.STARTUP
+        self.died_at = time.monotonic()
+        self._ready_for_s = None
+        self._held_request = False
+
+    def delay_s(self) -> float:
+        """Return the delay before a dead worker is started again, and count that restart."""
+        self.restarts += 1
+        return self.policy.delay_s(self.died_at, self._ready_for_s, held_request=self._held_request)
+
+    def forget_stack(self) -> None:
+        """Forget where the last process hung, because another one is in rotation."""
+        self.stack = ""
+
+    def forget_failures(self) -> None:
+        """Forget the worker's earlier failures, because a new process has taken over."""
+        self.policy = RestartPolicy()
+        self.successor_policy = RestartPolicy()

@@ -1,0 +1,85 @@
+"""The states of a slot, and the one table of transitions between them.
+
+A slot is a worker's place in its pool. It lasts while processes come and go. Its state answers one
+question: who starts its next process?
+
+    SUPERVISED  The slot itself, whenever its process dies.
+    VACANT      A reload or a command. The slot was just added, or --no-restart left it empty.
+    FAILED      A reload or a command. The last one that tried could not start a process.
+    DRAINED     Only the command ``ready``. A user has emptied the slot.
+    RETIRED     Nobody. The slot has left its pool, and is forgotten when its processes have ended.
+
+    first configuration                   added by a reload or ``scale``
+            |                                   |
+            v            NOT_RESTARTED          v          FILLED
+      +------------+ --------------------> +--------+ <------------- +---------+
+      | SUPERVISED |                       | VACANT |                | DRAINED |
+      +------------+ <-------------------- +--------+                +---------+
+            ^         TAKEN_OVER, RETRIED    |    ^                       ^
+            |                       GIVEN_UP |    | FILLED                | DRAINED
+            |                                v    |                SUPERVISED, VACANT, FAILED
+            |         TAKEN_OVER, RETRIED  +--------+
+            +----------------------------- | FAILED |                +---------+  RETIRED
+                                           +--------+                | RETIRED | <-------- any
+                                                                     +---------+
+
+Rule 1: every change of a slot's state is a row of SLOT_TRANSITIONS; a missing row is our bug.
+Rule 2: only ``WorkerSlot`` changes its state. Others tell it what has happened.
+Rule 3: only a SUPERVISED slot has a current process. A VACANT or FAILED slot gets one in the way
+that a running worker is replaced: a successor starts, and takes over when it is ready.
+
+Two things are not states of a slot. What its process is doing, such as being busy, is known to the
+balancer (``core/pools/worker_states.py``). The end of the cluster concerns all slots at once, so
+the supervisor knows it; each slot keeps its state until then, and the status shows it.
+"""
+
+from enum import Enum, auto
+
+
+class SlotState(Enum):
+    SUPERVISED = auto()
+    VACANT = auto()
+    FAILED = auto()
+    DRAINED = auto()
+    RETIRED = auto()
+
+
+class SlotSignal(Enum):
+    TAKEN_OVER = auto()
+    """A successor is ready, and has become the current process."""
+    NOT_RESTARTED = auto()
+    """The process has died or could not start, and restarts are off."""
+    RETRIED = auto()
+    """A successor could not start. Its handler is known to work, so the slot tries again."""
+    GIVEN_UP = auto()
+    """A successor could not start and is not tried again, or the reload stopped before it."""
+    FILLED = auto()
+    """A user has asked for a process, with ``ready``."""
+    DRAINED = auto()
+    """A user has asked for no process, with ``drain``."""
+    RETIRED = auto()
+    """The configuration no longer lists the worker."""
+
+
+SLOT_TRANSITIONS: dict[tuple[SlotState, SlotSignal], SlotState] = {
+    (SlotState.SUPERVISED, SlotSignal.TAKEN_OVER): SlotState.SUPERVISED,
+    (SlotState.SUPERVISED, SlotSignal.NOT_RESTARTED): SlotState.VACANT,
+    (SlotState.SUPERVISED, SlotSignal.DRAINED): SlotState.DRAINED,
+    (SlotState.SUPERVISED, SlotSignal.RETIRED): SlotState.RETIRED,
+    (SlotState.VACANT, SlotSignal.TAKEN_OVER): SlotState.SUPERVISED,
+    (SlotState.VACANT, SlotSignal.RETRIED): SlotState.SUPERVISED,
+    (SlotState.VACANT, SlotSignal.GIVEN_UP): SlotState.FAILED,
+    (SlotState.VACANT, SlotSignal.FILLED): SlotState.VACANT,
+    (SlotState.VACANT, SlotSignal.DRAINED): SlotState.DRAINED,
+    (SlotState.VACANT, SlotSignal.RETIRED): SlotState.RETIRED,
+    (SlotState.FAILED, SlotSignal.TAKEN_OVER): SlotState.SUPERVISED,
+    (SlotState.FAILED, SlotSignal.RETRIED): SlotState.SUPERVISED,
+    (SlotState.FAILED, SlotSignal.GIVEN_UP): SlotState.FAILED,
+    (SlotState.FAILED, SlotSignal.FILLED): SlotState.VACANT,
+    (SlotState.FAILED, SlotSignal.DRAINED): SlotState.DRAINED,
+    (SlotState.FAILED, SlotSignal.RETIRED): SlotState.RETIRED,
+    (SlotState.DRAINED, SlotSignal.GIVEN_UP): SlotState.DRAINED,  # a start from before the drain
+    (SlotState.DRAINED, SlotSignal.FILLED): SlotState.VACANT,
+    (SlotState.DRAINED, SlotSignal.RETIRED): SlotState.RETIRED,
+    (SlotState.RETIRED, SlotSignal.RETIRED): SlotState.RETIRED,  # by a second reload
+}

@@ -1,0 +1,80 @@
+"""The log lines about one worker: its processes get ready, are replaced, and die."""
+
+import time
+from typing import Any
+
+from balancer.launcher.log import Console
+from balancer.launcher.workers.death_record import DeathRecord
+from balancer.launcher.workers.worker_process import WorkerProcess
+from balancer.process.restart_policy import RestartCause
+
+
+class WorkerLog:
+    """Write log lines that carry the worker's name."""
+
+    def __init__(self, worker: str, console: Console) -> None:
+        self._worker = worker
+        self._console = console
+
+    def write(self, text: str, level: str = "info", **fields: Any) -> None:
+        self._console.write(self._worker, text, level, worker=self._worker, **fields)
+
+    def write_ready(
+        self, process: WorkerProcess, death_record: DeathRecord, *, was_in_rotation: bool
+    ) -> None:
+        """Log that a worker process can take requests: for the first time, after a restart, or
+        after the balancer has reconnected to it."""
+        if was_in_rotation:
+            text = "linked again"
+        elif death_record.restarts:
+            text = f"back after {_ms_since(death_record.down_since)} ms"
+        else:
+            text = f"ready after {_ms_since(process.started_at)} ms"
+        self.write(f"{text} (pid {process.pid})", event="ready", pid=process.pid)
+
+    def write_replaced(self, process: WorkerProcess, old: WorkerProcess | None, why: str) -> None:
+        """Log that a worker's new process has taken over, from an old one if there was one."""
+        what = "filled" if old is None else "replaced"
+        old_pid = "" if old is None else f" for {old.pid}"
+        took_ms = _ms_since(process.started_at)
+        text = f"{what} after {took_ms} ms (pid {process.pid}{old_pid}): {why}"
+        self.write(text, event="replaced", pid=process.pid)
+
+    def write_death(self, process: WorkerProcess, next_step: str) -> None:
+        is_wanted = process.end.restart_cause is RestartCause.RECYCLED
+        self.write(
+            f"{_describe_end(process)}; {next_step}",
+            "info" if is_wanted else "warning",
+            event="died",
+            pid=process.pid,
+            request=process.end.held_request,
+            cause=process.cause,
+        )
+
+    def write_death_while_leaving(self, process: WorkerProcess) -> None:
+        """Log that a replaced or drained process was killed or crashed instead of stopping."""
+        self.write(f"{_describe_end(process)}; it was leaving", "warning")
+
+    def publish_stack(self, stack: str, request: str | None) -> None:
+        """Publish the stack of a hung process as an event. The log has it already, because the
+        process has printed it."""
+        self._console.publish(
+            self._worker, stack, "warning", worker=self._worker, event="stack", request=request
+        )
+
+
+def _describe_end(process: WorkerProcess) -> str:
+    """Return how and why a process ended."""
+    lived_s = process.end.died_at - process.started_at
+    text = f"{process.cause} after {lived_s:.1f} s"
+    if process.pid is not None:
+        text += f" (pid {process.pid})"
+    if why := process.end.kill_reason or process.boot.error:
+        return f"{text}: {why}"
+    if process.end.held_request:
+        return f"{text} while it held request {process.end.held_request}"
+    return text
+
+
+def _ms_since(instant: float) -> int:
+    return round((time.monotonic() - instant) * 1000)
