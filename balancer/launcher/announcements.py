@@ -4,6 +4,7 @@ import contextlib
 import os
 import socket
 
+from balancer.config.pools import Pool
 from balancer.launcher.context import LauncherContext
 from balancer.process.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.process.event_loop import ResettableTimer
@@ -71,8 +72,9 @@ class Announcements:
 
     def on_worker_ready(self, slot: str) -> None:
         """Note that the balancer can now send requests to this worker."""
-        self._served_pools.add(slot.rpartition("-")[0])
-        self._is_start_over = not self.starting_pools
+        if not self._is_start_over:
+            self._served_pools.update(pool.name for pool in self._pools() if slot in pool.slots)
+            self._is_start_over = not self.starting_pools
         self.on_ready("worker")
 
     def on_failure(self) -> None:
@@ -89,8 +91,12 @@ class Announcements:
         """
         if self._is_start_over:
             return []
-        pools = map(self._context.endpoints.apply, self._context.config.pools)
+        pools = self._pools()
         return [pool.name for pool in pools if pool.slots and pool.name not in self._served_pools]
+
+    def _pools(self) -> list[Pool]:
+        """Return the configured pools, each with the endpoints that it has now."""
+        return [self._context.endpoints.apply(pool) for pool in self._context.config.pools]
 
 
 def _notify_ready(address: str) -> None:
