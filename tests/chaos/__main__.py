@@ -13,7 +13,6 @@ from tests.chaos.downtime import Downtime
 from tests.chaos.faults import FAULTS, TEMPLATE_FAULTS
 from tests.chaos.run import Verdict, run
 from tests.chaos.sabotage import SABOTAGES, play_all
-from tests.chaos.table import print_table
 
 VIOLATIONS_SHOWN = 30
 BATCH_SIZES = (1, 4, 16)
@@ -21,8 +20,6 @@ BATCH_SIZES = (1, 4, 16)
 
 def main() -> int:
     arguments = _arguments()
-    if arguments.table:
-        return print_table(has_preload=arguments.preload)
     if arguments.sabotage:
         return play_all(arguments.sabotage)
     kinds = arguments.faults.split(",") if arguments.faults else None
@@ -59,7 +56,6 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--batch-max", type=int, help="as for the cluster (drawn by the seed)")
     parser.add_argument("--overtime", action="store_true", help="as for the cluster (drawn, too)")
     parser.add_argument("--preload", action="store_true", help="and break the template, too")
-    parser.add_argument("--table", action="store_true", help="measure the fault table instead")
     parser.add_argument("--sabotage", choices=[*SABOTAGES, "all"], help="see a bug being found")
     parser.add_argument("--keep", help="the directory for the histories and the cluster's log")
     arguments = parser.parse_args()

@@ -1,4 +1,4 @@
-"""Load while processes are killed. ``python -m tests.cluster.load`` measures the latencies."""
+"""Load while processes are killed. ``python -m tests.load_under_faults`` measures the latencies."""
 
 import os
 import signal
@@ -6,7 +6,6 @@ import signal
 import pytest
 
 from balancer import Client
-from tests.cluster.load import JOB, moved
 from tests.support.cluster import Cluster
 from tests.support.load import Load, plain_sender
 from tests.support.processes import is_alive
@@ -14,11 +13,18 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
 
+JOB = {"sleep_s": 0.02}
+
 
 @pytest.fixture(scope="module")
 def cluster():
     with Cluster("tests.cluster.jobs:work", "-w", "2", "--deadline", f"{PATIENCE_S}s") as cluster:
         yield cluster
+
+
+def moved(load):
+    """Return how many requests went to another worker."""
+    return sum(bool(reply.tried) for reply in load.replies)
 
 
 def hit_a_request(cluster, load, number):
