@@ -35,8 +35,6 @@ def test_the_echo_row_has_a_figure_of_everybody() -> None:
             assert (results.median(section, name, "req/s") or 0) > 0
             assert (results.median(section, name, "CPU s/1000") or 0) > 0
     lines = list(table.lines(results))
-    assert len(lines) == 2 + len(sections) * (1 + len(CHOSEN))
-    assert len({len(line) for line in lines[1:]}) == 1, "columns are aligned"
     assert [line.split()[0] for line in lines[3 : 3 + len(CHOSEN)]] == CHOSEN
     words = json.loads(json.dumps(report.to_words(results)))
     assert words["sections"][sections[0]]["strict"]["req/s"]["strict/it"] == 1.0

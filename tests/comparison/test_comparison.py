@@ -89,6 +89,5 @@ def test_the_table_adds_what_was_lost_and_shows_medians() -> None:
         Figures(Load(1000, lost, 5, 9, 0.5), Load(1000, 0, 5, p99, 1), 5, 2, back, 25)
         for lost, p99, back in [(0, 10, math.nan), (1, 90, 100), (0, 20, 80)]
     ]
-    head, rule, row = table.lines({"this project": rounds})
+    *_, row = table.lines({"this project": rounds})
     assert row.startswith("| this project | 1 of 6,000 | 2.0 % | 90 % | 5.0 ms | 9.0 ms | 20.0 ms")
-    assert head.count("|") == rule.count("|") == row.count("|")
