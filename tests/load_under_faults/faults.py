@@ -120,6 +120,8 @@ class Fault:
     """Seconds from the start of the load."""
     every_s: float | None = None
     """If set, the fault is repeated until the load ends."""
+    after_requests: int = 0
+    """It is skipped unless so many requests have ended since the last fault."""
 
     def times_s(self, seconds: float) -> list[float]:
         """Return when it is due in a load of that length."""

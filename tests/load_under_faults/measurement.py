@@ -105,6 +105,7 @@ def _run_load(row: Row, seconds: float, send: Send, injector: Injector, record: 
     job = {"sleep_s": traffic.job_s, "record": record.path}
     count = math.ceil(traffic.rate_per_s * seconds) if traffic.rate_per_s else math.inf
     schedule = [(at_s, fault) for fault in row.faults for at_s in fault.times_s(seconds)]
+    ended_at_last_fault = 0
     with Load(
         lambda number: send({**job, "number": number}),
         at_once=traffic.open_max,
@@ -114,7 +115,9 @@ def _run_load(row: Row, seconds: float, send: Send, injector: Injector, record: 
         for at_s, fault in sorted(schedule, key=lambda entry: entry[0]):
             _sleep_until(load.started_at + at_s)
             assert len(load.results) < count, f"the load ended before the fault at {at_s:g} s"
-            fault.inject(injector)
+            if len(load.results) - ended_at_last_fault >= fault.after_requests:
+                ended_at_last_fault = len(load.results)
+                fault.inject(injector)
         if traffic.rate_per_s:
             load.wait()
         else:

@@ -115,8 +115,8 @@ _CONSTANT_KILLS = [
     ),
     _killing(
         "kills-http",
-        "SIGKILL to a busy worker every 0.25 s",
-        [Fault(Injector.kill_busy_worker, 0.125, every_s=0.25)],
+        "SIGKILL to a busy worker every 200 requests",
+        [Fault(Injector.kill_busy_worker, 0.05, every_s=0.05, after_requests=200)],
         Traffic(http, job_s=0.004, rate_per_s=None, open_max=32),
         options=("--deadline", f"{PATIENCE_S}s"),
     ),
