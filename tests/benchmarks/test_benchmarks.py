@@ -50,7 +50,9 @@ def test_ratios_are_taken_within_a_round() -> None:
     ("keeps_order", "expected"),
     [(False, ["a", "b", "c", "b", "c", "a", "c", "a", "b"]), (True, ["a", "b", "c"] * 3)],
 )
-def test_another_one_begins_in_each_round(keeps_order: bool, expected: list[str]) -> None:
+def test_another_contestant_begins_each_round_unless_the_row_keeps_the_order(
+    keeps_order: bool, expected: list[str]
+) -> None:
     turns = []
 
     def measure(turn: Turn) -> dict[str, dict[str, float]]:
@@ -80,7 +82,7 @@ def test_the_clock_of_a_process_counts_its_own_time() -> None:
 # --- requests and answers -----------------------------------------------------------------------
 
 
-def test_an_echo_is_the_same_value_and_nothing_else() -> None:
+def test_only_a_reply_with_the_value_of_its_request_counts_as_an_echo() -> None:
     payload = msgpack.packb(b"request 1")
     ours = msgpack.packb({"body": b"request 1", "status": 200, "worker": "echo-1"})
     reordered = msgpack.packb({"status": 200, "body": b"request 1"})
@@ -102,7 +104,7 @@ def test_requests_take_turns_and_keep_their_shares() -> None:
     assert len({request[0] for _, request in mixed}) == 100
 
 
-def test_words_between_processes_lose_nothing() -> None:
+def test_plans_and_outcomes_survive_a_round_trip_through_json() -> None:
     plan = Plan(8, 0.5, None, (Kind(95), Kind(5, 0.0, 0.05)), rate_per_s=10.0)
     assert Plan.from_words(json.loads(json.dumps(plan.to_words()))) == plan
     outcome = Outcome([[0.1, 0.2], []], 1, 2, 3.0, {"1": 0.5})
@@ -110,6 +112,6 @@ def test_words_between_processes_lose_nothing() -> None:
     assert (outcome.answered, outcome.all_latencies_s) == (2, [0.1, 0.2])
 
 
-def test_a_wait_has_an_end() -> None:
+def test_a_wait_beyond_its_deadline_raises_peer_failed() -> None:
     with pytest.raises(PeerFailed, match="a nap: not within"), deadline(0.05, "a nap"):
         time.sleep(NEVER_S)

@@ -24,7 +24,7 @@ FEW = Scale(requests_max=40)
 CHOSEN = ["direct", "loop", "strict", "client"]
 
 
-def test_the_echo_row_has_a_figure_of_everybody() -> None:
+def test_the_echo_row_has_figures_for_every_contestant() -> None:
     results = play(ECHO, CHOSEN, 1, FEW)
     assert results.troubles == []  # each reply was compared with its request, or there would be
     sections = [section_of(outstanding) for outstanding in OUTSTANDING]
@@ -43,7 +43,7 @@ def test_the_echo_row_has_a_figure_of_everybody() -> None:
     assert len(bars) == len(sections) * len(CHOSEN)
 
 
-def test_a_pool_is_measured_by_the_same_words() -> None:
+def test_the_echo_row_also_measures_process_pools() -> None:
     results = play(replace(ECHO, contestants=("executor", "pool")), ["executor", "pool"], 1, FEW)
     assert results.troubles == []
     assert list(results.values[section_of(8)]) == ["executor", "pool"]
@@ -58,7 +58,7 @@ def test_requests_at_their_times_are_all_answered() -> None:
 
 
 @pytest.mark.parametrize("contestant", ["direct", "executor", "client"])
-def test_who_answers_wrong_is_found_out(contestant: str) -> None:
+def test_a_contestant_that_answers_wrongly_fails_the_run(contestant: str) -> None:
     turn = Turn(contestant, Setting(workers=1, job="builtins:len"), FEW, {})
     with (
         turn.opened() as running,
@@ -67,7 +67,7 @@ def test_who_answers_wrong_is_found_out(contestant: str) -> None:
         running.run(turn.plan(Plan(4, 5.0)))
 
 
-def test_who_fails_is_named_and_the_others_have_their_turn() -> None:
+def test_a_failing_contestant_is_named_and_the_others_are_still_measured() -> None:
     row = replace(ECHO, settings=(Setting(workers=1, job="tests.benchmarks.jobs:none"),))
     row = replace(row, measure=lambda turn: ECHO.measure(replace(turn, setting=_good(turn))))
     results = play(row, ["direct", "loop"], 1, FEW)
@@ -79,7 +79,7 @@ def _good(turn: Turn) -> Setting:
     return turn.setting if turn.contestant == "direct" else Setting(workers=1)
 
 
-def test_who_has_died_is_found_out() -> None:
+def test_a_contestant_whose_process_has_died_fails_the_run() -> None:
     turn = Turn("executor", Setting(workers=1, job="tests.benchmarks.jobs:work"), Scale(), {})
     with turn.opened() as running:
         plan = Plan(1, 30.0, None, (Kind(sleep_s=0.01),), warm_up=1)
@@ -93,7 +93,7 @@ def test_who_has_died_is_found_out() -> None:
             running.run(replace(plan, warm_up=0))
 
 
-def test_nothing_outlives_its_turn() -> None:
+def test_no_process_outlives_the_measurement_of_its_contestant() -> None:
     before = process_tree(os.getpid())
     with CONTESTANTS["loop"](Setting(workers=2)) as running:
         during = process_tree(os.getpid())

@@ -17,7 +17,7 @@ pytestmark = [
 SECONDS = 3.0
 
 
-def test_no_promise_is_broken_while_everything_else_is(tmp_path: Path) -> None:
+def test_no_promise_is_broken_under_all_short_faults(tmp_path: Path) -> None:
     kinds = set(FAULTS) - {"hang", "long"}  # which take several seconds to be over
     kinds -= set(TEMPLATE_FAULTS)
     verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds, is_timed=False))

@@ -37,7 +37,7 @@ def test_two_replies_are_found(history) -> None:
     assert history.found() == ["C1"]
 
 
-def test_a_reply_to_nobodys_request_is_found(history) -> None:
+def test_a_reply_to_an_unknown_request_is_found(history) -> None:
     history.replied("unknown", body=None)
     assert history.found() == ["C1"]
 
@@ -69,7 +69,7 @@ def test_the_body_of_another_request_is_found(history) -> None:
     assert history.found() == ["C2"]
 
 
-def test_an_answer_that_nobody_has_made_is_found(history) -> None:
+def test_an_answer_without_an_execution_is_found(history) -> None:
     history.asked()
     history.replied()
     assert history.found() == ["C5"]
@@ -127,7 +127,7 @@ def test_a_second_execution_of_what_is_marked_once_is_found(history) -> None:
     assert history.found() == ["C4"]
 
 
-def test_once_may_go_on_after_it_was_declined(history) -> None:
+def test_a_once_request_may_run_on_another_worker_after_it_was_declined(history) -> None:
     history.asked(once=True)
     history.ran(begin=0.1, end=0.15, worker="w1", is_empty=True)
     history.ran(begin=0.2, end=0.25, worker="w2")
@@ -155,7 +155,9 @@ def test_a_refusal_that_wrongly_says_it_did_not_run_is_found(history) -> None:
 @pytest.mark.parametrize(
     ("status", "reason"), [(409, "duplicate"), (429, "client_limit"), (500, "poisoned")]
 )
-def test_so_is_any_other_refusal_that_wrongly_says_so(history, status: int, reason: str) -> None:
+def test_a_409_429_or_500_that_wrongly_says_it_did_not_run_is_found(
+    history, status: int, reason: str
+) -> None:
     history.asked()
     history.ran(end=None)
     history.replied("a", status, reason, may_have_run=True)
@@ -193,7 +195,7 @@ def test_an_outcome_long_after_the_deadline_is_found(history) -> None:
     assert history.found() == ["C7"]
 
 
-def test_a_frozen_balancer_excuses_late_replies_to_whoever_does_not_look_at_the_clock(
+def test_a_frozen_balancer_excuses_a_late_reply_only_for_a_client_without_its_own_timeout(
     history,
 ) -> None:
     history.broke("stop-balancer", 0.1, 1.5)
@@ -222,21 +224,21 @@ def test_a_frozen_template_excuses_only_a_long_wait_for_lost_workers(
     assert history.found() == found
 
 
-def test_what_a_thawed_balancer_leaves_lying_is_found(history) -> None:
+def test_a_reply_long_after_a_frozen_balancer_has_resumed_is_found(history) -> None:
     history.broke("stop-balancer", 0.1, 1.5)
     history.asked(kind="hurried", timeout_s=0.2, shell="dealer")
     history.replied("a", 504, "deadline", at=2.1)
     assert history.found() == ["C7"]
 
 
-def test_what_begins_after_its_deadline_is_found(history) -> None:
+def test_an_execution_that_begins_after_its_deadline_is_found(history) -> None:
     history.asked(kind="hurried", timeout_s=0.2)
     history.replied("a", 504, "deadline", at=0.25, may_have_run=True)
     history.ran(begin=0.4, end=0.5)
     assert set(history.found()) == {"C8"}
 
 
-def test_what_begins_after_it_was_answered_is_found(history) -> None:
+def test_an_execution_that_begins_after_the_answer_is_found(history) -> None:
     history.asked()
     history.ran(begin=0.1, end=0.2, worker="w1")
     history.replied(at=0.3)
@@ -278,7 +280,7 @@ def test_a_failure_while_nothing_is_broken_is_found(
     assert history.found() == ["C9"]
 
 
-def test_a_dead_worker_is_an_excuse_for_what_is_marked_once_and_for_nothing_else(
+def test_a_dead_worker_excuses_the_failure_of_a_once_request_only(
     history,
 ) -> None:
     history.broke("kill", 0.2, 0.2)
@@ -301,7 +303,7 @@ def test_a_dead_worker_is_an_excuse_for_what_is_marked_once_and_for_nothing_else
         ("latency", (0, 1, 2), 3, ["C9"]),
     ],
 )
-def test_an_innocent_one_is_called_poisonous_only_where_each_of_its_workers_was_taken_by_another(
+def test_a_good_request_may_end_as_poisoned_only_if_a_fault_hit_each_of_its_workers(
     history, kind: str, begins: tuple[float, ...], strikes: int, found: list[str]
 ) -> None:
     history.asked(via_proxy=True)
@@ -315,7 +317,7 @@ def test_an_innocent_one_is_called_poisonous_only_where_each_of_its_workers_was_
 
 @pytest.mark.parametrize("shell", ["sync", "req", "dealer"])
 @pytest.mark.parametrize("fault", ["kill", "stop", "crash", "hang", "kill-balancer"])
-def test_nobody_is_refused_for_a_dead_worker_whose_request_may_be_tried_again(
+def test_a_503_after_a_crash_or_freeze_is_found_unless_the_request_is_once(
     history, fault: str, shell: str
 ) -> None:
     history.broke(fault, 0.1, 0.2)
@@ -327,7 +329,7 @@ def test_nobody_is_refused_for_a_dead_worker_whose_request_may_be_tried_again(
 
 
 @pytest.mark.parametrize("fault", ["kill", "kill-balancer"])
-def test_a_hurried_client_may_miss_its_reply_only_where_something_held_it_up(
+def test_a_killed_balancer_excuses_a_missing_reply_and_a_killed_worker_does_not(
     history, fault: str
 ) -> None:
     history.asked(kind="hurried", timeout_s=0.1, shell="dealer")
@@ -344,7 +346,9 @@ def test_a_deadline_that_had_not_come_is_found(history, at: float, expected: lis
 
 
 @pytest.mark.parametrize("kind", ["crash", "hang", "nobody"])
-def test_whoever_gives_up_after_one_worker_is_found_unless_it_is_once(history, kind: str) -> None:
+def test_a_503_after_only_one_attempt_is_found_unless_the_request_is_once(
+    history, kind: str
+) -> None:
     for op, once, workers in (("one", False, 1), ("once", True, 1), ("two", False, 2)):
         history.asked(op, kind=kind, once=once)
         tried = tuple((f"work-{number}", "died") for number in range(workers))
@@ -354,7 +358,7 @@ def test_whoever_gives_up_after_one_worker_is_found_unless_it_is_once(history, k
     assert history.found() == []
 
 
-def test_only_one_of_many_bad_requests_may_run_out_of_time(history) -> None:
+def test_a_504_is_excused_only_for_a_bad_request_among_several_other_faults(history) -> None:
     for op, kind in (("bad", "hang"), ("good", "echo")):
         history.asked(op, kind=kind)
         history.replied(op, 504, "deadline", at=10.0, may_have_run=True)
@@ -373,7 +377,7 @@ def test_an_excuse_ends_some_time_after_the_fault(history) -> None:
     assert history.found() == ["C9"]
 
 
-def test_what_ails_the_proxy_is_no_excuse_for_a_direct_connection(history) -> None:
+def test_a_fault_of_the_proxy_does_not_excuse_a_direct_connection(history) -> None:
     history.broke("reset", 0.2, 0.2)
     for op, via_proxy in (("direct", False), ("proxied", True)):
         history.asked(op, once=True, via_proxy=via_proxy)
@@ -393,7 +397,7 @@ def test_our_client_gives_a_call_up_after_three_lost_connections_and_not_before(
     assert history.found() == []
 
 
-def test_a_call_whose_time_is_over_while_there_is_no_connection_may_say_so(history) -> None:
+def test_unreachable_is_excused_during_an_outage_only_if_the_timeout_has_passed(history) -> None:
     history.broke("kill-launcher", 0.1, 0.6)
     for op, timeout_s in (("over", 0.5), ("not over", 5.0)):
         history.asked(op, kind="hurried", timeout_s=timeout_s)
@@ -401,7 +405,7 @@ def test_a_call_whose_time_is_over_while_there_is_no_connection_may_say_so(histo
     assert history.found() == ["C9"]
 
 
-def test_what_most_workers_decline_may_find_nobody_while_the_cluster_drains(history) -> None:
+def test_a_mostly_declined_request_may_be_exhausted_only_while_the_cluster_drains(history) -> None:
     for begin in (0.0, 100.0):
         history.asked(f"at {begin}", kind="empty", at=begin)
         history.replied(f"at {begin}", 503, "exhausted", at=begin + 0.5)
@@ -409,7 +413,9 @@ def test_what_most_workers_decline_may_find_nobody_while_the_cluster_drains(hist
     assert history.found() == ["C9"]
 
 
-def test_what_most_workers_decline_may_find_nobody_who_is_back_in_time(history) -> None:
+def test_a_mostly_declined_request_is_exhausted_only_after_waiting_for_a_killed_worker(
+    history,
+) -> None:
     for begin, took_s in ((0.0, 3.1), (10.0, 2.9), (100.0, 3.1)):
         history.asked(f"at {begin}", kind="empty", at=begin)
         history.replied(f"at {begin}", 503, "exhausted", at=begin + took_s)
@@ -437,7 +443,9 @@ def test_a_declined_once_request_ends_with_its_worker(history, once, attempts, f
 
 
 @pytest.mark.parametrize("fault", ["descriptors", "stop-balancer"])
-def test_who_is_in_a_hurry_may_not_be_let_in(history, fault: str) -> None:
+def test_unreachable_is_excused_only_for_a_short_timeout_during_the_fault(
+    history, fault: str
+) -> None:
     for op, kind, at in (
         ("hurried", "hurried", 0.0),
         ("echo", "echo", 0.0),
@@ -478,12 +486,14 @@ def test_a_request_that_is_called_poisonous_too_soon_is_found(history) -> None:
     assert history.found() == []
 
 
-def test_every_check_of_the_histories_has_been_seen_to_bite() -> None:
+def test_the_checks_are_numbered_c1_to_c10() -> None:
     assert [name.split()[0] for name in CHECKS] == [f"C{number}" for number in range(1, 11)]
 
 
 @pytest.mark.parametrize(("hung", "found"), [(1, ["C9"]), (2, [])])
-def test_what_hung_two_workers_may_run_out_of_time(history, hung: int, found: list[str]) -> None:
+def test_a_504_is_excused_for_a_request_that_hung_two_workers(
+    history, hung: int, found: list[str]
+) -> None:
     history.asked(kind="hang", timeout_s=5.0)
     for number in range(hung):
         history.ran(begin=0.1 + number, worker=f"w{number}")
@@ -492,7 +502,9 @@ def test_what_hung_two_workers_may_run_out_of_time(history, hung: int, found: li
     assert history.found() == found
 
 
-def test_what_all_workers_decline_may_run_out_of_time_after_a_new_balancer(history) -> None:
+def test_a_504_for_a_request_that_all_decline_is_excused_by_a_late_balancer_restart(
+    history,
+) -> None:
     for op, kind, at in (("late", "nobody", 0.0), ("in time", "nobody", 100.0), ("a", "echo", 0.0)):
         history.asked(op, kind=kind, at=at, timeout_s=10.0)
         history.replied(op, 504, "deadline", at=at + 10.0, may_have_run=True)
@@ -501,7 +513,7 @@ def test_what_all_workers_decline_may_run_out_of_time_after_a_new_balancer(histo
     assert history.found() == ["C9", "C9"]  # the one in time, and the one that any worker answers
 
 
-def test_what_comes_to_another_balancer_at_its_last_moment_may_run_out_of_time(history) -> None:
+def test_a_504_is_excused_for_a_request_that_ran_again_just_before_its_deadline(history) -> None:
     for op, again in (("last moment", 9.95), ("in time", 5.0)):
         history.asked(op, timeout_s=10.0)
         history.ran(op, begin=0.1, end=None, worker=f"{op} 1")
@@ -510,7 +522,9 @@ def test_what_comes_to_another_balancer_at_its_last_moment_may_run_out_of_time(h
     assert history.found() == ["C9"]
 
 
-def test_what_all_others_decline_waits_for_a_worker_that_may_still_answer(history) -> None:
+def test_a_504_is_excused_if_one_attempt_is_in_overtime_and_all_other_workers_declined(
+    history,
+) -> None:
     history.history.has_overtime = True
     declined = tuple((f"work-{number}", "empty") for number in range(1, 5))
     for op, kind, tried in (
@@ -525,7 +539,7 @@ def test_what_all_others_decline_waits_for_a_worker_that_may_still_answer(histor
 
 
 @pytest.mark.parametrize(("at", "found"), [(0.3, ["C9"]), (12.0, [])])
-def test_at_any_speed_only_a_quick_failure_is_found(history, at, found):
+def test_an_untimed_run_reports_only_failures_that_came_quickly(history, at, found):
     history.asked()
     history.replied(status=503, reason="no_workers", at=at)
     assert "C9" in history.found()

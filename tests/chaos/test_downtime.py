@@ -40,7 +40,7 @@ def test_downtime_lasts_until_an_execution_begins_whose_answer_arrives(history):
     assert periods(history) == [(1.0, 3.0)]
 
 
-def test_a_cluster_that_never_serves_again_gains_no_excuse_by_that(history):
+def test_downtime_ends_with_the_outage_if_no_answer_follows(history):
     history.had_outage(1.0, 2.0)
     assert periods(history) == [(1.0, 2.0)]
 
@@ -71,7 +71,9 @@ def test_outages_that_overlap_count_once(history):
         ([(5.1, 19.0)], ["C9"]),
     ],
 )
-def test_more_than_half_of_its_time_is_the_excuse(history, status, reason, outages, found):
+def test_a_timeout_is_excused_only_by_downtime_for_more_than_half_of_its_time(
+    history, status, reason, outages, found
+):
     history.asked(timeout_s=10.0)
     history.replied("a", status, reason, at=10.3)
     for begin, end in outages:

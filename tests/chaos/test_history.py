@@ -9,7 +9,7 @@ OPERATION = Operation("a", "client-1", "sync", False, "echo", False, 10.0, 1000.
 OUTCOME = Outcome("a", 1000.2, 200, digest="x", tried=(("v", "died"),))
 
 
-def test_what_was_written_is_read_again_whatever_the_order_of_the_files(tmp_path: Path) -> None:
+def test_journals_are_read_back_in_any_order_of_the_files(tmp_path: Path) -> None:
     clients, runs, faults = (tmp_path / name for name in ("clients", "runs", "faults"))
     Journal(clients).invoke(OPERATION)
     Journal(clients).complete(OUTCOME)

@@ -3,7 +3,7 @@
 from tests.chaos.run import is_in_rotation
 
 
-def test_a_slot_out_of_rotation_is_not_well() -> None:
+def test_the_cluster_is_not_healed_while_a_slot_is_out_of_rotation() -> None:
     names = [f"work-{n}" for n in range(1, 5)] + ["by-hand-1", "by-hand-2"]
     well = dict.fromkeys(names, "idle") | {"work-2": "busy", "by-hand-1": "ejected"}
     assert is_in_rotation(well)

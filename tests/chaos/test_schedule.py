@@ -26,7 +26,7 @@ def test_a_short_run_has_one_of_each_kind_that_is_asked_for() -> None:
     assert all(0 <= due.at_s <= 1.0 for due in schedule)
 
 
-def test_every_kind_of_fault_has_a_deed_and_every_excuse_a_fault() -> None:
+def test_every_scheduled_or_excused_kind_of_fault_can_be_injected() -> None:
     assert set(FAULTS) == set(RATES_PER_S)
     assert set(EXCUSES) <= set(FAULTS)
     assert {"crash", "hang", "leak", "garbage", "large", "slow", "raise"} <= set(EXPECTED)

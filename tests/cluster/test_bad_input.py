@@ -126,7 +126,7 @@ def envelope_of(frames: Sequence[bytes]) -> Sequence[bytes]:
 
 
 @pytest.mark.parametrize("name", MALFORMED)
-def test_what_cannot_be_read_is_answered_400(cluster: Cluster, name: str) -> None:
+def test_a_malformed_request_gets_a_400(cluster: Cluster, name: str) -> None:
     frames = MALFORMED[name]
     times = 3 if len(frames) > 1000 or sum(map(len, frames)) > 1_000_000 else 50
     with dealer(cluster) as client:
@@ -141,7 +141,7 @@ def test_what_cannot_be_read_is_answered_400(cluster: Cluster, name: str) -> Non
 
 
 @pytest.mark.parametrize("name", TOO_LARGE)
-def test_what_is_above_the_limit_is_answered_413(cluster: Cluster, name: str) -> None:
+def test_a_request_above_the_size_limit_gets_a_413(cluster: Cluster, name: str) -> None:
     frames = TOO_LARGE[name]
     with dealer(cluster) as client:
         for _ in range(5):
@@ -165,7 +165,7 @@ def test_others_are_served_while_a_frame_is_read_and_not_kept(
         assert resident_bytes(pid) < memory_bytes + MEMORY_MARGIN_BYTES
 
 
-def test_a_claim_beyond_any_request_ends_the_connection_and_is_in_the_log(
+def test_an_impossible_frame_size_ends_the_connection_and_is_logged(
     cluster: Cluster,
 ) -> None:
     with connection(cluster) as raw:
@@ -210,7 +210,7 @@ def test_a_client_that_speaks_an_old_version_is_answered(cluster: Cluster) -> No
     ],
     ids=["http", "http post", "tls", "half a greeting", "silence"],
 )
-def test_who_takes_the_port_for_something_else_is_in_nobodys_way(
+def test_connections_that_speak_another_protocol_are_all_greeted(
     cluster: Cluster, words: bytes
 ) -> None:
     """What it hears is no HTTP: a client of that kind complains and leaves."""

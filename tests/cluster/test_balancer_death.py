@@ -65,7 +65,7 @@ def test_open_calls_are_sent_again_unless_they_are_once_and_may_have_run(
     assert cluster.look()["cluster"]["balancer_restarts"] == restarts + 1
 
 
-def test_what_ran_while_the_launcher_was_stuck_is_known_to_the_next_balancer(cluster, record):
+def test_once_requests_run_once_across_a_frozen_launcher_and_a_balancer_restart(cluster, record):
     def ask_once(client, names):
         job = {"record": record.path}
         numbers = {name: client.send({**job, "name": name}, once=True, id=name) for name in names}

@@ -36,7 +36,7 @@ def test_requests_for_a_plain_function_are_batched_and_each_gets_its_own_answer(
     assert counted["batched"] > counted["batches"] > 0
 
 
-def test_those_that_a_poisonous_request_took_along_are_answered():
+def test_the_other_requests_of_a_batch_with_a_poison_request_are_answered():
     options = ("-w", "2", "--batch-max", "8", "--batch-wait", "100ms", *LONG_TIMEOUTS)
     with (
         Cluster(TOGETHER, *options) as cluster,

@@ -109,7 +109,7 @@ def test_the_payload_arrives_as_it_is_and_errors_are_counted(cluster: Cluster) -
     assert result["load"]["payload_bytes"] == 2048 + 3
 
 
-def test_an_address_is_enough(cluster: Cluster) -> None:
+def test_bench_works_with_an_address_and_no_cluster_name(cluster: Cluster) -> None:
     code, result = measured(
         "nobody", "--connect", cluster.address, "--rate", "20", "--duration", "200ms", "--request=0"
     )
@@ -126,14 +126,16 @@ def test_without_a_cluster_it_says_how_to_start_one() -> None:
     assert err.startswith("no cluster named 'nobody-is-here' is running")
 
 
-def test_without_anybody_at_the_address_it_says_so(tmp_path: Path) -> None:
+def test_bench_fails_with_a_hint_if_nothing_listens_at_the_address(tmp_path: Path) -> None:
     address = f"ipc://{tmp_path}/nobody"
     code, out, err = bench("x", "--connect", address, "--timeout=50ms", "--duration=10m")
     assert (code, out) == (1, "")
     assert f"nothing answers at {address}; start a cluster there with: " in err
 
 
-def test_it_kills_in_no_other_cluster_than_the_one_it_loads(cluster: Cluster) -> None:
+def test_bench_refuses_to_kill_workers_of_another_cluster_than_the_one_it_loads(
+    cluster: Cluster,
+) -> None:
     other = free_address()
     code, out, err = bench(cluster.name, "--connect", other, "--kill-every", "100ms")
     assert (code, out) == (2, "")

@@ -68,7 +68,7 @@ def test_an_unknown_handler_is_one_line_that_says_the_fix(
     assert text in complaint(here, handler, "-w", "2", "--bind", free_address())
 
 
-def test_one_unknown_handler_among_good_ones_is_told_as_well(here: Path) -> None:
+def test_one_unknown_handler_among_good_ones_is_exit_code_2(here: Path) -> None:
     code, lines = run_in(here, "jobs:handle", "nowhere:handle", "--bind", free_address())
     assert code == 2
     assert lines[-1].startswith("run_cluster.py: error: there is no module 'nowhere'")
@@ -90,7 +90,7 @@ def test_a_port_that_is_in_use_is_exit_code_3(here: Path, used_port: str) -> Non
     )
 
 
-def test_a_path_that_is_in_use_is_exit_code_3_and_stays_its_owners(here: Path) -> None:
+def test_a_socket_path_in_use_is_exit_code_3_and_is_not_replaced(here: Path) -> None:
     with socket.socket(socket.AF_UNIX) as taken:
         taken.bind(str(here / "socket"))
         taken.listen()

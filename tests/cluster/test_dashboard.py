@@ -63,7 +63,9 @@ def test_the_counters_add_up_to_what_the_clients_saw(cluster, page, tmp_path):
     assert cluster.launcher.wait(PATIENCE_S) == 0
 
 
-def test_it_is_replaced_after_its_death_and_dies_with_its_launcher(cluster, page, tmp_path):
+def test_the_dashboard_is_replaced_after_its_death_and_ends_with_its_launcher(
+    cluster, page, tmp_path
+):
     with asker(cluster.address) as client:
         held = client.send({"until": str(tmp_path / "go")})
         cluster.wait_for_holder()

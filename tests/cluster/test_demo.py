@@ -27,7 +27,7 @@ def demo() -> Iterator[Cluster]:
         ("  BYE ", 3, "Goodbye! Have a great day."),
     ],
 )
-def test_each_server_knows_its_word_and_the_others_are_asked_first(
+def test_a_word_is_answered_by_its_server_after_the_earlier_ones_declined_it(
     demo: Cluster, word: str, attempts: int, body: str
 ) -> None:
     with plain_client(demo.address) as client:
@@ -36,7 +36,7 @@ def test_each_server_knows_its_word_and_the_others_are_asked_first(
     assert [t["why"] for t in reply.get("tried", [])] == ["empty"] * (attempts - 1)
 
 
-def test_what_nobody_knows_is_an_honest_503(demo: Cluster) -> None:
+def test_a_word_that_every_server_declines_gets_a_503(demo: Cluster) -> None:
     with plain_client(demo.address) as client:
         reply = client.ask("invalid_input")
     assert (reply["status"], reply["reason"], reply["may_have_run"]) == (503, "exhausted", False)

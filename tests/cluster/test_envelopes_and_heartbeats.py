@@ -77,7 +77,9 @@ def test_no_part_of_a_payload_is_taken_for_a_header(cluster):
 
 @pytest.mark.parametrize("size", [1, 200_000])
 @pytest.mark.parametrize(("proxies", "nested"), [(8, 1), (11, 1), (200, 1), (1, 6), (3, 9)])
-def test_the_error_for_a_long_envelope_finds_its_way_back(cluster, proxies, nested, size):
+def test_the_400_for_a_too_long_envelope_comes_back_with_that_envelope(
+    cluster, proxies, nested, size
+):
     envelope = [*(b"proxy %d" % number for number in range(proxies)), b""] * nested
     returned, reply = exchange(cluster, [*envelope, packb("x" * size)])
     assert (returned, reply["status"]) == (envelope, 400)

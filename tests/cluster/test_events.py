@@ -78,7 +78,9 @@ def command(cluster, *words):
     return command_here(*words, "--name", cluster.name)
 
 
-def test_a_death_is_told_by_the_try_the_worker_and_the_answer(cluster, client, record, gate):
+def test_a_death_gives_events_for_the_attempt_the_worker_and_the_failover(
+    cluster, client, record, gate
+):
     with following(cluster) as events:
         number = client.send({"until": gate.path, "record": record.path})
         record.wait_for_runs(1)
@@ -98,7 +100,7 @@ def test_a_death_is_told_by_the_try_the_worker_and_the_answer(cluster, client, r
     assert (answered["request"], answered["status"]) == (tried["request"], 200)
 
 
-def test_a_hang_brings_the_stack(cluster, client, record):
+def test_a_hung_worker_gives_an_event_with_its_stack(cluster, client, record):
     with following(cluster) as events:
         assert hang(client, record, once=True).status == 503
         pid = record.runs()[0]["pid"]
@@ -109,7 +111,7 @@ def test_a_hang_brings_the_stack(cluster, client, record):
         assert events.find(event="hung", worker=stack["worker"], request=stack["request"])
 
 
-def test_what_is_too_ordinary_for_the_log_is_told_to_who_watches_and_counted_in_a_storm():
+def test_empty_replies_are_throttled_events_and_are_not_logged():
     with (
         Cluster("workers.demo:server1", "-w", "1") as cluster,
         asker(cluster.address) as client,
@@ -153,7 +155,7 @@ def test_a_reader_that_never_reads_costs_no_request(cluster, client):
         assert command(cluster, "status").returncode == 0
 
 
-def test_who_asks_without_reading_is_cut_off_and_nobody_else_notices(cluster, client):
+def test_a_control_client_that_never_reads_is_disconnected_and_requests_go_on(cluster, client):
     pid = balancer_pid(cluster)
     for question in (b'{"op":"status"}\n', b'{"op":"trace","last":1000}\n', b"x" * 100_000):
         with connect(cluster) as greedy:
@@ -177,7 +179,7 @@ def test_questions_sent_at_one_go_are_answered_in_their_order(cluster):
     assert told == ops
 
 
-def test_who_asks_to_follow_twice_hears_everything_once(cluster):
+def test_following_twice_on_one_connection_gives_each_event_once(cluster):
     with connect(cluster) as connection, connection.makefile("rb") as stream:
         connection.sendall(b'{"op": "events", "last": 0, "follow": true}\n' * 2)
         connection.sendall(b'{"op": "kill", "worker": "work-1"}\n')
@@ -188,7 +190,7 @@ def test_who_asks_to_follow_twice_hears_everything_once(cluster):
     assert len([text for text in heard if text.startswith("kill: work-1")]) == 1
 
 
-def test_idle_connections_keep_nobody_out(cluster):
+def test_idle_control_connections_do_not_block_a_command(cluster):
     """The one that has asked the longest ago makes room, unless it follows the events."""
     with following(cluster) as events, ExitStack() as stack:
         idle = [stack.enter_context(connect(cluster)) for _ in range(100)]
@@ -197,7 +199,7 @@ def test_idle_connections_keep_nobody_out(cluster):
         events.wait_for(event="died", worker="work-2")
 
 
-def test_what_an_asker_says_after_its_end_is_not_heard(cluster):
+def test_commands_after_a_too_long_line_are_ignored(cluster):
     """It is cut off for a line above the limit: it must not become a follower all the same."""
     long = json.dumps({"op": "x" * 100_000}).encode()
     with connect(cluster) as rude, suppress(ConnectionError):
@@ -215,7 +217,7 @@ def test_what_an_asker_says_after_its_end_is_not_heard(cluster):
 # --- trace ----------------------------------------------------------------------------------------
 
 
-def test_a_trace_tells_the_whole_story(cluster, client, gate):
+def test_trace_shows_the_attempts_of_good_and_failed_requests(cluster, client, gate):
     def traces(*words):
         return json.loads(command(cluster, "trace", "--json", *words).stdout)
 
@@ -235,7 +237,7 @@ def test_a_trace_tells_the_whole_story(cluster, client, gate):
     assert good["request"] not in failed
 
 
-def test_a_request_that_nobody_knows_is_said_so(cluster):
+def test_trace_of_an_unknown_request_is_exit_code_1(cluster):
     done = command(cluster, "trace", "nobody-1")
     assert (done.returncode, done.stdout) == (1, "")
     assert done.stderr == (

@@ -26,7 +26,7 @@ def work(request):
 """
 
 
-def test_a_spoilt_worker_is_replaced_and_bad_requests_cost_none(tmp_path):
+def test_a_worker_that_keeps_failing_is_replaced_and_bad_requests_replace_none(tmp_path):
     (tmp_path / "app.py").write_text(HANDLER)
     with Cluster("app:work", "-w", "4", cwd=tmp_path) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(4)
@@ -66,7 +66,7 @@ def test_a_pool_that_is_behind_refuses_requests_early():
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs the byte counters of Linux")
-def test_a_frozen_host_is_no_strike(tmp_path):
+def test_a_frozen_remote_worker_does_not_count_as_a_strike_against_its_request(tmp_path):
     addresses = [f"tcp://127.0.0.1:{free_port()}" for _ in range(2)]
     (tmp_path / "cluster.toml").write_text(
         f'strikes = 1\n[[pool]]\nname = "far"\nendpoints = {addresses}\n'

@@ -77,7 +77,7 @@ def test_clients_leave_descriptors_for_workers_that_come_back():
 # --- numbers and sizes ----------------------------------------------------------------------------
 
 
-def test_client_limit(small, clients, gate):
+def test_a_request_above_client_limit_gets_a_429(small, clients, gate):
     accepted = [hold(small, clients[0], gate), clients[0].send({}), clients[0].send({})]
     refused = clients[0].ask({})
     assert (refused.status, refused.reason) == (429, "client_limit")
@@ -89,7 +89,7 @@ def test_client_limit(small, clients, gate):
     assert clients[0].ask({}).status == 200
 
 
-def test_queue_limit(small, clients, gate):
+def test_a_request_above_queue_limit_gets_a_503(small, clients, gate):
     accepted = [(clients[0], hold(small, clients[0], gate))]
     accepted += [(client, client.send({})) for client in clients[:2] * 2]
     wait_for_queue(small, 4)
@@ -100,7 +100,7 @@ def test_queue_limit(small, clients, gate):
     assert [client.reply(number).status for client, number in accepted] == [200] * 5
 
 
-def test_queue_limit_bytes(small, clients, gate):
+def test_a_request_above_queue_limit_bytes_gets_a_503(small, clients, gate):
     large = {"ballast": bytes(850)}
     accepted = [(clients[0], hold(small, clients[0], gate))]
     accepted += [(clients[1], clients[1].send(large)) for _ in range(2)]
@@ -113,7 +113,7 @@ def test_queue_limit_bytes(small, clients, gate):
     assert [client.reply(number).status for client, number in accepted] == [200] * 4
 
 
-def test_max_body(small, clients):
+def test_a_request_above_max_body_gets_a_413(small, clients):
     refused = clients[0].ask({"ballast": bytes(1000)})
     assert (refused.status, refused.reason) == (413, "too_large")
     assert clients[0].ask({"ballast": bytes(900)}).status == 200
@@ -131,7 +131,9 @@ def test_a_tiny_max_body_leaves_room_for_handshakes_and_headers():
 # --- times ----------------------------------------------------------------------------------------
 
 
-def test_deadline_of_a_request_that_waits(short, clients, record, gate):
+def test_a_request_that_waits_beyond_its_deadline_gets_a_504_and_never_runs(
+    short, clients, record, gate
+):
     client = clients[0]
     first = hold(short, client, gate)
     # This one would end first if the cluster had kept the default.
@@ -144,7 +146,7 @@ def test_deadline_of_a_request_that_waits(short, clients, record, gate):
     assert record.runs() == []
 
 
-def test_try_timeout(short, clients, gate):
+def test_an_attempt_beyond_try_timeout_on_the_only_worker_gets_a_503(short, clients, gate):
     # With the default try_timeout, this deadline would end the request.
     timeout_ms = int(Limits().try_timeout_s * 1000)
     job = {"until": gate.path}
@@ -156,14 +158,14 @@ def test_a_client_may_ask_for_less_time(small, clients, gate):
     assert_refused_after(clients[0], 0.15, 504, "deadline", {"until": gate.path}, timeout_ms=150)
 
 
-def test_deadline_max(gate):
+def test_deadline_max_caps_the_timeout_that_a_client_asks_for(gate):
     times = ("--try-timeout", "100ms", "--deadline", "200ms", "--deadline-max", "400ms")
     with Cluster(*ONE_WORKER, *times) as cluster, asker(cluster.address) as client:
         assert_refused_after(client, 0.4, 504, "deadline", {"until": gate.path}, **UNLIMITED)
         gate.open()
 
 
-def test_queue_timeout(gate):
+def test_a_request_that_waits_beyond_queue_timeout_gets_a_503(gate):
     with (
         Cluster(*ONE_WORKER, "--queue-timeout", "200ms") as cluster,
         asker(cluster.address) as client,
@@ -178,7 +180,7 @@ def test_queue_timeout(gate):
 # --- who is asked ---------------------------------------------------------------------------------
 
 
-def test_on_empty():
+def test_with_on_empty_next_pool_only_one_worker_of_a_pool_is_asked():
     options = ("-w", "2", "--on-empty", "next_pool")
     with Cluster("workers.demo:server1", *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
@@ -186,7 +188,7 @@ def test_on_empty():
     assert (refused.reason, len(refused.tried)) == ("exhausted", 1)
 
 
-def test_strikes():
+def test_with_one_strike_a_request_that_kills_a_worker_is_poisoned():
     with (
         Cluster("workers.demo:crash", "-w", "1", "--strikes", "1") as cluster,
         asker(cluster.address) as client,

@@ -123,7 +123,7 @@ def test_a_program_keeps_its_cluster_and_its_address():
 
 
 @pytest.mark.parametrize("obstacle", ["link", "cluster"])
-def test_a_path_that_another_has_taken_is_left_alone_until_it_is_free(runtime_dir, obstacle):
+def test_a_runtime_path_that_is_taken_is_left_alone_until_it_is_free(runtime_dir, obstacle):
     with Cluster(ECHO, "-w", "1", "--runtime-dir", str(runtime_dir)) as cluster:
         path, pid = path_of(cluster.name, str(runtime_dir)), cluster.worker("echo-1")["pid"]
         cluster.launcher.send_signal(signal.SIGSTOP)

@@ -51,7 +51,7 @@ def test_a_name_is_taken_until_the_last_request_is_answered(gate):
 
 
 @pytest.mark.parametrize("transport", ["tcp", "ipc"])
-def test_what_a_killed_launcher_left_is_not_in_the_way(transport, tmp_path):
+def test_a_cluster_starts_again_after_its_launcher_was_killed(transport, tmp_path):
     """The lock, the sockets, and the port or the path of its address."""
     with Cluster(*ECHO, bind=f"ipc://{tmp_path}/socket" if transport == "ipc" else None) as first:
         tree = process_tree(first.launcher.pid)
@@ -63,7 +63,7 @@ def test_what_a_killed_launcher_left_is_not_in_the_way(transport, tmp_path):
     assert not path_of(first.name).exists()
 
 
-def test_a_name_is_offered_to_who_asks_for_another_and_is_free_as_soon_as_stop_returns():
+def test_an_unknown_name_lists_the_running_clusters_and_a_name_is_free_when_stop_returns():
     with Cluster(*ECHO) as first:
         done = command_here("status", "--name", f"not-{first.name}")
         assert (done.returncode, done.stdout) == (1, "")

@@ -38,7 +38,7 @@ def test_old_workers_finish_jobs_that_outlast_the_heartbeat_timeout(tmp_path):
     assert len({reply.worker for reply in replies}) == 3
 
 
-def test_the_reason_follows_what_listens_at_the_address(tmp_path):
+def test_status_says_why_an_endpoint_is_unusable_as_its_listener_changes(tmp_path):
     address = free_address()
     with cluster_of(tmp_path, [address], "probe = true") as cluster:
 

@@ -70,7 +70,7 @@ def zombies_of(pid: int) -> set[int]:
     return {child for child in children_of(pid) if not is_alive(child)}
 
 
-def test_it_answers_and_says_that_it_is_the_first_process(container: Cluster) -> None:
+def test_a_launcher_with_pid_1_answers_and_reports_that_pid(container: Cluster) -> None:
     with plain_client(container.address) as client:
         assert client.ask(0)["status"] == 200
     assert container.look()["cluster"]["launcher_pid"] == 1
@@ -106,7 +106,7 @@ def command_of(pid: int) -> str:
     return Path(f"/proc/{pid}/cmdline").read_text()
 
 
-def test_sigterm_stops_it_in_order(container: Cluster) -> None:
+def test_sigterm_to_pid_1_stops_the_cluster_cleanly(container: Cluster) -> None:
     tree = process_tree(container.launcher.pid)
     os.kill(pid_one(container), signal.SIGTERM)
     assert container.launcher.wait(PATIENCE_S) == 0

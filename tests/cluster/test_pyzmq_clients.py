@@ -101,7 +101,7 @@ def test_a_req_that_correlates_gets_its_answers(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("kind", [zmq.REQ, zmq.DEALER])
 @pytest.mark.parametrize("is_behind_proxy", [False, True])
-def test_a_client_that_introduces_itself_gets_each_answer_to_its_own_question(
+def test_a_client_with_probe_router_gets_the_answer_to_each_request(
     cluster: Cluster, kind: int, is_behind_proxy: bool
 ) -> None:
     """With ZMQ_PROBE_ROUTER it sends an empty frame as it connects; a proxy forwards that."""

@@ -40,7 +40,7 @@ class Picky:
 """
 
 
-def test_workers_that_have_served_enough_are_replaced_and_no_request_notices(tmp_path):
+def test_workers_are_recycled_after_max_requests_and_no_request_is_disturbed(tmp_path):
     def served():
         return [int(n) for n in re.findall(r"replaced .* served (\d+) requests", cluster.log())]
 
@@ -103,7 +103,7 @@ def test_a_worker_that_has_grown_too_large_is_replaced(tmp_path):
         assert client.ask(1).body != large
 
 
-def test_a_worn_worker_goes_on_while_its_successor_cannot_start(tmp_path):
+def test_a_worker_due_for_recycling_serves_on_while_its_replacement_cannot_start(tmp_path):
     (tmp_path / "picky.py").write_text(PICKY)
     arguments = ["picky:Picky", "-w", "1", "--max-requests", "1"]
     with Cluster(*arguments, cwd=tmp_path) as cluster, asker(cluster.address) as client:

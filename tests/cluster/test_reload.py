@@ -195,7 +195,7 @@ def test_a_retired_worker_finishes_what_it_holds(configured):
         ('handlers = ["sums:triple", "broken:handle"]', "broken:handle: ZeroDivisionError"),
     ],
 )
-def test_what_cannot_be_followed_is_refused_as_a_whole(unchanged, text, complaint):
+def test_an_invalid_configuration_is_refused_as_a_whole(unchanged, text, complaint):
     cluster, before = unchanged.cluster, unchanged.pids()
     unchanged.hang_up("queue_limit = 7\n" + text)
     line = cluster.wait_for_log(complaint)
@@ -214,7 +214,7 @@ def test_the_address_cannot_change(configured):
     assert configured.cluster.look()["cluster"]["bind"] == configured.cluster.address
 
 
-def test_a_new_pool_that_cannot_start_is_told_of_and_tried_again(configured, tmp_path):
+def test_a_new_pool_that_cannot_start_is_logged_and_tried_at_the_next_reload(configured, tmp_path):
     """An import that succeeds says nothing of the setup."""
     cluster = configured.cluster
     (tmp_path / "late.py").write_text(LATE.format(0))

@@ -67,7 +67,7 @@ def test_the_rest_of_a_batch_goes_to_the_next_process(gate):
         assert cluster.worker("work-1")["undelivered"] <= 1
 
 
-def test_of_a_batch_that_spoils_its_process_only_the_cause_gets_the_error(gate):
+def test_in_a_batch_that_asks_for_a_new_process_only_the_cause_gets_the_error(gate):
     with pool_of_one("Whole", "--batch-max", "8") as cluster:
         _, futures = behind(cluster, gate, "wait", [(word, False) for word in ("a", "fail", "b")])
         assert [future.exception() is None for future in futures] == [True, False, True]

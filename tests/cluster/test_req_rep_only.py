@@ -31,7 +31,7 @@ def test_the_option_decides_which_socket_carries_a_small_request(is_only, socket
         assert cluster.call(1) == socket
 
 
-def test_both_ways_give_the_same_replies():
+def test_replies_are_the_same_with_and_without_req_rep_only():
     requests = [1, "", None, "raise", {"a": (1, 2)}, {1, 2}, b"x" * 60_000, b"x" * 70_000]
     replies = []
     for is_only in (False, True):

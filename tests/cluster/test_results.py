@@ -55,7 +55,7 @@ def test_the_option_of_the_cluster_holds_for_a_worker_that_it_did_not_start(tmp_
         check_empty_results(cluster.client)
 
 
-def test_they_are_results_of_methods():
+def test_empty_values_of_methods_are_results():
     with Cluster(f"{JOBS}:Methods", workers=1, batch_max=8, **OPTIONS) as cluster:
         assert list(cluster.map.strip([" ", " a"] * 40)) == ["", "a"] * 40
 

@@ -42,7 +42,7 @@ def hang_up(cluster: Cluster) -> None:
     os.kill(cluster.launcher.pid, signal.SIGHUP)
 
 
-def test_every_worker_is_replaced_and_no_request_notices(tmp_path):
+def test_sighup_replaces_every_worker_and_no_request_is_disturbed(tmp_path):
     with Cluster("tests.cluster.jobs:work", "-w", str(WORKERS)) as cluster:
         cluster.wait_for_workers(WORKERS)
         before = set(pids(cluster).values())
@@ -84,7 +84,7 @@ def begin(cluster: Cluster, directory: Path) -> int:
     return pid
 
 
-def test_a_second_signal_meanwhile_starts_again_with_what_is_new(slow, tmp_path):
+def test_a_second_sighup_restarts_the_reload_with_the_newest_configuration(slow, tmp_path):
     first = begin(slow, tmp_path)
     (tmp_path / f"go-{first}").touch()
     slow.wait_for_log("Slow-1      replaced after")
@@ -98,7 +98,7 @@ def test_a_second_signal_meanwhile_starts_again_with_what_is_new(slow, tmp_path)
     assert slow.log().count("reloaded: ") == 1
 
 
-def test_it_can_be_stopped_meanwhile(slow, tmp_path):
+def test_sigterm_during_a_reload_stops_the_cluster_and_the_new_process(slow, tmp_path):
     successor = begin(slow, tmp_path)
     slow.launcher.send_signal(signal.SIGTERM)
     assert slow.launcher.wait(PATIENCE_S) == 0
@@ -106,7 +106,7 @@ def test_it_can_be_stopped_meanwhile(slow, tmp_path):
     assert not is_alive(successor)
 
 
-def test_the_balancer_may_die_meanwhile(slow, tmp_path):
+def test_a_reload_survives_the_death_of_the_balancer(slow, tmp_path):
     before = set(pids(slow).values())
     begin(slow, tmp_path)
     os.kill(slow.look()["cluster"]["balancer_pid"], signal.SIGKILL)
@@ -117,7 +117,7 @@ def test_the_balancer_may_die_meanwhile(slow, tmp_path):
     slow.wait_for_workers(2)
 
 
-def test_a_worker_that_dies_meanwhile_is_followed_by_its_successor(slow, tmp_path):
+def test_a_worker_that_dies_during_a_reload_is_followed_by_its_successor(slow, tmp_path):
     successor = begin(slow, tmp_path)
     old = slow.kill("Slow-1")
     slow.wait_for_log(f"(pid {old}); its successor is on its way")
@@ -127,7 +127,7 @@ def test_a_worker_that_dies_meanwhile_is_followed_by_its_successor(slow, tmp_pat
     slow.wait_for_workers(2)
 
 
-def test_it_stops_at_a_process_that_cannot_start(slow, tmp_path):
+def test_a_reload_stops_at_a_process_that_cannot_start(slow, tmp_path):
     before = pids(slow)
     (tmp_path / "broken").touch()
     (tmp_path / "wait").unlink()
@@ -145,7 +145,7 @@ def test_it_stops_at_a_process_that_cannot_start(slow, tmp_path):
     assert {worker["state"] for worker in slow.look()["workers"]} == {"idle"}
 
 
-def test_it_stops_at_a_process_that_does_not_become_ready(slow, tmp_path):
+def test_a_reload_stops_at_a_process_that_does_not_become_ready(slow, tmp_path):
     before = pids(slow)
     # The import that comes first has the same limit, and a slow machine may need a longer one.
     for refusals, seconds in enumerate((1, 4, 16, 32)):
@@ -162,7 +162,9 @@ def test_it_stops_at_a_process_that_does_not_become_ready(slow, tmp_path):
     assert not any(map(is_alive, successors))
 
 
-def test_it_stops_where_the_successor_and_then_the_old_one_die(slow, tmp_path):
+def test_a_reload_stops_and_the_slot_restarts_if_the_old_and_the_new_process_both_die(
+    slow, tmp_path
+):
     """Nobody is left in the slot: its own process is started again."""
     successor = begin(slow, tmp_path)
     old = slow.kill("Slow-1")

@@ -48,7 +48,7 @@ workers = 1
 KEYS = [f"user-{number}" for number in range(100)]
 
 
-def test_images_and_texts_by_route_two_versions_by_weight_and_sessions_by_key(
+def test_routes_weights_and_session_keys_work_together(
     tmp_path: Path,
 ) -> None:
     (tmp_path / "shop.py").write_text(SHOP, encoding="utf-8")

@@ -37,7 +37,7 @@ def terminate(pids):
 
 
 @pytest.mark.parametrize("launcher_is", ["first", "last"])
-def test_all_that_was_accepted_is_answered(launcher_is, record, gate):
+def test_sigterm_to_all_processes_still_answers_every_accepted_request(launcher_is, record, gate):
     options = ("-w", "1", "--dashboard", f"127.0.0.1:{free_port()}", *LONG_TIMEOUTS)
     with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_log("dashboard ")

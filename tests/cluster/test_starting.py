@@ -50,7 +50,7 @@ def test_a_request_waits_for_the_pool_that_may_have_its_route(other, gate):
     ("handlers", "path", "answer"),
     [((SPEECH,), "/transcribe", "transcribed"), ((PING, TRANSLATOR), "/Translator", "translated")],
 )
-def test_a_path_that_may_come_gets_a_503(handlers, path, answer, gate):
+def test_a_path_of_a_pool_that_is_still_loading_gets_a_503(handlers, path, answer, gate):
     http = HttpClient(free_port())
     cluster = loading(gate, *handlers, "--http", http.host)
     cluster.start()
@@ -107,7 +107,7 @@ def test_a_pool_of_endpoints_counts_for_the_probe_if_it_has_one(
         assert check(cluster) == exit_code
 
 
-def test_a_pool_that_a_reload_adds_has_any_route_until_its_start_fails(gate, tmp_path):
+def test_a_pool_that_a_reload_adds_queues_unknown_routes_until_its_start_fails(gate, tmp_path):
     path = write_pools(tmp_path / "c.toml", f'handler = "{PING}"')
     with (
         loading(gate, "--config", path) as cluster,

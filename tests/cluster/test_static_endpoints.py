@@ -112,7 +112,7 @@ NO_ANSWERS = {
 }
 
 
-def test_what_is_no_answer_goes_to_the_next_endpoint_and_an_error_does_not(
+def test_an_unusable_reply_fails_over_and_a_handler_error_does_not(
     pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
 ) -> None:
     """A reply above the hard limit ends the connection unread, which looks like a death."""
@@ -146,14 +146,16 @@ def test_a_request_waits_for_an_endpoint_that_is_not_there_yet(
         assert client.receive()["body"] == ["pyzmq", "early"]
 
 
-def test_nobody_at_the_endpoint_is_503_no_workers(cluster_of: Callable[..., Cluster]) -> None:
+def test_an_endpoint_without_a_listener_gives_503_no_workers(
+    cluster_of: Callable[..., Cluster],
+) -> None:
     cluster = cluster_of(static_pool(free_address()), workers=0)
     with plain_client(cluster.address) as client:
         reply = client.ask("x")
     assert (reply["status"], reply["reason"]) == (503, "no_workers")
 
 
-def test_probe_keeps_out_who_does_not_answer_the_ping(
+def test_with_probe_an_endpoint_that_ignores_the_ping_gets_no_request(
     pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
 ) -> None:
     silent, other = free_address(), free_address()

@@ -31,7 +31,7 @@ def wait_for_why(cluster, pattern, cause):
     wait_until(matches, what=pattern)
 
 
-def test_one_that_is_overdue_names_the_request(cluster, gate):
+def test_status_of_an_overdue_worker_names_its_request(cluster, gate):
     with asker(cluster.address) as client:
         wait_for_why(
             cluster,
@@ -40,7 +40,7 @@ def test_one_that_is_overdue_names_the_request(cluster, gate):
         )
 
 
-def test_one_that_dies_again_and_again_says_how_and_what_comes_next(cluster):
+def test_status_of_a_worker_that_keeps_dying_names_the_cause_and_the_next_restart(cluster):
     wait_for_why(
         cluster,
         r"killed by SIGKILL \d+\.\d s ago, \d+\w\w restart in \d+\.\d s",

@@ -123,7 +123,7 @@ def test_to_drain_twice_changes_nothing_and_ready_brings_it_back(shared):
     assert "already" in do(shared, "ready", "work-1")
 
 
-def test_what_is_drained_stays_so_when_others_die_the_balancer_too():
+def test_a_drained_worker_stays_drained_after_other_deaths_and_a_reload():
     with Cluster(*JOBS, "-w", "2") as cluster:
         cluster.wait_for_workers(2)
         do(cluster, "drain", "work-1")
@@ -140,7 +140,7 @@ def test_what_is_drained_stays_so_when_others_die_the_balancer_too():
         cluster.wait_for_workers(2)
 
 
-def test_what_is_drained_while_a_restart_goes_round_is_passed_over(shared):
+def test_a_rolling_restart_skips_a_worker_that_is_drained_meanwhile(shared):
     before = {worker["name"]: worker["pid"] for worker in shared.look()["workers"]}
     ask(shared.name, "restart")
     assert ask(shared.name, "drain", worker="work-2")["changed"]
@@ -153,7 +153,7 @@ def test_what_is_drained_while_a_restart_goes_round_is_passed_over(shared):
     assert state(shared, "work-2") == "drained"
 
 
-def test_with_everybody_drained_there_is_an_honest_503(shared):
+def test_with_all_workers_drained_a_request_gets_a_503(shared):
     for name in ("work-1", "work-2"):
         do(shared, "drain", name)
         wait_until(lambda name=name: state(shared, name) == "drained")
@@ -232,7 +232,7 @@ def pids_of_workers(cluster: Cluster) -> set[int]:
     return set(children_of(cluster.launcher.pid, "balancer.worker"))
 
 
-def test_to_restart_what_is_just_starting_starts_it_once(shared):
+def test_restarting_a_worker_that_is_starting_leaves_no_extra_process(shared):
     ask(shared.name, "scale", pool="work", workers=3)
     ask(shared.name, "restart", worker="work-3")
     ask(shared.name, "restart")
@@ -246,7 +246,7 @@ def pids_shown(cluster: Cluster) -> set[int]:
     return {worker["pid"] for worker in cluster.look()["workers"]}
 
 
-def test_to_drain_what_is_just_starting_drains_it(shared):
+def test_a_worker_that_is_starting_can_be_drained(shared):
     ask(shared.name, "drain", worker="work-1")
     wait_until(lambda: state(shared, "work-1") == "drained")
     assert ask(shared.name, "ready", worker="work-1")["changed"]
@@ -255,7 +255,7 @@ def test_to_drain_what_is_just_starting_drains_it(shared):
     wait_until(lambda: state(shared, "work-1") == "drained")
 
 
-def test_the_last_word_on_the_size_of_a_pool_holds(shared, tmp_path):
+def test_the_last_of_several_scale_commands_sets_the_size_of_the_pool(shared, tmp_path):
     """Whoever is leaving meanwhile."""
     with holding(shared, tmp_path, 2):
         for size in (1, 2, 1):
@@ -276,7 +276,7 @@ def test_a_draining_worker_can_be_killed(shared, tmp_path):
     assert replies[0].tried == [(name, "died")]
 
 
-def test_who_is_killed_by_hand_again_and_again_is_started_again_and_again(shared):
+def test_a_worker_is_restarted_after_each_of_many_kill_commands(shared):
     restarts = shared.worker("work-1")["restarts"]
     for _ in range(8):
         wait_until(lambda: ask(shared.name, "kill", worker="work-1")["changed"])
@@ -284,7 +284,7 @@ def test_who_is_killed_by_hand_again_and_again_is_started_again_and_again(shared
     shared.wait_for_workers(2)
 
 
-def test_a_reload_that_stops_leaves_nobody_who_starts_for_ever(tmp_path):
+def test_a_stopped_reload_marks_a_slot_that_it_never_started_as_failed(tmp_path):
     """The new handler can be imported, but not be set up."""
     job = tmp_path / "job.py"
     job.write_text("class Job:\n    def __call__(self, request): return request\n")
@@ -304,7 +304,7 @@ def test_a_reload_that_stops_leaves_nobody_who_starts_for_ever(tmp_path):
         cluster.wait_for_workers(3)
 
 
-def test_who_is_brought_back_runs_what_is_configured_by_now(tmp_path):
+def test_a_drained_worker_returns_with_the_current_configuration(tmp_path):
     (tmp_path / "jobs.py").write_text(
         'def old(request): return "old"\ndef new(request): return "new"\n'
     )
@@ -340,7 +340,7 @@ IMPOSSIBLE = {
 }
 
 
-def test_the_impossible_is_refused_with_what_is_possible(shared):
+def test_an_impossible_command_is_refused_with_the_alternatives(shared):
     for words, complaint in IMPOSSIBLE.items():
         done = command(shared, *words)
         assert (done.returncode, done.stdout) == (1, "")
@@ -349,7 +349,7 @@ def test_the_impossible_is_refused_with_what_is_possible(shared):
         assert (done.returncode, json.loads(done.stdout)["error"]) == (1, complaint)
 
 
-def test_nothing_is_steered_once_the_cluster_stops(tmp_path):
+def test_commands_are_refused_while_the_cluster_stops(tmp_path):
     with (
         Cluster(*JOBS, "-w", "1", "--drain-timeout", "200s") as cluster,
         holding(cluster, tmp_path, 1),
@@ -361,7 +361,7 @@ def test_nothing_is_steered_once_the_cluster_stops(tmp_path):
         assert refusal["error"] == "the cluster is stopping"
 
 
-def test_questions_that_make_no_sense_are_answered_and_hurt_nobody(shared):
+def test_malformed_commands_get_a_reply_and_change_no_worker(shared):
     before = shared.look()["workers"]
     for fields in ({}, {"worker": 7}, {"worker": None}, {"worker": ["work-1"]}):
         assert "does not know 'drain'" in ask(shared.name, "drain", **fields)["error"]
@@ -377,7 +377,7 @@ def test_questions_that_make_no_sense_are_answered_and_hurt_nobody(shared):
     assert [worker["pid"] for worker in shared.look()["workers"]] == [w["pid"] for w in before]
 
 
-def test_an_endpoint_is_not_ours_to_steer(tmp_path):
+def test_commands_for_workers_are_refused_for_an_endpoint(tmp_path):
     file = tmp_path / "far.toml"
     far = f'[[pool]]\nname = "far"\nendpoints = ["ipc://{tmp_path}/nobody"]\n'
     file.write_text('[[pool]]\nhandler = "workers.demo:echo"\nworkers = 1\n' + far)

@@ -121,7 +121,7 @@ def test_several_stop_commands_do_not_hurry_each_other(record, gate):
     assert "hurrying" not in cluster.log()
 
 
-def test_a_balancer_that_dies_while_it_drains_is_told_of(record, gate):
+def test_the_death_of_the_balancer_during_a_stop_is_logged_and_is_exit_code_1(record, gate):
     with ending_cluster(exit_code=1) as (cluster, client):
         hold(client, record, until=gate.path)
         begin_to_drain(cluster)

@@ -79,7 +79,7 @@ def test_the_cluster_ends_with_its_terminal_unless_started_with_nohup(
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it needs the tools of Linux")
-def test_in_the_background_of_a_terminal_that_minds_it_writes_and_keeps_its_workers() -> None:
+def test_a_background_cluster_on_a_tostop_terminal_logs_and_keeps_its_workers() -> None:
     """To write there brings the signal that takes a worker away, unless the writer blocks it."""
     name = f"terminal-{os.getpid()}-background"
     with at_terminal(name, *IN_THE_BACKGROUND) as (shell, terminal):

@@ -153,7 +153,7 @@ def test_the_log_tells_what_died_of_what_and_where_its_request_went(
     wait_until(lambda: re.search(forwarded, cluster.log()), what=forwarded)
 
 
-def test_a_worker_that_writes_where_it_should_not_harms_nobody_else(tmp_path):
+def test_junk_on_the_socket_to_the_launcher_is_logged_and_the_cluster_serves_on(tmp_path):
     (tmp_path / "jobs.py").write_text(STRAY)
     with (
         Cluster("jobs:stray", "-w", "1", *LONG_TIMEOUTS, cwd=tmp_path) as cluster,
@@ -165,7 +165,7 @@ def test_a_worker_that_writes_where_it_should_not_harms_nobody_else(tmp_path):
         assert cluster.launcher.poll() is None
 
 
-def test_what_a_thawed_balancer_says_of_a_dead_worker_comes_too_late():
+def test_a_late_report_of_a_resumed_balancer_about_a_dead_worker_is_harmless():
     options = ("-w", "2", "--no-restart", *LONG_TIMEOUTS, "--hang-kill-after", "300ms")
     with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)

@@ -68,7 +68,7 @@ def cluster(tmp_path_factory):
         yield cluster
 
 
-def test_the_environment_has_nothing_of_ours(cluster):
+def test_a_worker_gets_no_internal_environment_variables(cluster):
     found = evaluate(cluster, "dict(os.environ)")
     added = {name for name in found.keys() - os.environ.keys() if not name.endswith("_THREADS")}
     assert added - {"PYTHONUNBUFFERED", "PWD", "SHLVL"} == {"WORKER_NUMBER", "CLUSTER_REGION"}

@@ -21,7 +21,7 @@ async def ask(pool, value, once=False):
 
 
 @pytest.mark.parametrize("kind", ["path", "abstract"])
-def test_requests_on_an_ipc_address(kind, tmp_path):
+def test_small_and_large_requests_are_answered_on_an_ipc_address(kind, tmp_path):
     address = f"ipc://{tmp_path}/clients" if kind == "path" else f"ipc://@gateway-{os.getpid()}"
     large = bytes(4_000_000)
 

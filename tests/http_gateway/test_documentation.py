@@ -33,7 +33,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Gateway]:
         yield running
 
 
-def test_a_page_for_browsers(api: Gateway) -> None:
+def test_a_browser_gets_an_escaped_html_page(api: Gateway) -> None:
     for path in ("/", "/docs"):
         page = api.get(path, Accept="text/html,*/*")
         assert page.headers["content-type"] == "text/html; charset=utf-8"
@@ -47,7 +47,7 @@ def test_a_page_for_browsers(api: Gateway) -> None:
     assert api.get("/docs.css").headers["content-type"] == "text/css; charset=utf-8"
 
 
-def test_commands_for_terminals(api: Gateway) -> None:
+def test_a_terminal_gets_curl_commands(api: Gateway) -> None:
     lines = api.get("/").body.decode().splitlines()
     place = lines.index(f"curl -d 'null' http://{api.host}/echo")
     assert lines[place + 1] == "    Return the <request>."
@@ -57,7 +57,7 @@ def test_commands_for_terminals(api: Gateway) -> None:
     assert f"curl -d 'null' http://{api.host}/a%20%3Cb%3E%27/*" in lines
 
 
-def test_the_openapi_document(api: Gateway) -> None:
+def test_the_openapi_document_describes_paths_schemas_and_headers(api: Gateway) -> None:
     document = api.get("/openapi.json").json
     assert document["openapi"] == "3.1.0"
     assert document["info"]["title"] == api.cluster.name
@@ -88,7 +88,7 @@ def schema(part: Any) -> Any:
     return part["content"]["application/json"]["schema"]
 
 
-def test_wildcards_are_asked(api: Gateway) -> None:
+def test_a_path_that_matches_a_wildcard_route_is_served(api: Gateway) -> None:
     assert api.post("/a%20%3Cb%3E%27/x/y", 7).json == 7
 
 

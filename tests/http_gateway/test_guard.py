@@ -42,7 +42,7 @@ def head(api: Gateway, *lines: str) -> bytes:
 
 
 @pytest.mark.parametrize("host", ["evil.example", "127.0.0.1", "127.0.0.1.nip.io"])
-def test_a_rebound_name_is_refused(api: Gateway, host: str) -> None:
+def test_an_unknown_host_name_gets_a_421(api: Gateway, host: str) -> None:
     for method in ("GET", "POST"):
         answer = api.request(method, "/echo", {"Host": host}, b"1")
         assert answer.status == 421
@@ -91,7 +91,7 @@ def test_a_large_body_in_chunks_is_refused_in_the_middle(api: Gateway) -> None:
         assert response(connection)[0] == 413
 
 
-def test_a_body_in_chunks(api: Gateway) -> None:
+def test_a_chunked_body_is_accepted(api: Gateway) -> None:
     with api.connect() as connection:
         connection.sendall(
             head(api, "Transfer-Encoding: chunked") + b"2\r\n[1\r\n1\r\n]\r\n0\r\n\r\n"
@@ -100,7 +100,7 @@ def test_a_body_in_chunks(api: Gateway) -> None:
         assert (status, data) == (200, b"[1]\n")
 
 
-def test_chunks_that_are_none_end_the_request(api: Gateway) -> None:
+def test_an_invalid_chunk_gets_a_400(api: Gateway) -> None:
     for first in (b"", b"1\r\n1\r\n"):
         with api.connect() as connection:
             connection.sendall(head(api, "Transfer-Encoding: chunked") + first + b"no chunk\r\n")

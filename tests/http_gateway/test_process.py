@@ -47,7 +47,7 @@ def test_requests_outlive_the_balancer_unless_they_must_run_once(tmp_path):
     assert held.read_text() == "x"
 
 
-def test_new_connections_wait_while_it_is_replaced() -> None:
+def test_new_connections_wait_while_the_gateway_is_replaced() -> None:
     with gateway(FUNCTION, "-w", "1", workers=1) as running:
         pid = running.pid()
         os.kill(pid, signal.SIGKILL)
@@ -196,7 +196,7 @@ def test_missing_packages_are_named_in_one_line(tmp_path: Path) -> None:
 # --- from Python --------------------------------------------------------------------------------
 
 
-def test_a_cluster_in_a_program_has_it_too() -> None:
+def test_an_embedded_cluster_serves_http_until_it_is_closed() -> None:
     port = free_port()
     with EmbeddedCluster(FUNCTION, workers=1, http=f"127.0.0.1:{port}"):
         assert HttpClient(port).post("/", 1).status == 200

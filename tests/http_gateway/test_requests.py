@@ -127,7 +127,7 @@ def test_nan_is_an_error_that_says_so(api: Gateway) -> None:
         (b"1" * 5000, "not valid JSON"),
     ],
 )
-def test_a_body_that_cannot_be_read(api: Gateway, body: bytes, why: str) -> None:
+def test_an_unreadable_body_gets_a_400_with_the_cause(api: Gateway, body: bytes, why: str) -> None:
     answer = api.post("/echo", body)
     assert answer.status == 400
     assert why in answer.json["error"]
@@ -140,7 +140,7 @@ def test_a_missing_argument_is_named(api):
     assert (answer.status, "no argument for 'times'" in answer.json["error"]) == (400, True)
 
 
-def test_an_error_of_the_handler(api: Gateway) -> None:
+def test_an_error_of_the_handler_gets_a_500_with_its_text(api: Gateway) -> None:
     answer = api.post("/fail", "no such <size>")
     assert answer.status == 500
     assert answer.json == {
@@ -150,7 +150,7 @@ def test_an_error_of_the_handler(api: Gateway) -> None:
     }
 
 
-def test_a_request_that_kills_workers(api: Gateway) -> None:
+def test_a_request_that_kills_workers_gets_a_500_poisoned(api: Gateway) -> None:
     answer = api.post("/crash", None)
     assert (answer.status, answer.json["reason"]) == (500, "poisoned")
     assert [one["why"] for one in answer.json["tried"]] == ["died", "died"]
@@ -170,13 +170,13 @@ def test_an_unknown_path_names_those_that_exist(api: Gateway) -> None:
 # --- options ------------------------------------------------------------------------------------
 
 
-def test_a_timeout(api: Gateway, tmp_path: Path) -> None:
+def test_a_request_beyond_its_timeout_gets_a_504(api: Gateway, tmp_path: Path) -> None:
     answer = api.post("/hold", str(tmp_path / "held"), X_Timeout="100ms")
     (tmp_path / "release").touch()
     assert (answer.status, answer.json["reason"]) == (504, "deadline")
 
 
-def test_a_timeout_longer_than_any_number_of_the_protocol(api: Gateway) -> None:
+def test_a_timeout_too_large_for_the_protocol_is_accepted(api: Gateway) -> None:
     forever = f"{10**17}h"
     assert api.post("/echo", 1, X_Timeout=forever, X_Try_Timeout=forever).json == 1
     assert api.post("/echo", 2).json == 2
@@ -192,7 +192,9 @@ def test_a_timeout_longer_than_any_number_of_the_protocol(api: Gateway) -> None:
         ({"Idempotency_Key": "x" * 256}, "id must be at most 255 long"),
     ],
 )
-def test_an_option_that_cannot_be_read(api: Gateway, headers: dict[str, str], why: str) -> None:
+def test_an_invalid_option_header_gets_a_400_with_the_cause(
+    api: Gateway, headers: dict[str, str], why: str
+) -> None:
     answer = api.post("/echo", 1, **headers)
     assert answer.status == 400
     assert why in answer.json["error"]
@@ -208,7 +210,7 @@ def test_an_idempotency_key_runs_once(api: Gateway, tmp_path: Path) -> None:
     assert written.read_text() == "x"
 
 
-def test_once_is_not_tried_again(api: Gateway) -> None:
+def test_a_once_request_is_not_retried_after_a_crash(api: Gateway) -> None:
     answer = api.post("/crash_once", None, X_Once="true")
     assert (answer.status, answer.json["reason"]) == (503, "exhausted")
     assert answer.json["may_have_run"] is True

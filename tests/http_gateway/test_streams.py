@@ -65,7 +65,7 @@ def test_a_long_list_is_whole(api: Gateway) -> None:
     assert api.post("/rows", 100_000).json[-1] == {"row": 99_999}
 
 
-def test_a_stream_without_chunks(api: Gateway) -> None:
+def test_a_stream_without_chunks_is_an_empty_200(api: Gateway) -> None:
     answer = api.post("/rows", 0, Accept=LINES)
     assert (answer.status, answer.body) == (200, b"")
 
@@ -142,7 +142,9 @@ def test_a_client_that_stops_reading_stops_the_work(api: Gateway, file: Path) ->
     api.cluster.wait_for_workers(2)
 
 
-def test_a_client_that_leaves_before_the_first_chunk(api: Gateway, file: Path) -> None:
+def test_the_request_of_a_client_that_leaves_before_the_first_chunk_leaves_the_queue(
+    api: Gateway, file: Path
+) -> None:
     """Its request leaves the queue."""
     with api.stream("/large", str(file)), api.stream("/large", str(file)):
         with api.connect() as connection:

@@ -67,7 +67,7 @@ def test_the_only_file_of_a_form_arrives_exactly(content):
     ],
     ids=["preamble", "no end", "padding", "quoted", "UTF-8", "RFC 2231", "no name", "binary"],
 )
-def test_forms_as_clients_write_them(body, kind):
+def test_the_file_is_read_from_every_variant_of_a_form(body, kind):
     assert payload_of(body, kind) == PICTURE
 
 
@@ -89,6 +89,6 @@ def test_forms_as_clients_write_them(body, kind):
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_anything_else_is_told_the_fix(body, kind, why):
+def test_an_unsupported_upload_is_refused_with_the_fix(body, kind, why):
     with pytest.raises(Refusal, match=why):
         payload_of(body, kind)
