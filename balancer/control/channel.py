@@ -1,7 +1,7 @@
 """Send and receive JSON messages, one per line, over a non-blocking Unix socket.
 
 The launcher exchanges them with its balancer over an inherited socket pair, and with commands over
-``control.sock``. ``balancer.control.queries_and_readiness`` describes those.
+``control.sock``. ``balancer.control.queries`` describes those.
 """
 
 import json

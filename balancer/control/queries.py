@@ -24,30 +24,18 @@ both may be null                              again until ``done`` is true
 import contextlib
 import socket
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
 from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
 from balancer.control.discovery import control_paths, is_listening, known_names
 
-IN_ROTATION = ("idle", "busy")
-"""The states of workers that get requests, as ``status`` names them."""
 RESTORE_TIMEOUT_S = 2.0
 """Time that a running cluster gets to create its control socket again after a removal."""
 
 
 class NotRunning(Exception):
     """Raised if no cluster of that name answers."""
-
-
-def why_not_ready(status: Mapping[str, Any]) -> str:
-    """Return why a cluster with this status is not ready for requests, or "" if it is."""
-    if status["cluster"]["draining"]:
-        return "the cluster is stopping"
-    if starting := status["cluster"].get("starting_pools"):  # older versions do not report them
-        return f"no worker has been ready yet in: {', '.join(starting)}"
-    can_serve = any(worker["state"] in IN_ROTATION for worker in status["workers"])
-    return "" if can_serve else "0 in rotation"
 
 
 def connect(name: str, timeout_s: float = 5.0) -> socket.socket:
