@@ -20,13 +20,8 @@ from balancer.cli.arguments import (
 from balancer.cli.events_and_trace import print_json, show_events, show_traces
 from balancer.config.cluster import Config
 from balancer.control.discovery import hidden_directory_of, other_user_of
-from balancer.control.queries_and_readiness import (
-    NotRunning,
-    ask,
-    running_names,
-    wait_until_gone,
-    why_not_ready,
-)
+from balancer.control.queries import NotRunning, ask, running_names, wait_until_gone
+from balancer.control.readiness import why_not_ready
 from balancer.control.status_text import render
 from balancer.text.printable_text import printable_line, quoted
 from balancer.text.run_and_install_commands import TO_TYPE

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from balancer.cli.arguments import FAILED, OK, fail
-from balancer.control.queries_and_readiness import ask, follow
+from balancer.control.queries import ask, follow
 from balancer.text.printable_text import printable_line, quoted
 
 

@@ -14,7 +14,7 @@ from balancer.client.map_window import Plan
 from balancer.client.named_calls import CallableByName
 from balancer.config.addresses import read_directory
 from balancer.config.cluster import from_options
-from balancer.control.queries_and_readiness import NotRunning, ask
+from balancer.control.queries import NotRunning, ask
 from balancer.control.runtime_directory import path_of
 from balancer.embedded.handler_names import name_of, refuse_during_import
 from balancer.embedded.launcher_process import LauncherProcess

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from balancer.client import AsyncClient
-from balancer.control.queries_and_readiness import NotRunning, ask
+from balancer.control.queries import NotRunning, ask
 from balancer.control.runtime_directory import path_of
 from balancer.wire.reply import Reply
 from tests.chaos.checks import Violation

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from balancer import Client
-from balancer.control.queries_and_readiness import ask
+from balancer.control.queries import ask
 from tests.support.cluster import LONG_TIMEOUTS, command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import running

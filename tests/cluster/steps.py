@@ -5,7 +5,7 @@ import signal
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from balancer.control.queries_and_readiness import NotRunning
+from balancer.control.queries import NotRunning
 from tests.support.waiting import NEVER_S, wait_until
 
 WORK = "tests.cluster.jobs:work"

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 
 from balancer import Client
-from balancer.control import queries_and_readiness
+from balancer.control import queries
 from balancer.server.reports.log_messages import LINES_BURST
 from tests.cluster.steps import WORK, balancer_pid, hang, paused, wait_until_all
 from tests.support.clients import asker
@@ -60,7 +60,7 @@ class Events:
 
 
 def connect(cluster):
-    return queries_and_readiness.connect(cluster.name, PATIENCE_S)
+    return queries.connect(cluster.name, PATIENCE_S)
 
 
 @contextmanager
@@ -207,7 +207,7 @@ def test_commands_after_a_too_long_line_are_ignored(cluster):
         assert rude.recv(1) == b""
     by = "\n" + "z" * 10_000
     with following(cluster) as events:
-        reply = queries_and_readiness.ask(cluster.name, "kill", PATIENCE_S, worker="work-1", by=by)
+        reply = queries.ask(cluster.name, "kill", PATIENCE_S, worker="work-1", by=by)
         assert reply["changed"]
         assert len(json.dumps(events.wait_for(event="command"))) < 2000
         events.wait_for(event="died", worker="work-1")

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import balancer
-from balancer.control.queries_and_readiness import NotRunning
+from balancer.control.queries import NotRunning
 from balancer.control.runtime_directory import RuntimeDirectory, path_of
 from balancer.net.keys.key_file import create_key_file
 from tests.cluster.steps import balancer_pid

@@ -8,7 +8,8 @@ import sys
 
 import pytest
 
-from balancer.control.queries_and_readiness import NotRunning, ask, why_not_ready
+from balancer.control.queries import NotRunning, ask
+from balancer.control.readiness import why_not_ready
 from balancer.process.restart_policy import FAILED_STARTS_MAX
 from tests.cluster.steps import balancer_pid, worker_pids
 from tests.support.clients import asker

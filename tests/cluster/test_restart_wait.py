@@ -3,7 +3,7 @@
 import pytest
 
 from balancer import Client
-from balancer.control.queries_and_readiness import ask
+from balancer.control.queries import ask
 from tests.support.cluster import Cluster, command_here
 from tests.support.processes import is_alive
 from tests.support.waiting import wait_until

@@ -9,7 +9,7 @@ import pytest
 from balancer.cli.cluster_commands import not_running
 from balancer.control import runtime_directory
 from balancer.control.channel import listen
-from balancer.control.queries_and_readiness import NotRunning, connect, running_names
+from balancer.control.queries import NotRunning, connect, running_names
 from balancer.control.runtime_directory import RuntimeDirectory, path_of
 
 NAME = f"runtime-dir-{os.getpid()}"

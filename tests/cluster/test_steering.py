@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from balancer import Client
-from balancer.control.queries_and_readiness import ask
+from balancer.control.queries import ask
 from balancer.text.printable_text import quoted
 from tests.chaos.processes import children_of
 from tests.support.clients import Record, asker

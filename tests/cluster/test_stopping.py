@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from balancer.control.queries_and_readiness import ask
+from balancer.control.queries import ask
 from balancer.control.runtime_directory import path_of
 from balancer.launcher.shutdown import SECOND_STOP_S
 from tests.cluster.steps import WORK, balancer_pid, wait_for_queue

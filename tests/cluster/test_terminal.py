@@ -12,7 +12,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from balancer.control.queries_and_readiness import ask
+from balancer.control.queries import ask
 from tests.support.cluster import run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree

@@ -20,7 +20,7 @@ from balancer.control.channel import (
     Message,
     listen,
 )
-from balancer.control.queries_and_readiness import NotRunning, ask, wait_until_gone
+from balancer.control.queries import NotRunning, ask, wait_until_gone
 from balancer.control.runtime_directory import RuntimeDirectory, control_path
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -14,7 +14,8 @@ from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
 
-from balancer.control.queries_and_readiness import IN_ROTATION, ask
+from balancer.control.queries import ask
+from balancer.control.readiness import IN_ROTATION
 from tests.cluster import jobs
 from tests.cluster.stream import stream
 from tests.engines.dask_commands import runs_handler, scheduler_command, worker_command

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from balancer.control.queries_and_readiness import ask
+from balancer.control.queries import ask
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.ports import free_address

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.control.queries_and_readiness import ask
+from balancer.control.queries import ask
 from tests.preload.running import preloaded, write_handler
 from tests.support.cluster import command_here, run_cluster_command
 from tests.support.processes import is_alive

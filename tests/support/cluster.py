@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from balancer.cli.main import main
-from balancer.control.queries_and_readiness import ask
+from balancer.control.queries import ask
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from balancer.cli.top.app import DRAW_EVERY_S
-from balancer.control.queries_and_readiness import NotRunning, connect
+from balancer.control.queries import NotRunning, connect
 from balancer.text.run_and_install_commands import TO_TYPE
 from tests.control.fake_cluster import FakeCluster, event, worker
 from tests.support.cluster import command_here

@@ -19,7 +19,7 @@ from balancer.cli.cluster_commands import fail_without_cluster
 from balancer.cli.events_and_trace import print_json
 from balancer.config.config_error import ConfigError
 from balancer.config.file_and_environment import read_settings
-from balancer.control.queries_and_readiness import NotRunning, ask
+from balancer.control.queries import NotRunning, ask
 from balancer.net.keys.key_file import KeyFile, KeyFileError
 from balancer.text.number_format import number
 from balancer.text.run_and_install_commands import TO_TYPE

@@ -11,7 +11,8 @@ from time import monotonic
 from typing import Any
 
 from balancer.cli.bench.results import RunStats
-from balancer.control.queries_and_readiness import IN_ROTATION, NotRunning, ask
+from balancer.control.queries import NotRunning, ask
+from balancer.control.readiness import IN_ROTATION
 
 NO_CLUSTER = "the cluster's launcher did not answer"
 NO_WORKER = "no worker was in rotation"

@@ -14,7 +14,7 @@ from balancer.cli.top.layout import render
 from balancer.cli.top.state_and_keys import EVENTS_MAX, Model
 from balancer.cli.top.terminal import KeyDecoder, Terminal
 from balancer.control.channel import Channel, Message
-from balancer.control.queries_and_readiness import NotRunning, connect
+from balancer.control.queries import NotRunning, connect
 from balancer.process.event_loop import Loop, ResettableTimer
 
 ESCAPE_S = 0.05

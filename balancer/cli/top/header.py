@@ -19,7 +19,7 @@ from balancer.cli.top.styled_text import (
     pair,
 )
 from balancer.control.chart_points import Point
-from balancer.control.queries_and_readiness import IN_ROTATION
+from balancer.control.readiness import IN_ROTATION
 from balancer.control.status_text import pool_lines
 from balancer.text.number_format import age, count, latency, plural, rate
 

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 
 from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, encode_message
-from balancer.control.queries_and_readiness import NotRunning, connect
+from balancer.control.queries import NotRunning, connect
 
 POLL_INTERVAL_S = 1.0
 POLL_INTERVAL_MIN_S = 0.2

@@ -12,7 +12,7 @@ from starlette.routing import Route, Router
 from starlette.types import ASGIApp
 
 from balancer.control.channel import Message
-from balancer.control.queries_and_readiness import IN_ROTATION, why_not_ready
+from balancer.control.readiness import IN_ROTATION, why_not_ready
 from balancer.web.access import Access
 from balancer.web.connection_limits import LimitedProtocol, Server
 from balancer.web.dashboard.event_stream import LiveState, TooManyViewers

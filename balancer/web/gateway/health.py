@@ -7,7 +7,8 @@ from time import monotonic
 from starlette.responses import PlainTextResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from balancer.control.queries_and_readiness import NotRunning, ask, why_not_ready
+from balancer.control.queries import NotRunning, ask
+from balancer.control.readiness import why_not_ready
 from balancer.web.gateway.cluster_paths import ClusterPaths
 
 SHORT_PATHS = ("/healthz", "/readyz")
