@@ -30,9 +30,8 @@ from balancer.core.events import (
 )
 from balancer.net.listener import CannotBind
 from balancer.process.descriptor_limit import descriptors_for_clients, raise_descriptor_limit
-from balancer.server.links.all_links import GIVEN_UP
 from balancer.server.links.endpoint_slots import EndpointSlots
-from balancer.server.links.link import ASKED_FOR_REPLACEMENT
+from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.server.reports import log_messages
 from balancer.server.reports.log_messages import LogMessage
@@ -173,11 +172,11 @@ class Server:
         held = member.held if member is not None else None
         names = self._monitoring.names(held.requests) if held is not None else None
         self._send_worker_event("lost", event.worker, cause=event.cause, request=names)
-        if event.cause == ASKED_FOR_REPLACEMENT:
+        if event.cause is LossCause.ASKED_FOR_REPLACEMENT:
             self._endpoints.await_restart(event.worker)
         self._endpoints.on_gone(event.worker)
         slot, is_new = event.worker.slot, self._transport.links.endpoints.record_problem(event)
-        was_in_use = member is not None or event.cause == GIVEN_UP
+        was_in_use = member is not None or event.cause is LossCause.GIVEN_UP
         if was_in_use and slot in self._endpoints.addresses:
             self._log([log_messages.lost(slot, event.cause)])
         elif is_new:

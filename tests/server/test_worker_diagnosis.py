@@ -10,7 +10,8 @@ import pytest
 import zmq
 
 from balancer.server.links.endpoint_reconnect import Endpoints
-from balancer.server.links.worker_diagnosis import NO_LISTENER, Diagnosis
+from balancer.server.links.loss_causes import LossCause
+from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.wire.zmtp.worker_handshake import CURRENT, OPTIONAL_TIMEOUT_S, Capabilities
 from tests.server.old_workers import GREETING_3_0, READY, SIGNATURE, old_worker, sending, serving
 from tests.server.peers import peer
@@ -112,7 +113,7 @@ def test_a_silent_server_is_described():
 
 
 def test_a_wrong_port_or_path_is_described(tmp_path):
-    assert diagnose(free_address()) == diagnose(f"ipc://{tmp_path}/none") == NO_LISTENER
+    assert diagnose(free_address()) == diagnose(f"ipc://{tmp_path}/none") == LossCause.NO_LISTENER
 
 
 def test_a_diagnosis_ends_when_its_address_is_replaced_or_removed():

@@ -19,8 +19,9 @@ from balancer.core.events import (
     WorkerLost,
 )
 from balancer.server.links.endpoint_reconnect import Endpoints
-from balancer.server.links.keyed_link import KEY_REMOVED, KeyedLink
-from balancer.server.links.link import ASKED_FOR_REPLACEMENT, Link
+from balancer.server.links.keyed_link import KeyedLink
+from balancer.server.links.link import Link
+from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.unix_stream_link import StreamLink
 from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_socket import Target
@@ -32,8 +33,8 @@ connected."""
 EXIT_GRACE_S = 0.05
 """How long a worker's connection may stay open after its process exited, so that its last reply can
 be read. If it stays open longer, a child process of the worker still holds it."""
-KILL_ORDER_TRIES, KILL_ORDER_PAUSE_S = 5, 1.0
-GIVEN_UP = "it hangs, or no client needs its result: its supervisor is told to restart it"
+KILL_ORDER_TRIES = 5
+KILL_ORDER_PAUSE_S = 1.0
 
 
 class Links:
@@ -97,7 +98,8 @@ class Links:
         """Yield the state changes of the worker connections in ``needs_check``: connected, ready,
         lost. A lost one is closed only just before its WorkerLost event is yielded. Until then it
         refuses new requests, and that event reports them as undelivered."""
-        needs_check, self.needs_check = self.needs_check, {}
+        needs_check = self.needs_check
+        self.needs_check = {}
         for link in needs_check:
             if self._is_open(link):
                 yield from self._check_link(link)
@@ -159,8 +161,8 @@ class Links:
         """Emit the event that a request certainly did not reach its worker. ``link`` is None if
         there is no connection to the worker."""
         cause = link.loss_cause if link is not None else None
-        if cause is None or cause not in (KEY_REMOVED, ASKED_FOR_REPLACEMENT):
-            cause = "it had already disconnected"
+        if cause is None or cause not in (LossCause.KEY_REMOVED, LossCause.ASKED_FOR_REPLACEMENT):
+            cause = LossCause.ALREADY_DISCONNECTED
         self._emit(WorkerLost(worker, cause, undelivered=True))
         if link is not None:
             self.needs_check[link] = None
@@ -231,7 +233,7 @@ class Links:
         link = self.open.get(action.worker)
         if link is not None and link.target.kill_token:
             self._close(link)
-            self._emit(WorkerLost(link.worker, GIVEN_UP))
+            self._emit(WorkerLost(link.worker, LossCause.GIVEN_UP))
             self._order_kill(link.target, KILL_ORDER_TRIES)
 
     def _order_kill(self, target: Target, tries_left: int) -> None:

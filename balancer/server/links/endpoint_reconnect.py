@@ -12,6 +12,7 @@ from balancer.core.events import Event, WorkerId, WorkerLost
 from balancer.net.log_throttle import LogThrottle
 from balancer.server.links.host_names import HostNames
 from balancer.server.links.keyed_link import KeySettings
+from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_socket import Target
 from balancer.wire.zmtp.kill_order import new_token
@@ -20,7 +21,6 @@ from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 REDIAL_FIRST_S = 0.05
 REDIAL_MAX_S = 5.0
 REDIAL_WITH_KEY_MAX_S = 1.25
-UNRESOLVED = "its host name cannot be resolved: check the name and the name server"
 _FAILURES_COUNTED_MAX = 16
 
 
@@ -153,7 +153,7 @@ class Endpoints:
         if not self._is_wanted(endpoint):
             return
         if not addresses:
-            self._fail(endpoint, UNRESOLVED)
+            self._fail(endpoint, LossCause.UNRESOLVED)
             return
         endpoint.numeric_address = addresses[endpoint.failed_diagnoses % len(addresses)]
         if self._is_linked(endpoint.numeric_address):

@@ -9,16 +9,12 @@ from balancer.core.events import Event, Forward
 from balancer.net.keys.key_file import KeyFileError, read_secrets
 from balancer.net.zmq_socket import Part
 from balancer.server.links.link import Link
+from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import KEY_REMOVED_REPLY
-from balancer.wire.zmtp.curve_handshake import WRONG_KEY
 
 KEY_CHECK_S = 0.25
-KEY_REMOVED = "the key of its connection was removed from the key file"
-NO_HANDSHAKE = (
-    "it does not complete the handshake: it is starting, stopping or busy with an earlier request"
-)
 
 
 class KeySettings:
@@ -78,18 +74,20 @@ class KeyedLink(Link):
 
     def _check_key(self) -> None:
         if not self._settings.has(self.target.secret):
-            self._lose(KEY_REMOVED)
+            self._lose(LossCause.KEY_REMOVED)
 
     def _to_event(self, frames: Sequence[Part]) -> Event | None:
         if frames != KEY_REMOVED_REPLY:
             return super()._to_event(frames)
         self._on_sent(False, 0)
-        self._lose(KEY_REMOVED)
+        self._lose(LossCause.KEY_REMOVED)
         return None
 
     def _on_monitor_event(self, event: int) -> None:
         self.is_accepted = self.is_accepted or event == zmq.EVENT_HANDSHAKE_SUCCEEDED
         if self.is_accepted or event == zmq.EVENT_CONNECT_RETRIED:
             super()._on_monitor_event(event)
+        elif event == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
+            self._lose(LossCause.WRONG_KEY)
         else:
-            self._lose(WRONG_KEY if event == zmq.EVENT_HANDSHAKE_FAILED_AUTH else NO_HANDSHAKE)
+            self._lose(LossCause.NO_HANDSHAKE)

@@ -25,6 +25,7 @@ from balancer.core.events import (
 from balancer.net.tcp_liveness import CHECK_INTERVAL_S, LivenessCheck
 from balancer.net.zmq_socket import Part, ZmqSocket, has_message
 from balancer.server.links import worker_heartbeat, worker_socket
+from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
@@ -40,8 +41,6 @@ from balancer.wire.worker_reply import (
 _NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
 _DECLINED = attrgetter("declined")
 
-ASKED_FOR_REPLACEMENT = "its handler asked to be replaced"
-SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
 _EXTRA_FRAMES = 2
 """A header, and one frame more to detect a message with too many."""
 
@@ -69,7 +68,7 @@ class Link:
         self._expected_replies = 0
         """Number of requests that the worker has not answered yet. It is above 1 only for a
         batch."""
-        self.loss_cause: str | None = None
+        self.loss_cause: LossCause | None = None
         """Why the link is lost, or None."""
         self._was_undelivered = False
         """The last task was certainly not delivered."""
@@ -117,7 +116,7 @@ class Link:
         has_declined = any(map(_DECLINED, attempts))
         if self._is_ours and not routes and not has_declined:
             # The usual case, without Python code for each request.
-            flags = KEEPS_EMPTY * self.keeps_empty
+            flags = KEEPS_EMPTY if self.keeps_empty else 0
             frames = [pack_tasks(names, map(_NUMBERS, attempts), flags), *payloads]
         else:
             headers = [
@@ -180,20 +179,22 @@ class Link:
     def _to_event(self, frames: Sequence[Part]) -> Event | None:
         """Decode a worker's reply into an event. Return None if the reply makes the worker
         unusable: an invalid answer to the first ping, or a batch that is left unanswered."""
-        expected, self._expected_replies = self._expected_replies, 0
+        expected = self._expected_replies
+        self._expected_replies = 0
         self._has_asked = len(frames) == 2 and frames[0] == worker_messages.WAIT_MESSAGE[0]
         if self._has_asked and expected == 1 and self.attempt is not None:
             self._answer_question(self.attempt)
             return None
         if is_marked_as_last(frames):
-            self.loss_cause = ASKED_FOR_REPLACEMENT  # its disconnect may have been seen first
+            # Not ``_lose``, because its disconnect may have been seen first.
+            self.loss_cause = LossCause.ASKED_FOR_REPLACEMENT
             if expected > 1 and len(frames) == 2:
                 return None
         if self._is_pinging:
             self._is_pinging = False
             if len(frames[-1]):
                 return decode_pong(self.worker, frames)
-            self._lose("it sent an empty reply to the ping")
+            self._lose(LossCause.EMPTY_PONG)
             return None
         if expected > 1:
             replies, took_s = decode_batch_reply(
@@ -215,7 +216,7 @@ class Link:
         else:
             self.close_stream(attempt.remaining_s)
 
-    def _lose(self, cause: str) -> None:
+    def _lose(self, cause: LossCause) -> None:
         self.loss_cause = self.loss_cause or cause
 
     def read(self) -> Iterator[Event]:
@@ -225,7 +226,7 @@ class Link:
         yield from self._replies()
         self.watch()
         if self._exit_cause is not None:
-            self._lose(self._exit_cause)
+            self._lose(LossCause.EXITED)
         if self._is_new:
             self._is_new = False
             target = self.target
@@ -242,11 +243,19 @@ class Link:
             else:
                 self._is_pinging = self.send(worker_messages.PING)
                 if not self._is_pinging:
-                    self._lose("its connection closed")
+                    self._lose(LossCause.CLOSED)
         if self.loss_cause is not None:
             yield from self._replies()
-            cause, was_undelivered = self.loss_cause, self._was_undelivered and not self._has_asked
-            yield WorkerLost(self.worker, cause, was_undelivered, is_silent=cause == SILENT)
+            yield self._loss_event(self.loss_cause)
+
+    def _loss_event(self, cause: LossCause) -> WorkerLost:
+        exit_cause = self._exit_cause if cause is LossCause.EXITED else None
+        return WorkerLost(
+            self.worker,
+            exit_cause or cause,
+            undelivered=self._was_undelivered and not self._has_asked,
+            is_silent=cause is LossCause.SILENT,
+        )
 
     def watch(self) -> None:
         """Process the socket's connect and disconnect events, so that ``send`` knows if the worker
@@ -265,7 +274,7 @@ class Link:
         if self._socket.closed or self.loss_cause is not None:
             return
         if self._liveness is not None and self._liveness.check():
-            self._lose(SILENT)
+            self._lose(LossCause.SILENT)
             on_lost(self)
         else:
             after(CHECK_INTERVAL_S, lambda: self.watch_silence(after, on_lost))

@@ -13,6 +13,7 @@ from balancer.core.events import Event, Forward, Outcome, ReplyArrived, WorkerRe
 from balancer.net.unix_stream import Stream, connect
 from balancer.net.zmq_socket import has_message
 from balancer.server.links.link import Link
+from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.wire.binary_task import BEGINS_STREAM, KEEPS_EMPTY, pack_message
 from balancer.wire.encoding import LARGE_BYTES, Blob
@@ -118,14 +119,14 @@ class StreamLink(Link):
         stream = self._stream
         if stream is None:
             if not self._expected_replies:
-                self._lose("its connection closed")
+                self._lose(LossCause.CLOSED)
         elif stream.receive() is not None:
-            self._lose("it sent a reply without a request")
+            self._lose(LossCause.UNASKED_REPLY)
         elif stream.has_ended and not self._expected_replies:
             self._lose_stream(stream)
 
     def _lose_stream(self, stream: Stream) -> None:
-        self._lose("its connection closed")
+        self._lose(LossCause.CLOSED)
         # Data that the worker never read was certainly not processed. Only a stream reports this.
         self._was_undelivered = self._was_undelivered or stream.was_unread
 

@@ -12,17 +12,16 @@ from contextlib import suppress
 from functools import partial
 
 from balancer.net.source_port import bind_source
+from balancer.server.links.loss_causes import LossCause
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.worker_handshake import TIMEOUT_S, Capabilities, Step, examine
 
-NO_LISTENER = "no process listens at its address"
-_NOT_ACCEPTED = "it accepts no connection: it is frozen or cannot be reached"
-_CONNECT_ERRORS: dict[int | None, str] = {
-    errno.ECONNREFUSED: NO_LISTENER,
-    errno.ENOENT: NO_LISTENER,
-    errno.EAGAIN: _NOT_ACCEPTED,
-    errno.EACCES: "permission denied: let the cluster's user write to its socket",
-    errno.EMFILE: "the balancer has no file descriptor left: raise `ulimit -n`",
+_CONNECT_ERRORS: dict[int | None, LossCause] = {
+    errno.ECONNREFUSED: LossCause.NO_LISTENER,
+    errno.ENOENT: LossCause.NO_LISTENER,
+    errno.EAGAIN: LossCause.NOT_ACCEPTED,
+    errno.EACCES: LossCause.NO_PERMISSION,
+    errno.EMFILE: LossCause.NO_DESCRIPTOR,
 }
 
 
@@ -94,7 +93,8 @@ class Diagnosis:
         if not data:
             self._advance(connection, lambda: self._handshake.throw(EOFError()))
         elif len(self._received) == step.read_bytes:
-            received, self._received = self._received, b""
+            received = self._received
+            self._received = b""
             self._advance(connection, lambda: self._handshake.send(received))
 
     def _on_timeout(self, step: Step | None) -> None:
@@ -102,7 +102,7 @@ class Diagnosis:
         if self._socket is None or self._step is not step:
             return
         if step is None:
-            self._finish(_NOT_ACCEPTED)
+            self._finish(LossCause.NOT_ACCEPTED)
         else:
             self._advance(self._socket, lambda: self._handshake.throw(TimeoutError()))
 
@@ -135,7 +135,8 @@ def _connect(address: str) -> socket.socket:
     scheme, _, place = address.partition("://")
     target: str | tuple[str, int]
     if scheme == "ipc":
-        family, target = socket.AF_UNIX, "\0" + place[1:] if place.startswith("@") else place
+        family = socket.AF_UNIX
+        target = "\0" + place[1:] if place.startswith("@") else place
     else:
         host, _, port = place.rpartition(":")
         family = socket.AF_INET6 if host.startswith("[") else socket.AF_INET

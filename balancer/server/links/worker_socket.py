@@ -14,7 +14,7 @@ from balancer.core.events import WorkerId
 from balancer.net.keys.curve import protect_client
 from balancer.net.zmq_socket import Monitor
 from balancer.server.links import worker_heartbeat
-from balancer.server.links.worker_diagnosis import NO_LISTENER
+from balancer.server.links.loss_causes import LossCause
 from balancer.wire import size_limits
 from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
@@ -25,12 +25,12 @@ CONNECT_TIMEOUT_MS = 1500
 """Without it, the kernel repeats a lost SYN with pauses of up to a minute."""
 _NEVER_RECONNECT_MS = 3_600_000
 
-LOSS_CAUSES: dict[int, str] = {
-    zmq.EVENT_DISCONNECTED: "its connection closed",
-    zmq.EVENT_CONNECT_RETRIED: NO_LISTENER,
-    zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "the handshake failed",
-    zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "it does not speak ZMTP",
-    zmq.EVENT_HANDSHAKE_FAILED_AUTH: "it refused the connection",
+LOSS_CAUSES: dict[int, LossCause] = {
+    zmq.EVENT_DISCONNECTED: LossCause.CLOSED,
+    zmq.EVENT_CONNECT_RETRIED: LossCause.NO_LISTENER,
+    zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: LossCause.HANDSHAKE_FAILED,
+    zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: LossCause.NOT_ZMTP,
+    zmq.EVENT_HANDSHAKE_FAILED_AUTH: LossCause.REFUSED,
 }
 """The monitor has one other event, which means that the worker can get tasks."""
 
@@ -60,7 +60,8 @@ def connect(
 ) -> tuple[zmq.Socket[bytes], Monitor]:
     """Start to connect a ZeroMQ socket to a worker. Return it with the monitor that reports its
     connects and disconnects. Raise ZMQError if no file descriptors are left."""
-    address, capabilities = target.address, target.capabilities
+    address = target.address
+    capabilities = target.capabilities
     request = context.socket(zmq.REQ)
     _configure(request, capabilities, max_body_bytes)
     if target.secret is not None:
@@ -88,7 +89,9 @@ def _configure_for_network(request: zmq.Socket[bytes], secret: bytes) -> None:
     request.connect_timeout = CONNECT_TIMEOUT_MS
     # Keepalive detects the vanished host of a worker that answers no heartbeats.
     request.tcp_keepalive = 1
-    request.tcp_keepalive_idle, request.tcp_keepalive_intvl, request.tcp_keepalive_cnt = 15, 5, 3
+    request.tcp_keepalive_idle = 15
+    request.tcp_keepalive_intvl = 5
+    request.tcp_keepalive_cnt = 3
 
 
 def _configure(request: zmq.Socket[bytes], capabilities: Capabilities, max_body_bytes: int) -> None:
