@@ -49,8 +49,8 @@ class Restart:
             raise RestartFailed("there is no Dask worker: start one, then restart again")
         are_in_use = True
         for pool in pools:
-            for number in range(1, pool.size + 1):
-                if self._covers(name := f"{pool.name}-{number}"):
+            for name, number in pool.slots.items():
+                if self._covers(name):
                     started_at, error = pool.failures.get(number, (0.0, ""))
                     if started_at > self._began_at:
                         raise RestartFailed(
@@ -141,17 +141,21 @@ class Engine:
                 else:
                     self._restarts.append(Restart(None, waiter, self._startup_timeout_s))
             case {"op": "restart", "worker": name, "waiter": waiter}:
-                pool, _, number = name.rpartition("-")
-                self._pools[pool].restart(int(number))
+                for pool, number in self._slots_named(name):
+                    pool.restart(number)
                 self._restarts.append(Restart(name, waiter, self._startup_timeout_s))
             case {"worker": name}:
-                pool, _, number = name.rpartition("-")
-                if found := self._pools[pool].current.get(int(number)):
-                    _change(found, command)
+                for pool, number in self._slots_named(name):
+                    if found := pool.current.get(number):
+                        _change(found, command)
             case {"address": address}:
                 for worker in self._workers.values():
                     if worker.address == address:
                         _change(worker, command)
+
+    def _slots_named(self, name: str) -> list[tuple[Placement, int]]:
+        """Return the pool and the number of the slot with this name. The list has one or none."""
+        return [(pool, pool.slots[name]) for pool in self._pools.values() if name in pool.slots]
 
     async def _load(self, settings: Message) -> str:
         """Zip the project's code and have all pools use it. Return the error, or an empty text."""

@@ -111,6 +111,11 @@ class Placement:
         """By slot number: the end of the backoff after its worker's death."""
         self._logged_errors: set[str] = set()
 
+    @property
+    def slots(self) -> dict[str, int]:
+        """The number of each of the pool's slots, by its name."""
+        return {f"{self.name}-{number}": number for number in range(1, self.size + 1)}
+
     def use(self, version: Version) -> None:
         """Make this version of the code the current one. Workers with another are then replaced."""
         self._version = version

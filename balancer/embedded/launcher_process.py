@@ -10,9 +10,11 @@ import subprocess
 import sys
 import threading
 import weakref
+from dataclasses import replace
 from typing import IO, Any
 
 from balancer.config.cluster import Config, to_json
+from balancer.config.value_types_and_ranges import WORKERS_MAX
 from balancer.errors import ClusterFailed
 from balancer.process.child_process import python
 from balancer.text.printable_text import marked_lines, printable_block
@@ -33,8 +35,11 @@ class LauncherProcess:
         self.has_ended = False
         self._is_settled = threading.Event()
         """Set when the cluster is ready or has ended."""
-        self._unready_pools = {pool.name for pool in config.pools if pool.handler}
-        """The pools with a handler that have had no worker yet."""
+        # A command may add workers during the start, so each pool lists all that it can have.
+        self._unready_pools = [
+            replace(pool, workers=WORKERS_MAX).slots for pool in config.pools if pool.handler
+        ]
+        """For each pool with a handler that has had no worker yet: the names of its workers."""
         self._is_announced = False
         """True once the launcher has logged that clients can connect."""
         self._starting = {slot for slot, _, _ in config.worker_slots()}
@@ -118,7 +123,8 @@ class LauncherProcess:
         if record.get("event") in ("ready", "died"):
             self._starting.discard(record["worker"])
         if record.get("event") == "ready":
-            self._unready_pools.discard(record["worker"].rpartition("-")[0])
+            worker = record["worker"]
+            self._unready_pools = [slots for slots in self._unready_pools if worker not in slots]
         self._is_announced |= bool(record.get("is_ready"))
         if self._is_announced and not self._starting and not self._unready_pools:
             self._is_settled.set()
@@ -128,7 +134,8 @@ class LauncherProcess:
 
 def _pass_on(record: dict[str, Any]) -> None:
     """Forward a cluster's log record: a handler's output to stderr, all else to ``logging``."""
-    text, source = record["text"], record.get("source", "launcher")
+    text = record["text"]
+    source = record.get("source", "launcher")
     if record.get("output"):
         print(text.removeprefix("| "), file=sys.stderr)
     else:

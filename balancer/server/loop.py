@@ -148,7 +148,7 @@ class Server:
         if isinstance(event, WorkerReady):
             self._on_worker_ready(event)
         elif isinstance(event, WorkerConnected):
-            self._release_if_late(event)
+            self._on_worker_connected(event)
 
     def _expire(self, now: float) -> None:
         actions = self._dispatcher.expire(now)
@@ -157,6 +157,15 @@ class Server:
             self._log(self._monitoring.record(now, None, actions))
 
     # --- messages to the launcher -----------------------------------------------------------------
+
+    def _on_worker_connected(self, event: WorkerConnected) -> None:
+        member = self._dispatcher.pools.find(event.worker)
+        if member is not None:
+            self._transport.links.set_pool(event.worker, member.pool.name)
+        else:
+            # The worker has been replaced meanwhile: when descriptors are short, connecting takes
+            # seconds. Its process would wait forever for permission to stop.
+            self._transport.perform([Released(event.worker)])
 
     def _on_worker_ready(self, event: WorkerReady) -> None:
         self._transport.links.endpoints.on_ready(event.worker)
@@ -209,13 +218,6 @@ class Server:
 
     def _log_full(self, connections: int) -> None:
         self._log([log_messages.full(connections)])
-
-    def _release_if_late(self, event: WorkerConnected) -> None:
-        """Close a new connection to a worker that has been replaced meanwhile. This happens when
-        descriptors are short and connecting takes seconds. Otherwise the old worker's process would
-        wait forever for permission to stop."""
-        if self._dispatcher.pools.find(event.worker) is None:
-            self._transport.perform([Released(event.worker)])
 
     def _send_worker_event(self, op: str, worker: WorkerId, **fields: Any) -> None:
         if op in ("hung", "unneeded", "replace", "recycle") and (

@@ -70,11 +70,14 @@ class Links:
         """Set the pools in which a result of None or "" is an answer (``--on-empty answer``)."""
         self._pools_keeping_empty = pools
         for link in self.open.values():
-            self._configure(link)
+            link.keeps_empty = link.pool in pools
 
-    def _configure(self, link: Link) -> None:
-        link.is_open = self._is_request_open
-        link.keeps_empty = link.worker.slot.rpartition("-")[0] in self._pools_keeping_empty
+    def set_pool(self, worker: WorkerId, pool: str) -> None:
+        """Record the pool of a worker that has connected. Call this before it gets a request."""
+        link = self.open.get(worker)
+        if link is not None:
+            link.pool = pool
+            link.keeps_empty = pool in self._pools_keeping_empty
 
     # --- events -----------------------------------------------------------------------------------
 
@@ -184,7 +187,7 @@ class Links:
             # No descriptors are left. Try again later, because clients may disconnect.
             self._after(NO_DESCRIPTORS_PAUSE_S, lambda: self.dial(target))
             return
-        self._configure(link)
+        link.is_open = self._is_request_open
         self.open[link.worker] = link
         monitor, *replies = link.filenos()
         for descriptor in replies:

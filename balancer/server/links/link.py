@@ -52,6 +52,8 @@ class Link:
         """Start to connect to the worker. Raise ZMQError if no descriptors are left."""
         self.target = target
         self.worker = target.worker
+        self.pool: str | None = None
+        """The name of the worker's pool, once the core has accepted the worker."""
         self.keeps_empty = False
         """True if None and empty texts are results in the worker's pool."""
         self.attempt: Forward | None = None
