@@ -1,13 +1,13 @@
 """Send and receive JSON messages, one per line, over a non-blocking Unix socket.
 
 The launcher exchanges them with its balancer over an inherited socket pair, and with commands over
-``control.sock``. ``balancer.control.queries`` describes those.
+``control.sock``. ``balancer_protocol.py`` and ``queries.py`` describe these messages.
 """
 
 import json
 import selectors
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from balancer.control.runtime_directory import control_path
@@ -48,14 +48,14 @@ class Channel:
         self.is_open = True
         self._dropped = 0
 
-    def send(self, message: Message) -> None:
+    def send(self, message: Mapping[str, object]) -> None:
         """Queue a message. Close the channel if the peer has left megabytes unread."""
         if self.is_open:
             self._stream.send(encode_message(message))
             if len(self._stream.unsent) > self._backlog_bytes_max:
                 self.close()
 
-    def send_log(self, message: Message) -> None:
+    def send_log(self, message: Mapping[str, object]) -> None:
         """Queue a log message, or drop and count it if the peer is too far behind."""
         if len(self._stream.unsent) > LOG_BACKLOG_BYTES_MAX:
             self._dropped += 1
@@ -106,7 +106,7 @@ class Channel:
             self._on_message(message)
 
 
-def encode_message(message: Message) -> bytes:
+def encode_message(message: Mapping[str, object]) -> bytes:
     return json.dumps(message).encode() + b"\n"
 
 

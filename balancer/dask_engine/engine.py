@@ -1,5 +1,7 @@
 """The process that runs workers on Dask: obey the launcher, and report the workers' addresses."""
 
+# mypy: enable-error-code="exhaustive-match"
+
 import asyncio
 import logging
 import os
@@ -10,9 +12,12 @@ from asyncio import open_unix_connection
 from collections.abc import Collection, Iterable
 from itertools import count
 from pathlib import Path
+from typing import cast
 
 from balancer.config.cluster import Config, from_json
+from balancer.control.balancer_protocol import RestartRequest
 from balancer.control.channel import LINE_BYTES_MAX, Message, read_first_message
+from balancer.control.dask_commands import DaskCommand, KillWorker, Settings
 from balancer.dask_engine.hosts import Host, SchedulerWatch
 from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.placement import PlacedWorker, Placement
@@ -68,7 +73,7 @@ class Restart:
 class Engine:
     """Keep the configured workers running on Dask, and tell the launcher their addresses."""
 
-    def __init__(self, launcher: LauncherLink, settings: Message) -> None:
+    def __init__(self, launcher: LauncherLink, settings: Settings) -> None:
         self._launcher = launcher
         self._settings = settings
         self._workers: dict[int, PlacedWorker] = {}
@@ -76,7 +81,7 @@ class Engine:
         self._restarts: list[Restart] = []
         self._watch = SchedulerWatch(
             settings["config"]["on"],
-            Path(settings["key"]).read_text(),
+            Path(str(settings["key"])).read_text(),
             launcher,
             self._on_report,
             self._on_host_lost,
@@ -127,39 +132,43 @@ class Engine:
             self._launcher.send("restarted", waiter=restart.waiter, error="")
         return True
 
-    async def _obey(self, command: Message) -> None:
-        match command:
-            case {"op": "in_use", "round": number}:
+    async def _obey(self, command: DaskCommand) -> None:
+        match command["op"]:
+            case "start" | "stop":
+                pass  # ``run`` handles these
+            case "in_use":
                 in_use = set(command["addresses"])
                 for worker in self._workers.values():
-                    self._pools[worker.pool].on_use(worker, in_use, number)
-            case {"op": "scale", "config": config}:
-                self._scale(from_json(config))
-            case {"op": "reload", "waiter": waiter}:
+                    self._pools[worker.pool].on_use(worker, in_use, command["round"])
+            case "scale":
+                self._scale(from_json(command["config"]))
+            case "reload":
                 if error := await self._load(command):
-                    self._launcher.send("restarted", waiter=waiter, error=error)
+                    self._launcher.send("restarted", waiter=command["waiter"], error=error)
                 else:
-                    self._restarts.append(Restart(None, waiter, self._startup_timeout_s))
-            case {"op": "restart", "worker": name, "waiter": waiter}:
+                    self._restarts.append(Restart(None, command["waiter"], self._startup_timeout_s))
+            case "restart":
+                name = command["worker"]
                 for pool, number in self._slots_named(name):
                     pool.restart(number)
-                self._restarts.append(Restart(name, waiter, self._startup_timeout_s))
-            case {"worker": name}:
-                for pool, number in self._slots_named(name):
+                self._restarts.append(Restart(name, command["waiter"], self._startup_timeout_s))
+            case "kill":
+                for pool, number in self._slots_named(command["worker"]):
                     if found := pool.current.get(number):
                         _change(found, command)
-            case {"address": address}:
+            case "hung" | "unneeded" | "replace" | "recycle":
                 for worker in self._workers.values():
-                    if worker.address == address:
+                    if worker.address == command["address"]:
                         _change(worker, command)
 
     def _slots_named(self, name: str) -> list[tuple[Placement, int]]:
         """Return the pool and the number of the slot with this name. The list has one or none."""
         return [(pool, pool.slots[name]) for pool in self._pools.values() if name in pool.slots]
 
-    async def _load(self, settings: Message) -> str:
+    async def _load(self, settings: Settings) -> str:
         """Zip the project's code and have all pools use it. Return the error, or an empty text."""
-        config, trouble = from_json(settings["config"]), ""
+        config = from_json(settings["config"])
+        trouble = ""
         self._startup_timeout_s = config.startup_timeout_s
         try:
             version = await asyncio.to_thread(pack, config, settings["project"])
@@ -190,22 +199,23 @@ class Engine:
             self._pools[worker.pool].on_exit(worker, "lost with its Dask worker")
 
 
-def _change(worker: PlacedWorker, command: Message) -> None:
+def _change(worker: PlacedWorker, command: KillWorker | RestartRequest) -> None:
     """Replace, abort or kill one worker, as a user or the balancer has asked."""
     worker.is_blameless = True
-    match command:
-        case {"op": "replace" | "recycle"}:
+    match command["op"]:
+        case "replace" | "recycle":
             worker.needs_successor = True
-        case {"op": "kill"}:
+        case "kill":
             worker.send("kill", reason="killed by hand")
-        case {"op": "hung", "request": request}:
-            worker.send("abort", reason=f"hung in request {request}")
-        case {"op": "unneeded", "request": request}:
-            worker.send("kill", reason=f"busy with request {request}, which it need not finish")
+        case "hung":
+            worker.send("abort", reason=f"hung in request {command['request']}")
+        case "unneeded":
+            reason = f"busy with request {command['request']}, which it need not finish"
+            worker.send("kill", reason=reason)
 
 
 async def _run(connection: socket.socket) -> None:
-    settings = read_first_message(connection)
+    settings = cast(Settings, read_first_message(connection))
     launcher = LauncherLink(*await open_unix_connection(sock=connection, limit=LINE_BYTES_MAX))
     await Engine(launcher, settings).run()
     await launcher.close()

@@ -2,14 +2,10 @@
 
 import asyncio
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
-from balancer.control.channel import (
-    LOG_BACKLOG_BYTES_MAX,
-    Message,
-    decode_message,
-    encode_message,
-)
+from balancer.control.channel import LOG_BACKLOG_BYTES_MAX, decode_message, encode_message
+from balancer.control.dask_commands import DaskCommand
 
 
 class LauncherLink:
@@ -18,14 +14,14 @@ class LauncherLink:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
-        self._commands: asyncio.Queue[Message] = asyncio.Queue()
+        self._commands: asyncio.Queue[DaskCommand] = asyncio.Queue()
 
     def listen(self) -> None:
         """Begin to read the launcher's commands and answer its pings. The launcher then regards
         this process as started."""
         self._reading = asyncio.create_task(self._read())
 
-    async def receive(self) -> Message:
+    async def receive(self) -> DaskCommand:
         """Return the next command, or ``stop`` if the launcher is gone."""
         return await self._commands.get()
 
@@ -36,7 +32,7 @@ class LauncherLink:
                 if message["op"] == "pulse":
                     self.send("pulse")
                 else:
-                    self._commands.put_nowait(message)
+                    self._commands.put_nowait(cast(DaskCommand, message))
         self._commands.put_nowait({"op": "stop"})
 
     def send(self, op: str, **fields: Any) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from balancer.config.cluster import Config
-from balancer.control.channel import Message
+from balancer.control.balancer_protocol import Command
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.log import Console
 from balancer.launcher.services.endpoint_lists import EndpointLists
@@ -14,8 +14,10 @@ from balancer.process.deploy_symlink import DeploySymlink, Release
 from balancer.process.event_loop import Loop
 from balancer.process.working_directory import WorkingDirectory
 
-POOL_FAILED, BAD_CONFIGURATION, CANNOT_BIND = 1, 2, 3
-"""Exit codes of a cluster that has failed."""
+# Exit codes of a cluster that has failed.
+POOL_FAILED = 1
+BAD_CONFIGURATION = 2
+CANNOT_BIND = 3
 
 
 @dataclass(slots=True)
@@ -27,7 +29,7 @@ class LauncherContext:
     config: Config
     """The latest configuration, which applies to processes started from now on."""
     directory: RuntimeDirectory
-    send_to_balancer: Callable[[Message], None]
+    send_to_balancer: Callable[[Command], None]
     fail: Callable[[str, int], None]
     """Ends the cluster with an error text and an exit code."""
     import_path: Sequence[str] = ()

@@ -3,6 +3,8 @@
 It imports no user code and opens no ZeroMQ context, so neither can crash it.
 """
 
+# mypy: enable-error-code="exhaustive-match"
+
 import os
 import selectors
 import signal
@@ -11,9 +13,10 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from typing import Any
 
 from balancer.config.cluster import Config
-from balancer.control.channel import Message
+from balancer.control.balancer_protocol import Command
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands.control_server import ControlServer
@@ -21,11 +24,12 @@ from balancer.launcher.commands.worker_commands import CommandRefused, Operation
 from balancer.launcher.context import BAD_CONFIGURATION, LauncherContext
 from balancer.launcher.log import Console, as_json
 from balancer.launcher.reload.config_reload import Reload, missing_package
-from balancer.launcher.services.balancer_process import BalancerProcess
+from balancer.launcher.services.balancer_process import BalancerProcess, PassedOn
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.services.dns_process import DnsProcess
 from balancer.launcher.services.gateway_processes import CurveProcess, DashboardProcess, HttpProcess
 from balancer.launcher.shutdown import Shutdown
+from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.net.log_throttle import LogThrottle
 from balancer.process.child_process import NoProcess
@@ -130,7 +134,7 @@ class Launcher:
             self.shutdown,
             self._announcements,
         )
-        self._auxiliary = (
+        self._auxiliary: tuple[SupervisedProcess[Any, Any], ...] = (
             CurveProcess(self._context, lambda: self._announcements.on_ready("gateway")),
             DashboardProcess(self._context),
             self._http,
@@ -196,20 +200,27 @@ class Launcher:
     def _config_for_balancer(self) -> Config:
         return replace(self._supervisor.config_for_balancer(), bind=self._context.balancer_address)
 
-    def _on_balancer_message(self, message: Message) -> None:
-        match message:
-            case {"op": "bound"}:
+    def _on_balancer_message(self, message: PassedOn) -> None:
+        match message["op"]:
+            case "bound":
                 self._announcements.on_ready("balancer")
-            case {"op": "in_use"} | {"address": _}:
-                self._dask.send(message)
-            case {"id": number}:
-                self._control_server.queries.on_answer(number, message)
-            case {"op": op, "slot": slot, "incarnation": _}:
-                if op == "ready":
-                    self._announcements.on_worker_ready(slot)
+            case "ready":
+                self._announcements.on_worker_ready(message["slot"])
                 self._supervisor.on_balancer_message(message)
+            case "released" | "lost":
+                self._supervisor.on_balancer_message(message)
+            case "hung" | "unneeded" | "replace" | "recycle":
+                # A worker is restarted by the process that has started it.
+                if "address" in message:
+                    self._dask.send(message)
+                else:
+                    self._supervisor.on_balancer_message(message)
+            case "status" | "trace":
+                self._control_server.queries.on_answer(message["id"], message)
+            case "in_use":
+                self._dask.send(message)
 
-    def _send_to_balancer(self, message: Message) -> None:
+    def _send_to_balancer(self, message: Command) -> None:
         self._balancer.send(message)
         if message["op"] == "reconfigure":
             self._dns.update()

@@ -1,6 +1,7 @@
 """Shut down the cluster, on request or after a failure: finish open requests first, or kill."""
 
 from balancer.config.cluster import Config
+from balancer.control.balancer_protocol import Drain
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.reload.config_reload import Reload
 from balancer.launcher.services.balancer_process import BalancerProcess
@@ -73,7 +74,8 @@ class Shutdown:
         """Shut down because the cluster has failed. Only the first error is reported."""
         if self.failure:
             return
-        self.failure, self.exit_code = failure, exit_code
+        self.failure = failure
+        self.exit_code = exit_code
         self._drain(self._context.config.drain_timeout_s if was_ready else 0.0)
         if not was_ready:
             self.stop_workers()
@@ -87,7 +89,7 @@ class Shutdown:
     def _drain(self, timeout_s: float) -> None:
         """Let the balancer answer every accepted request. The workers are stopped when it has
         ended."""
-        drain = {"op": "drain", "timeout_s": timeout_s}
+        drain = Drain(op="drain", timeout_s=timeout_s)
         self._balancer.ask_to_stop(drain, timeout_s + DRAIN_MARGIN_S)
         self._supervisor.rolling_restart.stop()
         self._reload.stop()

@@ -10,8 +10,10 @@ therefore counts as one interval, and no process is killed for it.
 
 import signal
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Generic, TypeVar, cast
 
+from balancer.control.balancer_protocol import Pulse
 from balancer.control.channel import Channel, Message
 from balancer.launcher.context import LauncherContext
 from balancer.process.child_process import NoProcess, Process, python
@@ -26,11 +28,15 @@ START_TIMEOUT_MIN_S = 60.0
 END_GRACE_S = 3.0
 """Time that a process gets to end after its channel was closed."""
 
+Sent = TypeVar("Sent", bound=Mapping[str, object])
+Received = TypeVar("Received", bound=Mapping[str, object])
 
-class SupervisedProcess:
+
+class SupervisedProcess(Generic[Sent, Received]):
     """A child process with a channel to it, which is replaced when it dies or stops responding.
 
-    A subclass sets the attributes below and overrides the methods that begin with ``_on``.
+    A subclass names the types of the messages to and from its process, sets the attributes below,
+    and overrides the methods that begin with ``_on``.
     """
 
     name = "cluster"
@@ -71,7 +77,9 @@ class SupervisedProcess:
         """Start the process. Do nothing if it runs, waits for its restart, or is not wanted."""
         if not self.is_wanted or self.process is not None or self._restart_timer.due_at is not None:
             return
-        self._ready_at, self._ping_sent_at, self._missed_pings = None, None, 0
+        self._ready_at = None
+        self._ping_sent_at = None
+        self._missed_pings = 0
         try:
             self._context.restore_directories()
             process = self.process = self._spawn()
@@ -88,7 +96,7 @@ class SupervisedProcess:
         self._on_started()
         self._ping()
 
-    def send(self, message: Message) -> None:
+    def send(self, message: Sent) -> None:
         """Send a message to the process, or drop it if none runs."""
         if self._channel is not None:
             self._channel.send(message)
@@ -98,7 +106,7 @@ class SupervisedProcess:
         ``ask_to_stop`` here."""
         self.kill()
 
-    def ask_to_stop(self, message: Message, grace_s: float) -> None:
+    def ask_to_stop(self, message: Sent, grace_s: float) -> None:
         """Send the message that ends the process, and kill it if it runs after ``grace_s``."""
         self.is_wanted = False
         if self.process is not None:
@@ -138,7 +146,7 @@ class SupervisedProcess:
         """Hook for subclasses: the process has become ready. ``was_ever_ready`` is set
         afterwards."""
 
-    def _on_message(self, message: Message) -> None:
+    def _on_message(self, message: Received) -> None:
         """Hook for subclasses: handle a message that the child process has sent to the launcher."""
 
     def _on_ended(self, process: Process) -> None:
@@ -162,7 +170,8 @@ class SupervisedProcess:
     # --- backoff ----------------------------------------------------------------------------------
 
     def _restart_later(self, cause: str, pid: int | None = None) -> None:
-        now, policy = time.monotonic(), self._policy
+        now = time.monotonic()
+        policy = self._policy
         delay_s = policy.delay_s(now, None if self._ready_at is None else now - self._ready_at)
         if policy.is_failing:
             self._on_failing(cause)
@@ -185,15 +194,17 @@ class SupervisedProcess:
     def _ping(self) -> None:
         """Send the child process a heartbeat and schedule the next check. An unanswered one is not
         sent again, because the socket loses none."""
+        assert self._channel is not None
         if self._ping_sent_at is None:
             self._ping_sent_at = time.monotonic()
-            self.send({"op": "pulse"})
+            self._channel.send(Pulse(op="pulse"))
         self._missed_pings += 1
         self._heartbeat_timer.set(PING_INTERVAL_S, self._check_heartbeat)
 
     def _check_heartbeat(self) -> None:
         assert self.process is not None
-        missed, is_starting = self._missed_pings, self._ready_at is None
+        missed = self._missed_pings
+        is_starting = self._ready_at is None
         timeout_s = max(START_TIMEOUT_MIN_S, self._context.config.startup_timeout_s)
         is_frozen = missed >= MISSED_WHILE_FROZEN_MAX and self.process.is_frozen
         if is_frozen or (not is_starting and missed >= self.missed_pings_max):
@@ -210,7 +221,7 @@ class SupervisedProcess:
         if self._ready_at is not None:
             self._missed_pings = 0  # the answer may wait behind many other messages
         if message["op"] != "pulse":
-            self._on_message(message)
+            self._on_message(cast(Received, message))
         elif self._ping_sent_at is not None:
             self._record_answer(time.monotonic() - self._ping_sent_at)
 
@@ -219,7 +230,8 @@ class SupervisedProcess:
         if self._ready_at is not None:
             self.ping_s = took_s
             return
-        self._ready_at, self._missed_pings = time.monotonic(), 0
+        self._ready_at = time.monotonic()
+        self._missed_pings = 0
         self._ping()  # the first one has measured the start
         if self.is_wanted:
             if self.restarts:

@@ -1,15 +1,16 @@
 """Run the balancer's main loop and exchange messages with the launcher."""
 
+# mypy: enable-error-code="exhaustive-match"
+
 import gc
 import os
 import socket
 import time
 from collections.abc import Iterable
-from typing import Any
 
 from balancer.config.cluster import Config, from_json
 from balancer.config.value_types_and_ranges import WORKERS_MAX
-from balancer.control.channel import Channel, Message
+from balancer.control.balancer_protocol import AboutWorker, Command, Dial, Figures, RestartRequest
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     DrainStarted,
@@ -30,11 +31,11 @@ from balancer.core.events import (
 )
 from balancer.net.listener import CannotBind
 from balancer.process.descriptor_limit import descriptors_for_clients, raise_descriptor_limit
+from balancer.server.launcher_channel import LauncherChannel
 from balancer.server.links.endpoint_slots import EndpointSlots
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.server.reports import log_messages
-from balancer.server.reports.log_messages import LogMessage
 from balancer.server.reports.monitoring import Monitoring
 from balancer.server.transport import Transport
 
@@ -42,12 +43,6 @@ SOCKETS_MAX = 64 + 2 * 3 * WORKERS_MAX
 """Most ZeroMQ sockets at a time. Each worker needs three: a REQ, its monitor, and the other end of
 the monitor. A reload links old and new workers at the same time. The number cannot be raised later,
 and an unused place costs eight bytes."""
-
-PERSIST_ONCE_ID_TIMEOUT_S = 0.25
-"""How long to wait for the launcher to store the id of a ``once`` request. This is waited only
-once: if the launcher does not read, further such requests are refused immediately until it reads
-again."""
-
 
 _LINK_EVENTS = {WorkerConnected, WorkerReady, WorkerLost}
 
@@ -78,7 +73,7 @@ class Server:
             boot,
             SOCKETS_MAX,
             cluster_run_id=cluster_run_id,
-            persist_once_id=self._persist_once_id,
+            persist_once_id=lambda name: self._launcher.persist_once_id(name),
             connections_max=descriptors_for_clients(raise_descriptor_limit(), len(slots)),
             on_full=self._log_full,
         )
@@ -92,10 +87,9 @@ class Server:
             method_and_path=self._transport.frontend.recent.method_and_path if config.app else None,
             find_worker=self._dispatcher.pools.find,
         )
-        self._launcher = Channel(
-            launcher, self._transport.selector, self._on_message, self._on_launcher_gone
+        self._launcher: LauncherChannel = LauncherChannel(
+            launcher, self._transport.selector, self._on_command, self._on_launcher_gone
         )
-        self._is_launcher_blocked = False
         self._transport.add_action_listener(Kill, self._report_hung)
         self._transport.add_action_listener(Released, self._report_released)
         self._transport.add_action_listener(Replace, self._report_busy)
@@ -116,7 +110,9 @@ class Server:
         self._launcher.send({"op": "bound"})
         self._endpoints.follow(self._config)
         gc.freeze()  # what exists now lives as long as the process
-        transport, dispatcher, clock = self._transport, self._dispatcher, time.monotonic
+        transport = self._transport
+        dispatcher = self._dispatcher
+        clock = time.monotonic
         while not dispatcher.drained:
             due_at = dispatcher.next_deadline()
             for event in transport.poll(due_at, has_no_idle_worker=dispatcher.has_no_idle_worker):
@@ -124,7 +120,7 @@ class Server:
             if due_at is not None and due_at <= clock():
                 self._expire(clock())
         transport.flush()  # the last reply does not wait for the launcher
-        self._log(self._monitoring.last_lines())
+        self._launcher.log(self._monitoring.last_lines())
         self._launcher.finish(timeout_s=1.0)
         transport.close()
 
@@ -138,7 +134,7 @@ class Server:
             self._transport.perform(actions)
         messages = self._monitoring.record(now, event, actions)
         if messages:
-            self._log(messages)
+            self._launcher.log(messages)
         if is_link_event:
             self._after_link_event(event)
 
@@ -154,9 +150,9 @@ class Server:
         actions = self._dispatcher.expire(now)
         if actions:
             self._transport.perform(actions)
-            self._log(self._monitoring.record(now, None, actions))
+            self._launcher.log(self._monitoring.record(now, None, actions))
 
-    # --- messages to the launcher -----------------------------------------------------------------
+    # --- reports to the launcher ------------------------------------------------------------------
 
     def _on_worker_connected(self, event: WorkerConnected) -> None:
         member = self._dispatcher.pools.find(event.worker)
@@ -168,11 +164,12 @@ class Server:
             self._transport.perform([Released(event.worker)])
 
     def _on_worker_ready(self, event: WorkerReady) -> None:
+        slot, incarnation = event.worker
         self._transport.links.endpoints.on_ready(event.worker)
-        self._send_worker_event("ready", event.worker)
+        self._launcher.send({"op": "ready", "slot": slot, "incarnation": incarnation})
         self._endpoints.on_ready(event.worker)
-        if event.worker.slot in self._endpoints.addresses:
-            self._log([log_messages.in_rotation(event.worker.slot)])
+        if slot in self._endpoints.addresses:
+            self._launcher.log([log_messages.in_rotation(slot)])
 
     def _report_loss(self, event: WorkerLost) -> None:
         """Report a lost worker. This must happen before the core handles the event, because the
@@ -180,118 +177,119 @@ class Server:
         member = self._dispatcher.pools.find(event.worker)
         held = member.held if member is not None else None
         names = self._monitoring.names(held.requests) if held is not None else None
-        self._send_worker_event("lost", event.worker, cause=event.cause, request=names)
+        self._launcher.send(
+            {
+                "op": "lost",
+                "slot": event.worker.slot,
+                "incarnation": event.worker.incarnation,
+                "cause": event.cause,
+                "request": names,
+            }
+        )
         if event.cause is LossCause.ASKED_FOR_REPLACEMENT:
             self._endpoints.await_restart(event.worker)
         self._endpoints.on_gone(event.worker)
-        slot, is_new = event.worker.slot, self._transport.links.endpoints.record_problem(event)
-        was_in_use = member is not None or event.cause is LossCause.GIVEN_UP
+        self._log_loss(event, was_in_use=member is not None or event.cause is LossCause.GIVEN_UP)
+
+    def _log_loss(self, event: WorkerLost, *, was_in_use: bool) -> None:
+        """Log the loss of a worker at an endpoint. The launcher logs that of its own workers."""
+        slot = event.worker.slot
+        is_new = self._transport.links.endpoints.record_problem(event)
         if was_in_use and slot in self._endpoints.addresses:
-            self._log([log_messages.lost(slot, event.cause)])
+            self._launcher.log([log_messages.lost(slot, event.cause)])
         elif is_new:
             address = self._endpoints.addresses[slot]
-            self._log([log_messages.unusable(slot, address, event.cause)])
+            self._launcher.log([log_messages.unusable(slot, address, event.cause)])
 
     def _report_hung(self, action: Kill) -> None:
-        self._send_worker_event(
-            "unneeded" if action.is_unneeded else "hung",
-            action.worker,
-            request=self._monitoring.names(action.requests),
-            task_timeout_s=action.task_timeout_s,
+        self._ask_for_restart(
+            {
+                "op": "unneeded" if action.is_unneeded else "hung",
+                "slot": action.worker.slot,
+                "incarnation": action.worker.incarnation,
+                "request": self._monitoring.names(action.requests),
+                "task_timeout_s": action.task_timeout_s,
+            }
         )
         self._endpoints.await_restart(action.worker)
         self._endpoints.on_gone(action.worker)
 
     def _report_busy(self, action: Replace) -> None:
-        self._send_worker_event(
-            "replace", action.worker, request=self._monitoring.names(action.requests)
+        slot, incarnation = action.worker
+        names = self._monitoring.names(action.requests)
+        self._ask_for_restart(
+            {"op": "replace", "slot": slot, "incarnation": incarnation, "request": names}
         )
 
     def _report_spoilt(self, action: Spoilt) -> None:
         if action.is_ours and not action.is_repeat:
+            slot, incarnation = action.worker
             why = f"its handler failed {action.errors} requests in a row while others succeeded"
-            self._send_worker_event("recycle", action.worker, why=why)
+            self._ask_for_restart(
+                {"op": "recycle", "slot": slot, "incarnation": incarnation, "why": why}
+            )
+
+    def _ask_for_restart(self, report: RestartRequest) -> None:
+        if address := self._endpoints.address_of(_worker_of(report)):
+            report["address"] = address
+        self._launcher.send(report)
 
     def _report_released(self, action: Released) -> None:
-        self._send_worker_event("released", action.worker)
+        slot, incarnation = action.worker
+        self._launcher.send({"op": "released", "slot": slot, "incarnation": incarnation})
         self._endpoints.on_gone(action.worker)
 
     def _log_full(self, connections: int) -> None:
-        self._log([log_messages.full(connections)])
-
-    def _send_worker_event(self, op: str, worker: WorkerId, **fields: Any) -> None:
-        if op in ("hung", "unneeded", "replace", "recycle") and (
-            found := self._endpoints.address_of(worker)
-        ):
-            fields["address"] = found
-        self._launcher.send(
-            {"op": op, "slot": worker.slot, "incarnation": worker.incarnation, **fields}
-        )
-
-    def _persist_once_id(self, name: bytes) -> bool:
-        """Let the launcher store the hashed id of an at-most-once request, so that it survives a
-        crash of the balancer. Return False if the launcher does not read."""
-        timeout_s = 0.0 if self._is_launcher_blocked else PERSIST_ONCE_ID_TIMEOUT_S
-        # Do not queue more while the launcher does not read, because the backlog is limited.
-        self._is_launcher_blocked = not self._launcher.flush(timeout_s)
-        if not self._is_launcher_blocked:
-            self._launcher.send({"op": "once", "name": name.hex()})
-            self._is_launcher_blocked = not self._launcher.flush(timeout_s)
-        return not self._is_launcher_blocked
-
-    def _log(self, messages: Iterable[LogMessage]) -> None:
-        for message in messages:
-            op = "log" if message.is_logged else "event"
-            self._launcher.send_log(
-                {"op": op, "level": message.level, "text": message.text, "fields": message.fields}
-            )
+        self._launcher.log([log_messages.full(connections)])
 
     # --- commands from the launcher ---------------------------------------------------------------
 
-    def _on_message(self, message: Message) -> None:
-        match message:
-            case {"op": "dial", "slot": slot, "incarnation": incarnation, "endpoint": endpoint}:
-                target = Target(
-                    WorkerId(slot, incarnation),
-                    endpoint,
-                    stream_path="" if self._config.req_rep_only else message.get("stream_path", ""),
-                    is_ours=True,
-                    must_ping=True,
-                    beside_older=bool(message.get("beside")),
-                )
-                self._transport.links.dial(target)
-            case {"op": "exited", "slot": slot, "incarnation": incarnation, "cause": cause}:
-                self._transport.links.record_exit(WorkerId(slot, incarnation), cause)
-            case {"op": "removed", "slot": slot}:
-                self._transport.emit(SlotRemoved(slot))
-            case {"op": "add", "slot": slot, "pool": pool}:
-                self._transport.emit(SlotAdded(slot, pool))
-            case {"op": "retire", "slot": slot}:
-                self._transport.emit(SlotRetired(slot))
-            case {"op": "reconfigure", "config": config}:
-                self._reconfigure(from_json(config))
-            case {"op": "drain", "timeout_s": timeout_s}:
-                self._transport.emit(DrainStarted(timeout_s))
-            case {"op": "in_use"}:
-                self._launcher.send({**message, "addresses": self._endpoints.addresses_in_use()})
-            case {"op": "pulse"}:
-                self._launcher.send({"op": "pulse"})
-            case {"op": "watch", "is_watched": is_watched}:
-                self._monitoring.is_watched = is_watched
-            case {"op": "status", "id": id}:
-                self._launcher.send({"op": "status", "id": id, **self._snapshot()})
-            case {"op": "trace", "id": id}:
-                traces = self._monitoring.trace(
-                    self._dispatcher, message, time.monotonic(), time.time()
-                )
-                self._launcher.send({"op": "trace", "id": id, "requests": traces})
+    def _on_command(self, command: Command) -> None:
+        match command["op"]:
+            case "reconfigure":
+                self._reconfigure(from_json(command["config"]))
+            case "watch":
+                self._monitoring.is_watched = command["is_watched"]
+            case "drain":
+                self._transport.emit(DrainStarted(command["timeout_s"]))
+            case "add":
+                self._transport.emit(SlotAdded(command["slot"], command["pool"]))
+            case "retire":
+                self._transport.emit(SlotRetired(command["slot"]))
+            case "removed":
+                self._transport.emit(SlotRemoved(command["slot"]))
+            case "dial":
+                self._dial(command)
+            case "exited":
+                self._transport.links.record_exit(_worker_of(command), command["cause"])
+            case "status":
+                self._launcher.send({"op": "status", "id": command["id"], **self._figures()})
+            case "trace":
+                now = time.monotonic()
+                traces = self._monitoring.trace(self._dispatcher, command, now, time.time())
+                self._launcher.send({"op": "trace", "id": command["id"], "requests": traces})
+            case "in_use":
+                used = self._endpoints.addresses_in_use()
+                self._launcher.send({"op": "in_use", "round": command["round"], "addresses": used})
 
-    def _snapshot(self) -> Message:
-        snapshot = self._monitoring.snapshot(self._dispatcher, time.monotonic())
-        snapshot["totals"]["replies_undelivered"] = self._transport.frontend.replies_undelivered
+    def _dial(self, command: Dial) -> None:
+        target = Target(
+            _worker_of(command),
+            command["endpoint"],
+            stream_path="" if self._config.req_rep_only else command["stream_path"],
+            is_ours=True,
+            must_ping=True,
+            beside_older=command["beside"],
+        )
+        self._transport.links.dial(target)
+
+    def _figures(self) -> Figures:
+        figures = self._monitoring.snapshot(self._dispatcher, time.monotonic())
+        undelivered = self._transport.frontend.replies_undelivered
+        figures["totals"] = {**figures["totals"], "replies_undelivered": undelivered}
         for slot, problem in self._transport.links.endpoints.problems().items():
-            snapshot["workers"].setdefault(slot, {})["problem"] = problem
-        return snapshot
+            figures["workers"].setdefault(slot, {})["problem"] = problem
+        return figures
 
     def _reconfigure(self, config: Config) -> None:
         """Apply new limits and pools. The launcher adds and removes its own workers by separate
@@ -308,3 +306,7 @@ class Server:
     def _on_launcher_gone(self) -> None:
         if not self._dispatcher.drained:
             raise LauncherGone
+
+
+def _worker_of(message: AboutWorker) -> WorkerId:
+    return WorkerId(message["slot"], message["incarnation"])

@@ -51,6 +51,7 @@ def worker(context):
 
 def dial(incarnation, address):
     order = {"op": "dial", "slot": "w-1", "incarnation": incarnation, "endpoint": address}
+    order |= {"stream_path": "", "beside": False}
     ours.sendall(json.dumps(order).encode() + b"\\n")
 
 def wait_for(op):

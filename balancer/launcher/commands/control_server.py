@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from time import monotonic
 from typing import Any
 
+from balancer.control.balancer_protocol import Answer, Query, TraceQuery
 from balancer.control.channel import Channel, Message, listen
 from balancer.control.runtime_directory import CONTROL
 from balancer.launcher.announcements import Announcements
@@ -38,6 +39,7 @@ BALANCER_TIMEOUT_S = 1.0
 BALANCER_PACE_S = 0.02
 """Shortest interval between two queries to the balancer, however many clients wait for one."""
 Reply = Callable[[Message], None]
+OnAnswer = Callable[[Answer | None], None]
 
 
 class ControlConnection:
@@ -105,22 +107,22 @@ class ControlConnection:
 class BalancerQueries:
     """Send queries to the balancer, one at a time and at a limited rate.
 
-    Equal queries share one answer. A query that is not answered in time gets a reply that has only
-    ``op``.
+    Equal queries share one answer. A query that is not answered in time gets None.
     """
 
     def __init__(self, loop: Loop, balancer: BalancerProcess) -> None:
         self._loop = loop
         self._balancer = balancer
-        self._waiting: deque[tuple[Message, list[Reply]]] = deque()
-        self._replies: list[Reply] | None = None
+        self._waiting: deque[tuple[Query, list[OnAnswer]]] = deque()
+        self._replies: list[OnAnswer] | None = None
         self._number = 0
         self._timer = ResettableTimer(loop)
         """Due when the next query may be sent, or when the current one has taken too long."""
         self._sent_at = float("-inf")
 
-    def ask(self, query: Message, reply: Reply) -> None:
-        """Queue a query to the balancer process. ``reply`` is called once, with the answer."""
+    def ask(self, query: Query, reply: OnAnswer) -> None:
+        """Queue a query to the balancer process. Its ``id`` is set when it is sent. ``reply`` is
+        called once, with the answer."""
         for other, replies in self._waiting:
             if other == query:
                 replies.append(reply)
@@ -128,12 +130,12 @@ class BalancerQueries:
         self._waiting.append((query, [reply]))
         self._schedule_next()
 
-    def on_answer(self, number: int, answer: Message) -> None:
-        """Pass the balancer's answer, or the empty reply after a timeout, to all callbacks that
-        wait for it."""
+    def on_answer(self, number: int, answer: Answer | None) -> None:
+        """Pass the balancer's answer, or None after a timeout, to all who wait for it."""
         if number != self._number or self._replies is None:
             return
-        replies, self._replies = self._replies, None
+        replies = self._replies
+        self._replies = None
         self._timer.cancel()
         for reply in replies:
             reply(answer)
@@ -148,12 +150,13 @@ class BalancerQueries:
         query, self._replies = self._waiting.popleft()
         self._sent_at = time.monotonic()
         self._number += 1
-        number, silence = self._number, {"op": query["op"]}
+        number = self._number
         if self._balancer.process is None:
-            self.on_answer(number, silence)
+            self.on_answer(number, None)
             return
-        self._timer.set(BALANCER_TIMEOUT_S, lambda: self.on_answer(number, silence))
-        self._balancer.send({**query, "id": number})
+        self._timer.set(BALANCER_TIMEOUT_S, lambda: self.on_answer(number, None))
+        query["id"] = number
+        self._balancer.send(query)
 
 
 class ControlServer:
@@ -190,7 +193,8 @@ class ControlServer:
     def restore(self) -> None:
         """Accept connections again, at a new control socket if the old one was removed. Raise
         OSError if that fails."""
-        config, directory = self._context.config, self._context.directory
+        config = self._context.config
+        directory = self._context.directory
         if not directory.has(str(directory.path / CONTROL)):
             listener = listen(config.name, config.runtime_dir)
             self._set_accepting(False)
@@ -252,7 +256,8 @@ class ControlServer:
                 reply({"op": op[:NAME_CHARACTERS_MAX], **self._run_operation(op, command)})
 
     def _restart_older(self, command: Message) -> dict[str, Any]:
-        worker, since = command["worker"], command["since"] or monotonic()
+        worker = command["worker"]
+        since = command["since"] or monotonic()
         try:
             is_done = self._operations.restart_older(worker, since)
         except CommandRefused as error:
@@ -297,7 +302,8 @@ class ControlServer:
 
     def _send_events(self, command: Message, connection: ControlConnection) -> None:
         """Send a client the cluster's latest events, and with ``follow`` all later ones."""
-        number, feed = command.get("last", EVENTS_MAX), self._context.console.feed
+        number = command.get("last", EVENTS_MAX)
+        feed = self._context.console.feed
         latest = feed.latest(number if isinstance(number, int) else EVENTS_MAX)
         for record in latest:
             connection.send_event(record)
@@ -314,7 +320,8 @@ class ControlServer:
     def status(self, reply: Reply) -> None:
         """Reply with the cluster's status. The balancer's part is missing if it does not answer."""
 
-        def combine(counted: Message) -> None:
+        def combine(answer: Answer | None) -> None:
+            counted = answer if answer and answer["op"] == "status" else None
             config = self._supervisor.config_with_routes()
             state = status.assemble(
                 config,
@@ -328,19 +335,21 @@ class ControlServer:
             reply({"op": "status", **state})
 
         pids = status.worker_pids(self._supervisor)
-        self._memory.refresh(pids, lambda: self.queries.ask({"op": "status"}, combine))
+        self._memory.refresh(pids, lambda: self.queries.ask({"op": "status", "id": 0}, combine))
 
 
-def _trace_query(command: Message) -> Message:
+def _trace_query(command: Message) -> TraceQuery:
     """Return a valid ``trace`` query for the balancer, made from a client's unchecked fields."""
-    request, last = command.get("request"), command.get("last", TRACES_MAX)
-    query: Message = {"op": "trace", "troubled": bool(command.get("troubled"))}
+    troubled = bool(command.get("troubled"))
+    request = command.get("request")
     if isinstance(request, str):
-        return query | {"request": request}
-    return query | {"last": min(last, TRACES_MAX) if isinstance(last, int) else TRACES_MAX}
+        return {"op": "trace", "troubled": troubled, "request": request, "id": 0}
+    last = command.get("last")
+    number = min(last, TRACES_MAX) if isinstance(last, int) else TRACES_MAX
+    return {"op": "trace", "troubled": troubled, "last": number, "id": 0}
 
 
-def _trace_reply(answer: Message) -> Message:
-    if "requests" not in answer:
+def _trace_reply(answer: Answer | None) -> Message:
+    if answer is None or answer["op"] != "trace":
         return {"op": "trace", "error": "the balancer does not answer: try again"}
     return {"op": "trace", "requests": answer["requests"]}

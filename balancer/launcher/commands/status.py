@@ -8,16 +8,22 @@ from typing import Any
 
 from balancer.config.cluster import Config
 from balancer.config.pools import Pool
+from balancer.control.balancer_protocol import Figures, PoolFigures, WorkerFigures
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.process.memory_use import MemoryUse
 
-_COUNTED = ("served", "empty", "timeout", "died", "garbled", "undelivered")
 _UP = ("idle", "busy", "overdue", "ejected")
 """The states of a worker that runs."""
-_MEASURED = ("request", "request_age_ms", "p50_ms", "p99_ms")
+_NO_FIGURES: Figures = {
+    "workers": {},
+    "pools": [],
+    "queue": {"length": 0, "bytes": 0},
+    "totals": {},
+    "draining": False,
+}
 
 
 def assemble(
@@ -25,14 +31,14 @@ def assemble(
     supervisor: WorkerSupervisor,
     balancer: BalancerProcess,
     started_at: datetime,
-    counted: Mapping[str, Any],
+    counted: Figures | None,
     memory_by_pid: Mapping[int, MemoryUse | None],
 ) -> dict[str, Any]:
     """Return the reply to the command ``status``. ``counted`` has the balancer's counters, and is
-    empty if the balancer does not answer."""
-    workers = counted.get("workers", {})
+    None if the balancer does not answer."""
+    counted = counted or _NO_FIGURES
+    workers = counted["workers"]
     now = time.monotonic()
-    queue = counted.get("queue", {"length": 0, "bytes": 0})
     ping_s = balancer.ping_s
     return {
         "cluster": {
@@ -44,7 +50,7 @@ def assemble(
             "balancer_pulse_ms": None if ping_s is None else round(ping_s * 1000, 3),
             "started_at": started_at.isoformat(timespec="milliseconds"),
             "uptime_s": round((datetime.now(UTC) - started_at).total_seconds(), 1),
-            "draining": counted.get("draining", False),
+            "draining": counted["draining"],
             "dashboard": config.dashboard and f"{config.web_scheme}://{config.dashboard}/",
         },
         "workers": [
@@ -56,13 +62,13 @@ def assemble(
             {"pool": one.pool, "pid": one.pid, "is_loaded": one.is_loaded, "why": one.why_unusable}
             for one in supervisor.templates
         ],
-        "pools": _pool_statuses(config, counted.get("pools", ())),
+        "pools": _pool_statuses(config, counted["pools"]),
         "queue": {
-            **queue,
+            **counted["queue"],
             "limit": config.limits.queue_limit,
             "limit_bytes": config.limits.queue_limit_bytes,
         },
-        "totals": counted.get("totals", {}),
+        "totals": counted["totals"],
         "restarts": {**supervisor.restarts, "balancer": balancer.restarts},
     }
 
@@ -75,7 +81,7 @@ def worker_pids(supervisor: WorkerSupervisor) -> list[int]:
 
 def _slot_status(
     slot: WorkerSlot,
-    figures: Mapping[str, Any],
+    figures: WorkerFigures,
     memory_by_pid: Mapping[int, MemoryUse | None],
     now: float,
 ) -> dict[str, Any]:
@@ -101,23 +107,29 @@ def _slot_status(
     }
 
 
-def _state(slot: WorkerSlot, figures: Mapping[str, Any]) -> str:
+def _state(slot: WorkerSlot, figures: WorkerFigures) -> str:
     if slot.state is SlotState.FAILED:
         return "failed"
     if slot.state in (SlotState.DRAINED, SlotState.RETIRED):
         return "draining" if slot.processes.is_any_alive else "drained"
-    state = str(figures.get("state", "down"))
+    state = _reported_state(figures)
     return "starting" if state == "down" and slot.processes.is_any_alive else state
 
 
-def _endpoint_statuses(config: Config, workers: Mapping[str, Any]) -> list[dict[str, Any]]:
+def _reported_state(figures: WorkerFigures) -> str:
+    return figures.get("state", "down")
+
+
+def _endpoint_statuses(
+    config: Config, workers: Mapping[str, WorkerFigures]
+) -> list[dict[str, Any]]:
     return [
         {
             "name": slot,
             "pool": pool.name,
             "pid": None,
             "incarnation": 0,
-            "state": (figures := workers.get(slot, {})).get("state", "down"),
+            "state": _reported_state(figures := workers.get(slot, {})),
             "why": why_not_endpoint(figures) if endpoint else f"waits for its start on {config.on}",
             "endpoint": endpoint,
             "restarts": 0,
@@ -132,7 +144,7 @@ def _endpoint_statuses(config: Config, workers: Mapping[str, Any]) -> list[dict[
     ]
 
 
-def _pool_statuses(config: Config, counted: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+def _pool_statuses(config: Config, counted: Iterable[PoolFigures]) -> list[dict[str, Any]]:
     pools = {pool.name: pool for pool in config.pools}
     return [{**figures, **_pool_settings(pools.get(figures["name"]))} for figures in counted]
 
@@ -149,9 +161,20 @@ def _pool_settings(pool: Pool | None) -> dict[str, Any]:
     }
 
 
-def _counted(figures: Mapping[str, Any]) -> dict[str, Any]:
-    counts = {name: figures.get(name, 0) for name in (*_COUNTED, "busy_ms")}
-    return counts | {name: figures.get(name) for name in _MEASURED}
+def _counted(figures: WorkerFigures) -> dict[str, float | str | None]:
+    return {
+        "served": figures.get("served", 0),
+        "empty": figures.get("empty", 0),
+        "timeout": figures.get("timeout", 0),
+        "died": figures.get("died", 0),
+        "garbled": figures.get("garbled", 0),
+        "undelivered": figures.get("undelivered", 0),
+        "busy_ms": figures.get("busy_ms", 0),
+        "request": figures.get("request"),
+        "request_age_ms": figures.get("request_age_ms"),
+        "p50_ms": figures.get("p50_ms"),
+        "p99_ms": figures.get("p99_ms"),
+    }
 
 
 def _memory(use: MemoryUse | None) -> dict[str, int | None]:
@@ -159,7 +182,7 @@ def _memory(use: MemoryUse | None) -> dict[str, int | None]:
     return {"own_memory_bytes": own_bytes, "shared_memory_bytes": shared_bytes}
 
 
-def why_not(slot: WorkerSlot, state: str, figures: Mapping[str, Any], now: float) -> str:
+def why_not(slot: WorkerSlot, state: str, figures: WorkerFigures, now: float) -> str:
     """Return why a worker gets no requests, for the status; empty if it does get them.
 
     ``state`` is the state that is shown, ``figures`` is what the balancer reports of the slot.
@@ -176,23 +199,23 @@ def why_not(slot: WorkerSlot, state: str, figures: Mapping[str, Any], now: float
     return f"{deaths.last_death} {now - deaths.died_at:.1f} s ago, {_next_step(slot, now)}"
 
 
-def why_not_endpoint(figures: Mapping[str, Any]) -> str:
+def why_not_endpoint(figures: WorkerFigures) -> str:
     """Return why a worker that the launcher did not start gets no requests, for the status."""
-    state = figures.get("state", "down")
+    state = _reported_state(figures)
     if state in _UP:
         return _why_not_up(state, figures)
     if state == "down":
-        return str(figures.get("problem", "not reached; still trying to connect"))
+        return figures.get("problem", "not reached; still trying to connect")
     if state == "connecting":
         return "connected, but it has not answered the probe yet"
-    return str(state)
+    return state
 
 
-def _why_not_up(state: str, figures: Mapping[str, Any]) -> str:
+def _why_not_up(state: str, figures: WorkerFigures) -> str:
     if state == "overdue":
         return f"overdue {figures['overdue_s']:.1f} s on request {figures['request']}"
     if state == "ejected":
-        left_s = figures.get("back_in_s") or 0.0
+        left_s: float = figures.get("back_in_s", 0.0)
         return f"failed one request after another: ejected for another {left_s:.1f} s"
     return ""
 

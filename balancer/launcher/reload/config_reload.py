@@ -36,7 +36,7 @@ def missing_package() -> str:
     )
 
 
-class SourceWatcher(SupervisedProcess):
+class SourceWatcher(SupervisedProcess[Message, Message]):
     """The supervised process that watches the project's Python files, with the option ``reload``.
 
     ``on_saved`` is called once for files that are saved together.

@@ -4,13 +4,25 @@ import os
 from collections.abc import Callable
 
 from balancer.config.cluster import Config, to_json
-from balancer.control.channel import Message
+from balancer.control.balancer_protocol import (
+    Answer,
+    Bound,
+    Command,
+    Configure,
+    InUse,
+    LogLine,
+    Report,
+    WorkerReport,
+)
 from balancer.launcher.context import CANNOT_BIND, POOL_FAILED, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.process.child_process import Process
 
+PassedOn = Bound | WorkerReport | Answer | InUse
+"""The balancer's reports that other parts of the launcher handle."""
 
-class BalancerProcess(SupervisedProcess):
+
+class BalancerProcess(SupervisedProcess[Configure | Command, Report]):
     """The supervised balancer process. ``is_wanted`` is False once the cluster is shutting down.
 
     Messages sent while it is down are lost. ``on_start`` is therefore called for each new process,
@@ -32,7 +44,7 @@ class BalancerProcess(SupervisedProcess):
         self,
         context: LauncherContext,
         config: Callable[[], Config],
-        on_message: Callable[[Message], None],
+        on_message: Callable[[PassedOn], None],
         on_start: Callable[[], None],
     ) -> None:
         super().__init__(context)
@@ -73,23 +85,28 @@ class BalancerProcess(SupervisedProcess):
         if not self.was_ever_ready:
             self._fail_cluster(f"the balancer cannot start: {cause} again and again", POOL_FAILED)
 
-    def _on_message(self, message: Message) -> None:
-        console = self._context.console
-        match message:
-            case {"op": "log", "text": text, "level": level, "fields": fields}:
-                if dropped := message.get("dropped_before"):
-                    self._log(f"{dropped} lines dropped: the launcher was busy", "warning")
-                console.write("balancer", text, level, **fields)
-            case {"op": "event", "text": text, "level": level, "fields": fields}:
-                console.publish("balancer", text, level, **fields)
-            case {"op": "once", "name": once_id}:
-                self._keep_once_id(once_id)
-            case {"op": "cannot_bind", "error": error} if self.was_ever_ready:
-                self._log_trouble(error)
-            case {"op": "cannot_bind", "error": error}:
-                self._fail_cluster(error, CANNOT_BIND)
+    def _on_message(self, message: Report) -> None:
+        match message["op"]:
+            case "log" | "event":
+                self._write(message)
+            case "once":
+                self._keep_once_id(message["name"])
+            case "cannot_bind":
+                if self.was_ever_ready:
+                    self._log_trouble(message["error"])
+                else:
+                    self._fail_cluster(message["error"], CANNOT_BIND)
             case _:
                 self._pass_on(message)
+
+    def _write(self, line: LogLine) -> None:
+        console = self._context.console
+        if line["op"] == "event":
+            console.publish("balancer", line["text"], line["level"], **line["fields"])
+            return
+        if "dropped_before" in line:
+            self._log(f"{line['dropped_before']} lines dropped: the launcher was busy", "warning")
+        console.write("balancer", line["text"], line["level"], **line["fields"])
 
     def _keep_once_id(self, once_id: str) -> None:
         self._once_ids.pop(once_id, None)

@@ -1,9 +1,11 @@
 """The launcher's side of the Dask process: send it commands, pass on its workers' addresses."""
 
 from pathlib import Path
+from typing import Literal
 
 from balancer.config.cluster import Config, to_json
 from balancer.control.channel import Message
+from balancer.control.dask_commands import DaskCommand
 from balancer.launcher.context import POOL_FAILED, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
@@ -12,7 +14,7 @@ from balancer.net.keys.key_file import create_key_file
 STOP_MARGIN_S = 2.0
 
 
-class DaskProcess(SupervisedProcess):
+class DaskProcess(SupervisedProcess[DaskCommand, Message]):
     """The supervised process that runs workers on a Dask cluster (``--on``). They end with it."""
 
     name = "dask"
@@ -65,7 +67,9 @@ class DaskProcess(SupervisedProcess):
         self._restart_errors.clear()  # the new process is asked again
         self._send_config("start")
 
-    def _send_config(self, op: str, waiter: float | None = None) -> None:
+    def _send_config(
+        self, op: Literal["start", "scale", "reload"], waiter: float | None = None
+    ) -> None:
         self.send(
             {
                 "op": op,

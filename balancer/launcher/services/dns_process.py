@@ -9,7 +9,7 @@ from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.text.number_format import plural
 
 
-class DnsProcess(SupervisedProcess):
+class DnsProcess(SupervisedProcess[Message, Message]):
     """The supervised process for DNS look-ups. It starts with the first ``dns://`` endpoint."""
 
     name = "dns"

@@ -17,7 +17,7 @@ CURVE_STOP_GRACE_S = 3.0
 """Time that the gateway gets to send its last replies."""
 
 
-class WebProcess(SupervisedProcess):
+class WebProcess(SupervisedProcess[Message, Message]):
     """A supervised web server.
 
     The launcher binds the address, so that connections wait while the process is replaced. Failures
@@ -196,7 +196,7 @@ class DashboardProcess(WebProcess):
         return f"on {url}; its buttons want the token in {path}"
 
 
-class CurveProcess(SupervisedProcess):
+class CurveProcess(SupervisedProcess[Message, Message]):
     """The supervised gateway process for encrypted client connections. If the cluster's address
     needs the key, it listens there in place of the balancer."""
 

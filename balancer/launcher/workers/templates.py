@@ -20,7 +20,7 @@ from balancer.process.child_process import Process, python
 from balancer.process.forked_process import ForkedProcess
 
 
-class TemplateProcess(SupervisedProcess):
+class TemplateProcess(SupervisedProcess[Message, Message]):
     """A process that has loaded the handler of one pool, and forks its workers.
 
     Workers wait while it loads. If it turns out to be unusable, they start as new interpreters.

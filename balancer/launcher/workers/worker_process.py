@@ -3,7 +3,7 @@
 import signal
 import time
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Protocol
 
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL, worker_arguments
@@ -186,7 +186,16 @@ class WorkerProcess:
         self.link.incarnation = incarnation
         self.link.is_open = True
         self.link.in_rotation_at = None
-        self._send("dial", endpoint=self.endpoint, stream_path=self._stream_path, beside=beside)
+        self._context.send_to_balancer(
+            {
+                "op": "dial",
+                "slot": self._name,
+                "incarnation": incarnation,
+                "endpoint": self.endpoint,
+                "stream_path": self._stream_path,
+                "beside": beside,
+            }
+        )
 
     def limit_start(self) -> None:
         """Kill the process unless the next step of its start ends within ``startup_timeout``."""
@@ -330,7 +339,14 @@ class WorkerProcess:
             self.end.restart_cause = RestartCause.RECYCLED
         self._context.directory.discard(self.endpoint)
         if self.link.incarnation:
-            self._send("exited", cause=self.cause)
+            self._context.send_to_balancer(
+                {
+                    "op": "exited",
+                    "slot": self._name,
+                    "incarnation": self.link.incarnation,
+                    "cause": self.cause,
+                }
+            )
         if not self.link.is_open or self.end.is_stopping:
             self._settle()
         else:
@@ -345,8 +361,3 @@ class WorkerProcess:
         """Report the end of the worker process to its owner, without waiting for the balancer."""
         self._timer.cancel()
         self._observer.on_ended(self)
-
-    def _send(self, op: str, **fields: Any) -> None:
-        self._context.send_to_balancer(
-            {"op": op, "slot": self._name, "incarnation": self.link.incarnation, **fields}
-        )

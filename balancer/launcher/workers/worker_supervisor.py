@@ -1,5 +1,7 @@
 """Manage all local workers, pass them the balancer's messages, and detect a failed pool."""
 
+# mypy: enable-error-code="exhaustive-match"
+
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -15,7 +17,7 @@ from balancer.config.pools import (
     with_names_as_routes,
     with_reported_routes,
 )
-from balancer.control.channel import Message
+from balancer.control.balancer_protocol import WorkerReport
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
 from balancer.launcher.workers.arguments_and_environment import why_not_preloaded
 from balancer.launcher.workers.rolling_restart import RollingRestart
@@ -181,8 +183,8 @@ class WorkerSupervisor:
     def reconfigure_balancer(self) -> None:
         """Send the balancer the latest limits, pools and endpoints."""
         self._told_loading = self.loading_pools
-        message = {"op": "reconfigure", "config": to_json(self.config_with_routes())}
-        self._context.send_to_balancer(message)
+        config = to_json(self.config_with_routes())
+        self._context.send_to_balancer({"op": "reconfigure", "config": config})
 
     def config_with_routes(self) -> Config:
         """Return the latest configuration, with each pool's current routes and endpoints.
@@ -224,28 +226,28 @@ class WorkerSupervisor:
         if self._removed_pools():
             self.reconfigure_balancer()  # it forgets these pools with their last workers
 
-    def on_balancer_message(self, message: Message) -> None:
+    def on_balancer_message(self, message: WorkerReport) -> None:
         """Pass the balancer's message about a worker process to that worker's ``WorkerSlot``."""
         slot = self._slots.get(message["slot"])
         process = slot.processes.find(message["incarnation"]) if slot is not None else None
         if slot is None or process is None:
             return
-        match message:
-            case {"op": "ready"}:
+        match message["op"]:
+            case "ready":
                 slot.on_ready(process)
                 self.rolling_restart.on_taken_over(slot)
-            case {"op": "released"}:
+            case "released":
                 process.on_released()
-            case {"op": "lost", "cause": cause, "request": request}:
-                slot.on_lost(process, cause, request)
-            case {"op": "hung", "request": request}:
-                process.on_hung(request, message.get("task_timeout_s"))
-            case {"op": "unneeded", "request": request}:
-                process.on_unneeded(request)
-            case {"op": "recycle", "why": why}:
-                process.request_recycling(why)
-            case {"op": "replace", "request": request}:
-                slot.replace_busy(process, request)
+            case "lost":
+                slot.on_lost(process, message["cause"], message["request"])
+            case "hung":
+                process.on_hung(message["request"], message["task_timeout_s"])
+            case "unneeded":
+                process.on_unneeded(message["request"])
+            case "recycle":
+                process.request_recycling(message["why"])
+            case "replace":
+                slot.replace_busy(process, message["request"])
 
     # --- events of the slots ----------------------------------------------------------------------
 

@@ -5,10 +5,17 @@ the counters are read or the list is full. Counting them one by one, between oth
 as much.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, cast
 
+from balancer.control.balancer_protocol import (
+    Figures,
+    PoolFigures,
+    TraceQuery,
+    WorkerActivity,
+    WorkerCounts,
+)
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     STATUS,
@@ -303,17 +310,21 @@ class Monitoring:
 
     # --- queries ----------------------------------------------------------------------------------
 
-    def snapshot(self, dispatcher: Dispatcher, now: float) -> dict[str, Any]:
+    def snapshot(self, dispatcher: Dispatcher, now: float) -> Figures:
         """Return the balancer's part of ``status --json``."""
         self._count()
-        queue, totals = dispatcher.queue, self._counters.snapshot()
+        queue = dispatcher.queue
+        totals = self._counters.snapshot()
         spent, allowed = dispatcher.retry_budget(now)
         return {
             "workers": {
-                slot: {**self._current_work(dispatcher, slot, now), **counters.snapshot()}
+                slot: {
+                    **self._current_work(dispatcher, slot, now),
+                    **cast(WorkerCounts, counters.snapshot()),
+                }
                 for slot, counters in self._counters.workers.items()
             },
-            "pools": self._counters.pools(),
+            "pools": cast(list[PoolFigures], self._counters.pools()),
             "queue": {"length": len(queue), "bytes": queue.size_bytes},
             "totals": {
                 **totals,
@@ -323,12 +334,14 @@ class Monitoring:
             "draining": dispatcher.is_draining,
         }
 
-    def _current_work(self, dispatcher: Dispatcher, slot: str, now: float) -> dict[str, Any]:
+    def _current_work(self, dispatcher: Dispatcher, slot: str, now: float) -> WorkerActivity:
         """Describe what a worker is doing now, for the status. Empty for a removed worker."""
         member = dispatcher.pools.current(slot)
         if member is None:
             return {}
-        held, alarm, state = member.held, member.alarm, member.state.value
+        held = member.held
+        alarm = member.alarm
+        state = member.state.value
         if held is not None:
             stream = self._open_streams.get(member.worker)
             started_at = held.started_at if stream is None else stream.first.started_at
@@ -351,19 +364,19 @@ class Monitoring:
         return ", ".join(names) or None
 
     def trace(
-        self, dispatcher: Dispatcher, question: Mapping[str, Any], now: float, date_s: float
+        self, dispatcher: Dispatcher, query: TraceQuery, now: float, date_s: float
     ) -> list[dict[str, Any]]:
         """Return traces: of the ``request`` with that id, or else of the ``last`` requests. With
         ``troubled``, return only requests that had a failed attempt or were refused. ``date_s`` is
         ``now`` in seconds since 1970."""
         self._count()
-        name = question.get("request")
-        if name is not None:
+        if "request" in query:
+            name = query["request"]
             found = [*self._traces.named(name), *self._open_trace(dispatcher, name)][-SAME_ID_MAX:]
         else:
-            found = self._traces.latest(question["last"], is_troubled=question["troubled"])
-        pools_for, to_json = dispatcher.pools_for, self._traces.to_json
-        return [to_json(trace, pools_for(trace.route), now, date_s) for trace in found]
+            found = self._traces.latest(query["last"], is_troubled=query["troubled"])
+        to_json = self._traces.to_json
+        return [to_json(trace, dispatcher.pools_for(trace.route), now, date_s) for trace in found]
 
     def _open_trace(self, dispatcher: Dispatcher, name: str) -> Iterator[RequestTrace]:
         for stream in self._open_streams.values():

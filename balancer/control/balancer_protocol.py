@@ -1,0 +1,332 @@
+"""The protocol between the launcher and its balancer process: every message, as a type.
+
+A message is one line of JSON on a socket pair (``channel.py``). Its field ``op`` names its kind.
+The launcher sends ``Configure`` first, and then any ``Command``. The balancer sends any ``Report``.
+Either process may also get a ``Pulse``. Messages for a balancer that is down are lost, so the
+launcher tells each new one all that it must know.
+
+A worker process is named by its ``slot`` and its ``incarnation``, a number that grows with each
+``dial`` for that slot. This is its life:
+
+==========  ========================================================================================
+launcher    ``dial``: the process listens
+balancer    ``ready``: it gets requests
+balancer    ``released`` or ``lost``: it is disconnected; or a ``RestartRequest``
+launcher    ``exited``: the process has ended
+==========  ========================================================================================
+
+To read a message, use ``match message["op"]`` and ``message["field"]``. mypy checks these. It does
+not check the keys of a mapping pattern, and checks ``get`` only if the result must have a type. The
+files that dispatch switch on ``exhaustive-match``, so a new kind is an error until it is handled.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Literal, NotRequired, TypedDict
+
+JsonObject = Mapping[str, object]
+"""Data that this protocol carries, but does not describe."""
+
+
+class Pulse(TypedDict):
+    """The launcher's heartbeat. The main loop of the balancer answers with the same message."""
+
+    op: Literal["pulse"]
+
+
+class AboutWorker(TypedDict):
+    """The fields that name one worker process."""
+
+    slot: str
+    incarnation: int
+
+
+# --- from the launcher: the cluster ---------------------------------------------------------------
+
+
+class Configure(TypedDict):
+    """The first message to a new balancer."""
+
+    op: Literal["configure"]
+    config: JsonObject
+    """A ``Config``, as ``to_json`` returns it."""
+    life: str
+    """The id of this run of the cluster. It is the same for all of its balancers."""
+    once_names: list[str]
+    """The names that earlier balancers have sent in ``KeepOnceId``."""
+
+
+class Reconfigure(TypedDict):
+    """Apply new limits, pools and endpoints. The launcher's own workers are added and removed by
+    the commands for slots."""
+
+    op: Literal["reconfigure"]
+    config: JsonObject
+
+
+class Watch(TypedDict):
+    """Start or stop to send the events that are not logged."""
+
+    op: Literal["watch"]
+    is_watched: bool
+
+
+class Drain(TypedDict):
+    """Answer the accepted requests within ``timeout_s``, then exit."""
+
+    op: Literal["drain"]
+    timeout_s: float
+
+
+# --- from the launcher: slots and workers ---------------------------------------------------------
+
+
+class AddSlot(TypedDict):
+    """Expect a worker in this slot. Requests may wait for it."""
+
+    op: Literal["add"]
+    slot: str
+    pool: str
+
+
+class RetireSlot(TypedDict):
+    """Let the slot's worker finish its requests, then release it and remove the slot."""
+
+    op: Literal["retire"]
+    slot: str
+
+
+class RemoveSlot(TypedDict):
+    """Expect no worker in this slot any more."""
+
+    op: Literal["removed"]
+    slot: str
+
+
+class Dial(AboutWorker):
+    """Connect to a worker process that listens."""
+
+    op: Literal["dial"]
+    endpoint: str
+    stream_path: str
+    """The path of its Unix stream, or empty if it has none."""
+    beside: bool
+    """True if the process that it replaces serves until this one is ready."""
+
+
+class Exited(AboutWorker):
+    """The worker process has ended. Close its link if that stays open."""
+
+    op: Literal["exited"]
+    cause: str
+    """Its exit code or signal, as a text for the log."""
+
+
+# --- from the launcher: queries -------------------------------------------------------------------
+
+
+class StatusQuery(TypedDict):
+    """Answer with ``Status`` and the same ``id``."""
+
+    op: Literal["status"]
+    id: int
+
+
+class TraceQuery(TypedDict):
+    """Answer with ``Traces`` and the same ``id``. The query has either ``request`` or ``last``."""
+
+    op: Literal["trace"]
+    troubled: bool
+    """True if ``last`` counts only requests that had a failed attempt or were refused."""
+    request: NotRequired[str]
+    last: NotRequired[int]
+    id: int
+
+
+class InUseQuery(TypedDict):
+    """Answer with ``InUse`` and the same ``round``. The process for Dask asks this."""
+
+    op: Literal["in_use"]
+    round: int
+
+
+# --- from the balancer: the cluster ---------------------------------------------------------------
+
+
+class Bound(TypedDict):
+    """Clients can connect."""
+
+    op: Literal["bound"]
+
+
+class BindFailed(TypedDict):
+    """The address for clients cannot be used. The balancer exits."""
+
+    op: Literal["cannot_bind"]
+    error: str
+
+
+class KeepOnceId(TypedDict):
+    """Keep the id of a ``once`` request for the next balancer. The request goes to a worker."""
+
+    op: Literal["once"]
+    name: str
+    """The hash of the id, in hexadecimal."""
+
+
+class LogLine(TypedDict):
+    """A line for the log, or with ``event`` only for the subscribers of events."""
+
+    op: Literal["log", "event"]
+    level: str
+    text: str
+    fields: JsonObject
+    """Further keys of the line in the JSON log."""
+    dropped_before: NotRequired[int]
+    """The number of lines that the channel has dropped since the previous one, if any."""
+
+
+# --- from the balancer: workers -------------------------------------------------------------------
+# ``request`` has the ids of the requests that the worker holds, as a text for the log.
+
+
+class Ready(AboutWorker):
+    """The worker gets requests from now on."""
+
+    op: Literal["ready"]
+
+
+class Released(AboutWorker):
+    """The balancer has disconnected from the worker, which has no request and may stop."""
+
+    op: Literal["released"]
+
+
+class Lost(AboutWorker):
+    """The link to the worker has broken, or could not be opened."""
+
+    op: Literal["lost"]
+    cause: str
+    """A text for the log."""
+    request: str | None
+
+
+class _RestartRequest(AboutWorker):
+    address: NotRequired[str]
+    """The worker's endpoint, if the launcher did not start it. The process for Dask may have."""
+
+
+class Kill(_RestartRequest):
+    """Kill the worker. With ``hung``, log its stack first. With ``unneeded``, no client needs the
+    result that it computes."""
+
+    op: Literal["hung", "unneeded"]
+    request: str | None
+    task_timeout_s: float | None
+    """The ``try_timeout`` of its ``@task``, if that was the limit."""
+
+
+class Replace(_RestartRequest):
+    """Start a replacement for the worker, which may still finish its overdue request."""
+
+    op: Literal["replace"]
+    request: str | None
+
+
+class Recycle(_RestartRequest):
+    """Start a replacement for the worker, which serves until that is ready."""
+
+    op: Literal["recycle"]
+    why: str
+
+
+# --- from the balancer: answers to queries --------------------------------------------------------
+
+
+class WorkerActivity(TypedDict, total=False):
+    """What a worker does now. It is empty for a removed worker."""
+
+    state: str
+    request: str | None
+    request_age_ms: float
+    overdue_s: float
+    back_in_s: float
+    """The rest of its ejection."""
+    problem: str
+    """Why its endpoint cannot be used."""
+
+
+class WorkerCounts(TypedDict, total=False):
+    """How the attempts of all processes of one slot have ended, and how long they took."""
+
+    served: int
+    undelivered: int
+    empty: int
+    garbled: int
+    timeout: int
+    died: int
+    retry: int
+    hedged: int
+    busy_ms: float
+    p50_ms: float | None
+    p99_ms: float | None
+
+
+class WorkerFigures(WorkerActivity, WorkerCounts):
+    """All that the balancer knows of one slot."""
+
+
+class PoolFigures(TypedDict):
+    name: str
+    latency: JsonObject
+    queue_time: JsonObject
+    tries: Mapping[str, int]
+    errors: int
+    p50_ms: float | None
+    p99_ms: float | None
+
+
+class QueueFigures(TypedDict):
+    length: int
+    bytes: int
+
+
+class Figures(TypedDict):
+    """The balancer's part of ``status --json``."""
+
+    workers: dict[str, WorkerFigures]
+    """By slot."""
+    pools: list[PoolFigures]
+    queue: QueueFigures
+    totals: JsonObject
+    draining: bool
+
+
+class Status(Figures):
+    op: Literal["status"]
+    id: int
+
+
+class Traces(TypedDict):
+    op: Literal["trace"]
+    id: int
+    requests: Sequence[JsonObject]
+    """The traces, as ``trace --json`` prints them."""
+
+
+class InUse(TypedDict):
+    op: Literal["in_use"]
+    round: int
+    addresses: list[str]
+    """The endpoints of the workers that hold a request or may get one."""
+
+
+# --- all messages ---------------------------------------------------------------------------------
+
+Query = StatusQuery | TraceQuery
+SlotCommand = AddSlot | RetireSlot | RemoveSlot | Dial | Exited
+Command = Reconfigure | Watch | Drain | SlotCommand | Query | InUseQuery
+
+Answer = Status | Traces
+RestartRequest = Kill | Replace | Recycle
+WorkerReport = Ready | Released | Lost | RestartRequest
+Report = Bound | BindFailed | KeepOnceId | LogLine | WorkerReport | Answer | InUse

@@ -1,0 +1,40 @@
+"""The launcher's commands to the process that runs workers on Dask.
+
+The launcher also passes on those of the balancer's reports that concern these workers.
+"""
+
+from typing import Any, Literal, TypedDict
+
+from balancer.control.balancer_protocol import InUse, RestartRequest
+
+
+class Settings(TypedDict):
+    """Use this configuration. ``start`` is the first message. ``scale`` changes only the numbers of
+    workers. ``reload`` sends the project's code again, and replaces all workers."""
+
+    op: Literal["start", "scale", "reload"]
+    config: dict[str, Any]
+    """A ``Config``, as ``to_json`` returns it."""
+    key: str | None
+    project: str
+    had_workers: bool
+    waiter: float | None
+    """Identifies the user's command that waits for the result, if there is one."""
+
+
+class RestartWorker(TypedDict):
+    op: Literal["restart"]
+    worker: str
+    waiter: float | None
+
+
+class KillWorker(TypedDict):
+    op: Literal["kill"]
+    worker: str
+
+
+class Stop(TypedDict):
+    op: Literal["stop"]
+
+
+DaskCommand = Settings | RestartWorker | KillWorker | Stop | InUse | RestartRequest
