@@ -188,7 +188,8 @@ class Placement:
 
     def _best_host(self, load: Counter[Host]) -> Host | None:
         """Return the host that would have the fewest workers of this pool for each thread."""
-        now, of_all_pools = time.monotonic(), Counter(one.host for one in self._workers.values())
+        now = time.monotonic()
+        of_all_pools = Counter(one.host for one in self._workers.values())
         paused = {host for host, at in self._failed_at.items() if now - at < RETRY_S}
 
         def rank(host: Host) -> tuple[float, float, int]:
@@ -210,7 +211,8 @@ class Placement:
     def on_use(self, worker: PlacedWorker, in_use: Container[str], round_number: int) -> None:
         """Record whether the balancer uses this worker. Kill it if it stays unreachable, and stop
         it if it was replaced and the balancer has disconnected from it."""
-        worker.is_in_use, now = worker.address in in_use, time.monotonic()
+        worker.is_in_use = worker.address in in_use
+        now = time.monotonic()
         if worker.is_in_use:
             worker.seen_at = now
         elif self.current.get(worker.number) is worker:
@@ -232,7 +234,8 @@ class Placement:
             case {"event": "interrupted"}:
                 worker.is_blameless = True
             case {"event": "boot_error" | "unknown_handler" as event, "error": error}:
-                worker.error, worker.has_unknown_handler = error, event == "unknown_handler"
+                worker.error = error
+                worker.has_unknown_handler = event == "unknown_handler"
                 self._log_once(worker, str(report.get("traceback", error)).rstrip())
             case {"event": "exited", "cause": cause}:
                 self.on_exit(worker, cause)
@@ -241,11 +244,14 @@ class Placement:
         now = time.monotonic()
         took_ms = (now - worker.seen_at) * 1000
         self.current[worker.number] = self._starting.pop(worker.number)
-        worker.address, worker.seen_at, worker.ready_at = report["endpoint"], now, now
+        worker.address = report["endpoint"]
+        worker.seen_at = now
+        worker.ready_at = now
         self._failed_at.pop(worker.host, None)
         if self._proven is not self._version:
             self._proven = worker.version
-        routes, descriptions = report.get("routes", "").split(), report.get("descriptions", "")
+        routes = report.get("routes", "").split()
+        descriptions = report.get("descriptions", "")
         self._launcher.send("routes", pool=self.name, routes=routes, descriptions=descriptions)
         text = f"ready after {took_ms:.0f} ms (pid {report['pid']}) at {worker.address}"
         self._log(worker, text, "info", "ready")

@@ -107,7 +107,8 @@ class HttpProcess(WebProcess):
         """The latest description of the cluster that was sent."""
 
     def configuration(self) -> Message:
-        self._told, config = self._cluster(), self._context.config
+        self._told = self._cluster()
+        config = self._context.config
         # An application checks host names itself, and a container is reached under any name.
         checks_host = bool(config.allowed_hosts or not (config.app or config.allow_plain_http))
         return {

@@ -75,7 +75,8 @@ class StreamLink(Link):
         )
         is_sent = stream.offer_message(message)
         # An inlined ``_on_sent``: this runs for every request.
-        self._expected_replies, self._was_undelivered = int(is_sent), not is_sent
+        self._expected_replies = 1 if is_sent else 0
+        self._was_undelivered = not is_sent
         return is_sent
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
@@ -103,7 +104,8 @@ class StreamLink(Link):
                 # The usual case: a successful reply, complete and in one frame.
                 value = frame_of(chunk)
                 if value and len(value) <= self._max_body_bytes:
-                    self._expected_replies, self._has_asked = 0, False
+                    self._expected_replies = 0
+                    self._has_asked = False
                     return ReplyArrived(self.worker, WorkerReply(_ANSWER, 200, value))
             frames = stream.assemble(chunk)
         if frames is not None:

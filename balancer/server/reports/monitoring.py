@@ -98,7 +98,8 @@ class Monitoring:
         self._uncounted: list[Answered] = []
         self._counters = Counters()
         self._traces = TraceHistory(request_name, method_and_path)
-        self._throttle, self._watched_throttle = Throttle(), Throttle()
+        self._throttle = Throttle()
+        self._watched_throttle = Throttle()
         self._once_a_minute = LogThrottle()
 
     def record(
@@ -125,7 +126,9 @@ class Monitoring:
                 and not action.tried
                 and action.sticky is None
             ):
-                request, worker, since = action.request, action.worker, action.arrived_at
+                request = action.request
+                worker = action.worker
+                since = action.arrived_at
                 uncounted.append((request, worker, since, action.started_at, now, action.route))
                 if self.has_access_log:
                     messages.append(self._reply_message(now, action, is_logged=True))
@@ -234,7 +237,8 @@ class Monitoring:
                 state = "cancelled" if is_cancelled else "gone"
                 self._traces.keep(RequestTrace(request, state, action.arrived_at, now, tries))
                 if self.has_access_log:
-                    name, took_s = self._request_name(request), now - action.arrived_at
+                    name = self._request_name(request)
+                    took_s = now - action.arrived_at
                     message = log_messages.dropped(name, took_s, is_cancelled=is_cancelled)
                     yield self._with_path(message, request)
 
@@ -246,7 +250,8 @@ class Monitoring:
         return refusal.reason not in UNLOGGED_REFUSALS
 
     def _reply_message(self, now: float, action: Answer, *, is_logged: bool) -> LogMessage:
-        name, took_s = self._request_name(action.request), now - action.arrived_at
+        name = self._request_name(action.request)
+        took_s = now - action.arrived_at
         message = log_messages.answered(name, action, took_s, is_logged=is_logged)
         return self._with_path(message, action.request)
 
@@ -262,8 +267,11 @@ class Monitoring:
         """Count and trace a reply that is an error, follows failures, or has a routing key."""
         self._count()
         self._counters.count_answer(action, now)
-        request, slot, reply = action.request, action.worker.slot, action.reply
-        reason, error = log_messages.reason_of(reply), log_messages.shortened(reply.error)
+        request = action.request
+        slot = action.worker.slot
+        reply = action.reply
+        reason = log_messages.reason_of(reply)
+        error = log_messages.shortened(reply.error)
         ended = "error" if reply.status >= 300 else "answer"
         last = AttemptTrace(slot, action.attempts, action.started_at, now, ended)
         tries = continued(self._take_failed(request), last)
@@ -288,7 +296,8 @@ class Monitoring:
             self._followers.discard(action.request)
         self._count()
         self._counters.count_failed_try(action, now, is_follower=is_follower)
-        slot, started_at = action.worker.slot, now - action.took_s
+        slot = action.worker.slot
+        started_at = now - action.took_s
         failed = AttemptTrace(slot, action.attempt, started_at, now, action.why.value)
         self._failed[action.request] = continued(self._failed.get(action.request, ()), failed)
         return is_follower
@@ -296,14 +305,18 @@ class Monitoring:
     def _record_hedge(self, now: float, action: Hedge) -> None:
         self._count()
         self._counters.count_hedge(action, now)
-        slot, forward, started_at = action.slow_worker.slot, action.forward, now - action.slow_s
+        slot = action.slow_worker.slot
+        forward = action.forward
+        started_at = now - action.slow_s
         slow = AttemptTrace(slot, forward.attempt - 1, started_at, now, Why.HEDGED.value)
         self._failed[forward.request] = (*self._failed.get(forward.request, ()), slow)
 
     def _record_refusal(self, now: float, action: Refuse) -> None:
-        status, reason = STATUS[action.reason], action.reason.value
+        status = STATUS[action.reason]
+        reason = action.reason.value
         self._counters.count_refusal(status, reason, now - action.arrived_at)
-        request, tries = action.request, self._take_failed(action.request)
+        request = action.request
+        tries = self._take_failed(action.request)
         self._traces.keep(
             RequestTrace(request, "refused", action.arrived_at, now, tries, status, reason)
         )
