@@ -3,8 +3,10 @@
 import gc
 import signal
 import sys
+from typing import cast
 
 from balancer.config.cluster import from_json
+from balancer.control.balancer_protocol import Configure
 from balancer.control.channel import read_first_message
 from balancer.net.listener import CannotBind
 from balancer.process.memory_allocator import keep_freed_memory
@@ -18,7 +20,7 @@ def main() -> int:
     launcher = attach_to_launcher()
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the launcher handles Ctrl-C
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # the launcher also stops the balancer
-    start = read_first_message(launcher)
+    start = cast(Configure, read_first_message(launcher))  # mypy has checked its sender
     once_ids = map(bytes.fromhex, start["once_names"])
     keep_freed_memory()
     server = Server(

@@ -7,15 +7,9 @@ as much.
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, cast
+from typing import Any
 
-from balancer.control.balancer_protocol import (
-    Figures,
-    PoolFigures,
-    TraceQuery,
-    WorkerActivity,
-    WorkerCounts,
-)
+from balancer.control.balancer_protocol import Figures, TraceQuery, WorkerActivity
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     STATUS,
@@ -331,13 +325,10 @@ class Monitoring:
         spent, allowed = dispatcher.retry_budget(now)
         return {
             "workers": {
-                slot: {
-                    **self._current_work(dispatcher, slot, now),
-                    **cast(WorkerCounts, counters.snapshot()),
-                }
+                slot: {**self._current_work(dispatcher, slot, now), **counters.snapshot()}
                 for slot, counters in self._counters.workers.items()
             },
-            "pools": cast(list[PoolFigures], self._counters.pools()),
+            "pools": self._counters.pools(),
             "queue": {"length": len(queue), "bytes": queue.size_bytes},
             "totals": {
                 **totals,

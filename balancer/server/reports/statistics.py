@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from balancer.control.balancer_protocol import PoolFigures, WorkerCounts
 from balancer.control.histogram import Histogram, quantile_s
 from balancer.core.events import Answer, Hedge, RequestId, TryFailed, Why, WorkerId
 from balancer.server.reports.app_statuses import AppReply, shown_status
@@ -38,8 +39,9 @@ class PoolCounters:
     failures: Counter[str] = field(default_factory=Counter)
     """Failed attempts in this pool, by reason."""
 
-    def snapshot(self) -> dict[str, Any]:
+    def snapshot(self, name: str) -> PoolFigures:
         return {
+            "name": name,
             "latency": _of_histogram(self.latency),
             "queue_time": _of_histogram(self.queue_time),
             "tries": {"answer": self._answers(), **_FAILURES, **self.failures},
@@ -67,12 +69,17 @@ class WorkerCounters:
         self.busy_s += max(0.0, until - max(since, self.busy_until))
         self.busy_until = until
 
-    def snapshot(self) -> dict[str, Any]:
+    def snapshot(self) -> WorkerCounts:
         counts = self.took.counts
         return {
             "served": counts.total(),
-            **_FAILURES,
-            **self.failures,
+            "undelivered": self.failures[Why.UNDELIVERED],
+            "empty": self.failures[Why.EMPTY],
+            "garbled": self.failures[Why.GARBLED],
+            "timeout": self.failures[Why.TIMEOUT],
+            "died": self.failures[Why.DIED],
+            "retry": self.failures[Why.RETRY],
+            "hedged": self.failures[Why.HEDGED],
             "busy_ms": round(self.busy_s * 1000, 1),
             "p50_ms": _in_ms(quantile_s(counts, 0.5)),
             "p99_ms": _in_ms(quantile_s(counts, 0.99)),
@@ -186,8 +193,8 @@ class Counters:
             pool.latency.settle()
             pool.queue_time.settle()
 
-    def pools(self) -> list[dict[str, Any]]:
-        return [{"name": name, **pool.snapshot()} for name, pool in self._pools.items()]
+    def pools(self) -> list[PoolFigures]:
+        return [pool.snapshot(name) for name, pool in self._pools.items()]
 
     def snapshot(self) -> dict[str, Any]:
         return {
