@@ -91,6 +91,7 @@ class Transport:
             connections_max=connections_max,
             on_full=on_full,
         )
+        self._clients = self.frontend.connections
         self.links = Links(
             self._context,
             limits.max_body_bytes,
@@ -173,7 +174,7 @@ class Transport:
         if wait_s <= 0:
             self.selector.run_callbacks(timeout_s)
             return False
-        if left_s <= NAP_S / 2 or self.frontend.has_priorities or self.frontend.incomplete:
+        if left_s <= NAP_S / 2 or self.frontend.has_priorities or self._clients.incomplete:
             self.selector.wait_high_priority(wait_s)
         elif self.selector.run_callbacks(wait_s, urgent_only=True):
             return True
@@ -198,7 +199,7 @@ class Transport:
                 yield reply
         if self.links.needs_check:
             yield from self.links.check_links()
-        if self.frontend.readable and not requests_first:
+        if self._clients.readable and not requests_first:
             self.frontend.flush()  # send replies before reading requests, which may take a while
             yield from self._read_requests()
 
@@ -215,7 +216,7 @@ class Transport:
 
     def _has_more(self) -> bool:
         """Return True if input or events are already waiting, so that polling must not block."""
-        return bool(self.frontend.readable or self._events or self.links.needs_check)
+        return bool(self._clients.readable or self._events or self.links.needs_check)
 
     def _poll_timeout_s(self, until: float | None) -> float | None:
         if self._has_more():

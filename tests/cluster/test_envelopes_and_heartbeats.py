@@ -7,7 +7,7 @@ import pytest
 import zmq
 from msgpack import packb, unpackb
 
-from balancer.server.clients.limits_and_disconnects import ClientHeartbeats
+from balancer.server.clients.client_heartbeats import ClientHeartbeats
 from balancer.wire.zmtp.zmtp_client import encode_message
 from balancer.wire.zmtp.zmtp_frames import encode_command
 from balancer.wire.zmtp.zmtp_handshake import Peer

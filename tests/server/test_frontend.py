@@ -30,13 +30,13 @@ from balancer.core.events import (
 )
 from balancer.core.limits import Limits
 from balancer.net.listener import NO_DESCRIPTORS_PAUSE_S, Acceptor, CannotBind
-from balancer.server.clients import client_connection, frontend, limits_and_disconnects
-from balancer.server.clients.frontend import (
+from balancer.server.clients import all_connections, client_connection, client_heartbeats
+from balancer.server.clients.all_connections import (
     BYTES_PER_MESSAGE,
     LEAST_SHARE,
     MESSAGES_PER_TURN,
-    Frontend,
 )
+from balancer.server.clients.frontend import Frontend
 from balancer.server.clients.open_requests import once_id_digest
 from balancer.server.selector import PrioritySelector
 from balancer.wire import size_limits
@@ -86,7 +86,7 @@ class Loop:
 
     def turn(self) -> list[Event]:
         """See once to what has come, and to what is due."""
-        for key, _ in self._selector.select(0 if self.frontend.readable else 0.01):
+        for key, _ in self._selector.select(0 if self.frontend.connections.readable else 0.01):
             key.data()
         events = self.frontend.read()
         now = self.now()
@@ -109,7 +109,7 @@ class Loop:
 
     def settle(self) -> None:
         """See to all that has come, of which nothing is an event."""
-        while self.frontend.readable or self._selector.select(0):
+        while self.frontend.connections.readable or self._selector.select(0):
             assert self.turn() == []
 
     def settle_next(self) -> None:
@@ -305,7 +305,7 @@ def test_it_takes_a_fair_share_and_knows_that_there_is_more(loop: Loop, connect:
 
     def take_share() -> None:
         shares.append(len(loop.turn()))
-        assert bool(loop.frontend.readable) >= (shares[-1] == MESSAGES_PER_TURN)
+        assert bool(loop.frontend.connections.readable) >= (shares[-1] == MESSAGES_PER_TURN)
 
     wait_until(lambda: sum(shares) > number, step=take_share)
     assert sum(shares) == number + 1
@@ -479,7 +479,7 @@ def test_a_refusal_with_a_long_story_is_told_in_short_to_who_does_not_read(
 def test_who_leaves_too_many_answers_unread_is_not_heard_until_it_reads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(limits_and_disconnects, "UNREAD_ANSWERS_MAX", 5)
+    monkeypatch.setattr(all_connections, "UNREAD_ANSWERS_MAX", 5)
     with closing(Loop(Limits(client_limit=1))) as loop:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         with closing(Reluctant(loop)) as client:
@@ -503,7 +503,7 @@ def test_who_leaves_too_many_answers_unread_is_not_heard_until_it_reads(
 def test_the_end_of_a_client_that_is_not_heard_is_noticed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(limits_and_disconnects, "UNREAD_ANSWERS_MAX", 5)
+    monkeypatch.setattr(all_connections, "UNREAD_ANSWERS_MAX", 5)
     with closing(Loop(Limits(client_limit=1))) as loop:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         with closing(Reluctant(loop)) as client:
@@ -632,7 +632,7 @@ def test_of_a_burst_no_more_are_let_in_than_there_is_room_for(tmp_path: Path) ->
 def test_who_has_not_greeted_or_sends_what_is_large_is_beginning(
     loop: Loop, is_heard_out: bool
 ) -> None:
-    beginning = loop.frontend.incomplete
+    beginning = loop.frontend.connections.incomplete
     with socket.create_connection(host_and_port(loop), timeout=PATIENCE_S) as raw:
         wait_until(lambda: len(beginning) == 1, step=loop.turn)
         raw.sendall(GREETING + READY)
@@ -658,7 +658,7 @@ def test_nobody_is_told_of_a_client_that_never_asked(loop: Loop, connect: Connec
 def test_what_was_said_last_leaves_before_the_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(frontend, "LINGER_S", 0.05)
+    monkeypatch.setattr(all_connections, "LINGER_S", 0.05)
     with closing(Loop()) as loop:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         with closing(Reluctant(loop)) as client:
@@ -675,7 +675,7 @@ def test_what_was_said_last_leaves_before_the_end(
 def test_answers_on_their_way_leave_before_the_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(frontend, "LINGER_S", PATIENCE_S)
+    monkeypatch.setattr(all_connections, "LINGER_S", PATIENCE_S)
     with closing(Loop()) as loop:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         with closing(Reluctant(loop)) as deaf, closing(Reluctant(loop)) as client:
@@ -702,7 +702,7 @@ def test_a_client_gets_pongs_and_is_closed_when_it_is_silent_for_longer_than_it_
 ) -> None:
     ping = encode_command(b"PING", int(NEVER_S * 10).to_bytes(2, "big"))
     with closing(Loop()) as loop, socket.socket(socket.AF_UNIX) as client:
-        monkeypatch.setattr(limits_and_disconnects, "monotonic", loop.now)
+        monkeypatch.setattr(client_heartbeats, "monotonic", loop.now)
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         client.connect(f"{tmp_path}/socket")
         client.sendall(GREETING + READY + b"\x01\0\0\x01x")

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 from balancer.core.events import ClientId
 from balancer.server.clients.client_connection import ClientConnection
-from balancer.server.clients.limits_and_disconnects import drain_connections
+from balancer.server.clients.graceful_close import drain_connections
 from balancer.wire.zmtp.zmtp_frames import FRAMING
 from balancer.wire.zmtp.zmtp_handshake import Peer
 from tests.server.dealer import GREETING, READY

@@ -13,7 +13,7 @@ import pytest
 
 from balancer.net.listener import CannotBind, Listener
 from balancer.process.descriptor_limit import descriptors_for_clients
-from balancer.server.clients import limits_and_disconnects
+from balancer.server.clients import all_connections
 from tests.server.test_frontend import Loop
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -195,7 +195,7 @@ def test_who_says_nothing_is_not_waited_for() -> None:
             greeted.sendall(OLD_ID + OLD_REQUEST)
             loop.arrival()
             assert not is_at_end(silent)
-            loop.skip(limits_and_disconnects.GREETING_TIMEOUT_S)
+            loop.skip(all_connections.GREETING_TIMEOUT_S)
             wait_until(lambda: is_at_end(silent), step=loop.quiet_turn)
             greeted.sendall(OLD_REQUEST)
             assert loop.arrival().size_bytes == 1

@@ -3,8 +3,8 @@
 import pytest
 
 from balancer.net.log_throttle import CAUSES_MAX, LOG_INTERVAL_S
-from balancer.server.clients import limits_and_disconnects
-from balancer.server.clients.limits_and_disconnects import RefusalLog
+from balancer.server.clients import refusal_log
+from balancer.server.clients.refusal_log import RefusalLog
 from balancer.wire.encoding import WireError
 
 
@@ -12,7 +12,7 @@ def test_each_cause_is_logged_once_a_minute(
     monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     now = [100.0]
-    monkeypatch.setattr(limits_and_disconnects, "monotonic", lambda: now[0])
+    monkeypatch.setattr(refusal_log, "monotonic", lambda: now[0])
     log = RefusalLog()
     for cause in ("it is a SUB", "it is a PUSH", "it is a SUB"):
         log.log(WireError(cause), 100)

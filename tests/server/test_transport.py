@@ -109,7 +109,7 @@ class Loop:
         selector = self.transport.selector
         wait_until(
             lambda: (
-                self.transport.frontend.readable
+                self.transport.frontend.connections.readable
                 or any(isinstance(key.fileobj, ClientConnection) for key, _ in selector.select(0))
             ),
             what="input from the client",
@@ -473,7 +473,9 @@ def test_who_is_only_about_to_ask_is_looked_at_with_each_reply(
         loop.forward(loop.request("work"))
         with closing(beside.accept()) as stream, socket.create_connection((host, int(port))):
             assert stream.receive()
-            wait_until(lambda: loop.transport.frontend.incomplete, step=loop.assert_idle)
+            wait_until(
+                lambda: loop.transport.frontend.connections.incomplete, step=loop.assert_idle
+            )
             _ask_while_nobody_is_free(loop)
             stream.send([msgpack.packb("done")])
             assert _kinds(clock.poll()) == [ReplyArrived, RequestArrived]

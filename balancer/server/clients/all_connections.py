@@ -1,0 +1,218 @@
+"""Accept client connections, read them in turns, write to them, and close them.
+
+This module knows sockets and ZMTP messages, but no requests. What a message means is decided in
+``frontend.py``. A connection passes through these steps:
+
+1. It is accepted, and has GREETING_TIMEOUT_S to complete the ZMTP handshake.
+2. Whenever epoll reports its socket, it joins the end of ``readable``.
+3. ``read`` takes connections from the front of ``readable``, until the turn's budget is used. One
+   with more input joins the end again, so that no client can keep the others waiting.
+4. ``flush`` sends its queued replies. If the socket takes no more, it is polled for writing.
+5. After the client has disconnected or sent invalid data, the next ``read`` closes it.
+
+Memory is bounded by the write buffer of each connection. A client is left unread only while it has
+tens of thousands of unread replies.
+"""
+
+import math
+import selectors
+import socket
+from collections.abc import Callable
+from functools import partial
+
+from balancer.core.events import ClientId
+from balancer.core.limits import Limits
+from balancer.net.listener import Acceptor, Listener
+from balancer.server.clients.client_connection import ClientConnection
+from balancer.server.clients.client_heartbeats import ClientHeartbeats
+from balancer.server.clients.graceful_close import drain_connections
+from balancer.server.selector import PrioritySelector
+from balancer.wire import client_request, size_limits
+from balancer.wire.zmtp.zmtp_frames import Message
+from balancer.wire.zmtp.zmtp_handshake import Peer
+
+MESSAGES_PER_TURN = 64
+"""The budget of one ``read``."""
+BYTES_PER_MESSAGE = 2048
+"""Large and incomplete messages are counted by size: this many bytes count as one message."""
+LEAST_SHARE = 0.25
+"""What reading a connection costs at least, in messages, even if no complete one arrives."""
+GREETING_TIMEOUT_S = 2.0
+LINGER_S = 0.5
+"""How long ``close`` waits for replies in transit."""
+UNREAD_ANSWERS_MAX = 65_536
+"""After this many unread replies, no more requests are read from the client. The limit is high
+because some clients send thousands of requests before they read the first reply. With a lower
+limit, such a client and the balancer would wait for each other."""
+_FRAMES_MAX = client_request.FRAMES_MAX + 1
+"""One frame more than allowed is kept, to detect a message with too many."""
+
+
+class ClientConnections:
+    """The listening socket and all connections of clients."""
+
+    def __init__(
+        self,
+        limits: Limits,
+        selector: PrioritySelector,
+        after: Callable[[float, Callable[[], None]], None],
+        *,
+        connections_max: int,
+        on_full: Callable[[int], None],
+        on_identity: Callable[[ClientConnection, bytes], None],
+        on_message: Callable[[ClientConnection, Message], None],
+        on_ended: Callable[[ClientConnection], None],
+    ) -> None:
+        """Prepare to accept clients; ``bind`` starts that.
+
+        Sockets are registered in ``selector``, with a callback as each key's data. ``after``
+        schedules a delayed call. Above ``connections_max``, new clients wait until another
+        disconnects; ``on_full`` then gets the number of connections, at most once a minute.
+
+        The other callbacks run only within ``read``: ``on_identity`` if a client names itself
+        (ZMQ_IDENTITY), ``on_message`` for each message, and ``on_ended`` before the close.
+        """
+        self._selector = selector
+        self._after = after
+        self._connections_max = connections_max
+        self._on_full = on_full
+        self._on_identity = on_identity
+        self._on_message = on_message
+        self._on_ended = on_ended
+        # A reload cannot raise the limits that these two follow.
+        self._frame_bytes_max = size_limits.frame_bytes_max(limits.max_body_bytes)
+        self._unread_max = max(UNREAD_ANSWERS_MAX, 2 * limits.client_limit)
+        self._listener: Listener | None = None
+        self._heartbeats = ClientHeartbeats(after)
+        self._accepted_count = 0
+        self._connections: set[ClientConnection] = set()
+        self.incomplete: set[ClientConnection] = set()
+        """Connections during the handshake or in the middle of a large request."""
+        self.readable: dict[ClientConnection, None] = {}
+        """Connections to ``read``, in the order of their turns. Used as an ordered set."""
+        self.to_flush: dict[ClientConnection, None] = {}
+        """Connections to ``flush``. Whoever queues a reply adds one. Used as an ordered set."""
+
+    # --- accepting --------------------------------------------------------------------------------
+
+    def bind(self, address: str, ipc_mode: int = 0o600) -> None:
+        """Listen for clients. Raise CannotBind if the address is taken or invalid."""
+        self._listener = Listener(address, ipc_mode)
+        Acceptor(
+            self._listener,
+            self._selector,
+            self._after,
+            room=lambda: self._connections_max - len(self._connections),
+            on_full=lambda: self._on_full(len(self._connections)),
+            on_accepted=self._on_accepted,
+        )
+
+    @property
+    def address(self) -> str:
+        """The bound address, with the actual port if the port was a wildcard."""
+        assert self._listener is not None
+        return self._listener.address
+
+    def _on_accepted(self, accepted: socket.socket) -> None:
+        self._accepted_count += 1
+        id = ClientId(self._accepted_count.to_bytes(8, "big"))
+        peer = Peer(self._frame_bytes_max, _FRAMES_MAX)
+        connection = ClientConnection(accepted, id, peer, self._unread_max)
+        peer.on_identity = partial(self._on_identity, connection)
+        peer.on_time_to_live = partial(self._heartbeats.expect, accepted)
+        self._connections.add(connection)
+        self.incomplete.add(connection)
+        callback = partial(self._on_ready, connection)
+        self._selector.register_low_priority(connection, selectors.EVENT_READ, callback)
+        self._after(GREETING_TIMEOUT_S, partial(self._close_if_silent, connection))
+
+    def _close_if_silent(self, connection: ClientConnection) -> None:
+        if not connection.is_greeted and connection in self._connections:
+            self._close(connection)
+
+    # --- polling ----------------------------------------------------------------------------------
+
+    def _on_ready(self, connection: ClientConnection) -> None:
+        """Handle a client socket that epoll reports: queue it for reading, send its replies."""
+        self.readable[connection] = None
+        if connection.is_write_blocked:
+            connection.flush()
+            self._update_poll_events(connection)
+            if connection.must_read_first:
+                del self.readable[connection]
+
+    def _update_poll_events(self, connection: ClientConnection) -> None:
+        """Choose what to poll a client's socket for: writing if replies are queued, and reading
+        unless the client has too many unread replies."""
+        wanted = selectors.EVENT_WRITE if connection.is_write_blocked else 0
+        if not connection.must_read_first:
+            wanted |= selectors.EVENT_READ
+        key = self._selector.get_key(connection)
+        if key.events != wanted:
+            self._selector.modify(connection, wanted, key.data)
+
+    # --- reading and writing ----------------------------------------------------------------------
+
+    def read(self) -> None:
+        """Read a limited number of messages, and pass each to ``on_message``. Connections with more
+        to read stay in ``readable`` for the next call."""
+        budget = float(MESSAGES_PER_TURN)
+        readable = self.readable
+        on_message = self._on_message
+        for _ in range(len(readable)):
+            connection = next(iter(readable))
+            del readable[connection]
+            messages = connection.receive(math.ceil(budget))
+            for message in messages:
+                on_message(connection, message)
+            self._finish_read(connection)
+            if connection.has_more and not messages:
+                break  # the whole budget brought no complete message
+            budget -= max(LEAST_SHARE, len(messages), connection.read_bytes // BYTES_PER_MESSAGE)
+            if budget <= 0:
+                break
+
+    def _finish_read(self, connection: ClientConnection) -> None:
+        """Update the bookkeeping of a connection that was read, and close it if it has ended."""
+        if connection.has_partial_input:
+            self.incomplete.add(connection)
+        else:
+            self.incomplete.discard(connection)
+        if connection.has_ended:
+            self._on_ended(connection)
+            self._close(connection)
+        elif connection.has_more:
+            self.readable[connection] = None
+        elif connection.is_write_blocked:
+            self._update_poll_events(connection)
+
+    def flush(self) -> None:
+        """Send the queued replies of the connections in ``to_flush``."""
+        for connection in self.to_flush:
+            if not connection.is_write_blocked:
+                connection.flush()
+                if connection.is_write_blocked:
+                    self._update_poll_events(connection)
+                elif connection.has_ended:
+                    self.readable[connection] = None  # ``read`` will close it
+        self.to_flush.clear()
+
+    # --- closing ----------------------------------------------------------------------------------
+
+    def _close(self, connection: ClientConnection) -> None:
+        self._connections.discard(connection)
+        self.incomplete.discard(connection)
+        self.to_flush.pop(connection, None)
+        self.readable.pop(connection, None)
+        self._selector.unregister(connection)
+        connection.has_ended = True
+        connection.close()
+
+    def close(self) -> None:
+        """Stop listening and close all connections. Replies in transit get LINGER_S."""
+        if self._listener is not None:
+            self._listener.close()
+        served = [one for one in self._connections if one.is_known_to_core and not one.has_ended]
+        drain_connections(served, LINGER_S)
+        for connection in list(self._connections):
+            self._close(connection)

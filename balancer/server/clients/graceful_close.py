@@ -1,0 +1,56 @@
+"""End client connections so that no reply in transit is lost."""
+
+import fcntl
+import selectors
+import sys
+import termios
+from collections.abc import Iterable
+from time import monotonic
+
+from balancer.server.clients.client_connection import ClientConnection
+
+QUIET_S = 0.02
+
+
+def drain_connections(connections: Iterable[ClientConnection], linger_s: float) -> None:
+    """Send all queued replies and wait until the clients have disconnected, at most ``linger_s``.
+    The caller closes the connections afterwards. An idle client may never disconnect, so the wait
+    also ends when all replies are delivered and nothing has arrived for QUIET_S.
+
+    Data that clients send meanwhile is read and dropped. If a socket is closed with unread data,
+    the kernel resets the connection, and replies in transit are lost (RFC 2525, 2.17).
+    """
+    ends_at = monotonic() + linger_s
+    with selectors.DefaultSelector() as selector:
+        for connection in connections:
+            writing = selectors.EVENT_WRITE if connection.is_write_blocked else 0
+            selector.register(connection, selectors.EVENT_READ | writing, connection)
+            if not connection.is_write_blocked:
+                connection.finish()
+        while selector.get_map() and (left_s := ends_at - monotonic()) > 0:
+            events = selector.select(min(left_s, QUIET_S))
+            if not events and all(_has_delivered(key.data) for key in selector.get_map().values()):
+                return
+            for key, _ in events:
+                _drain(key.data, selector)
+
+
+def _has_delivered(connection: ClientConnection) -> bool:
+    """Return True if all bytes sent to a client have left the send queue. Needs Linux."""
+    try:
+        queued = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
+    except OSError:
+        return False
+    # TCP counts the end of the stream as a byte.
+    return not connection.is_write_blocked and int.from_bytes(queued, sys.byteorder) <= 1
+
+
+def _drain(connection: ClientConnection, selector: selectors.BaseSelector) -> None:
+    if connection.is_write_blocked:
+        connection.flush()
+        if not connection.is_write_blocked:
+            selector.modify(connection, selectors.EVENT_READ, connection)
+            connection.finish()
+    connection.discard()
+    if connection.has_ended:
+        selector.unregister(connection)

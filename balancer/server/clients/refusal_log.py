@@ -1,0 +1,33 @@
+"""Log why the balancer has disconnected a client."""
+
+import sys
+from time import monotonic
+
+from balancer.net.log_throttle import LogThrottle
+from balancer.wire.client_frames import CLAIM_BYTES_MAX, FrameTooLarge
+from balancer.wire.encoding import WireError
+
+
+class RefusalLog:
+    """Logs why clients were disconnected: a wrong kind of socket, or a frame that is too large.
+
+    The launcher copies stderr into the log. Each cause gets one line a minute, because the write
+    may block.
+    """
+
+    def __init__(self) -> None:
+        self._throttle = LogThrottle()
+
+    def log(self, error: WireError, max_body_bytes: int) -> None:
+        """Log the error that ended the connection of a client."""
+        cause = FrameTooLarge.__name__
+        text = (
+            f"a client was disconnected because it announced {error}. A request above "
+            f"max_body ({max_body_bytes} bytes) is answered with 413, but only if no frame "
+            f"is above {CLAIM_BYTES_MAX} bytes. Send less at once, or split the request."
+        )
+        if not isinstance(error, FrameTooLarge):
+            cause = str(error)
+            text = f"a client was refused: {cause}"
+        if self._throttle.allows(cause, monotonic()):
+            print(text, file=sys.stderr, flush=True)
