@@ -39,7 +39,7 @@ from balancer.worker.handler import Handler, build, current_request, load, set_a
 from balancer.worker.loading.handler_import import UnguardedScript, UnknownHandler, import_handler
 from balancer.worker.loading.project_modules import HiddenModule, install
 from balancer.worker.recycling import RecycleLimits
-from balancer.worker.request_loop import Listener, serve
+from balancer.worker.request_loop import WorkerSetup, serve
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.sockets.rep_socket import RepSocket
 from balancer.worker.stop_signal import StopSignal, ignore_handled_signals, set_signal_handler
@@ -227,8 +227,8 @@ def _run_handler(
     poll = _prepare_for(handler, has_alarm=handler.has_try_timeout and options.key is None)
     try:
         # The sockets close first: the balancer sees us gone before close() takes its time.
-        with closing(handler), _listen(handler, context, options, launcher, poll) as listener:
-            serve(listener, handler)
+        with closing(handler), _listen(handler, context, options, launcher, poll) as setup:
+            serve(setup, handler)
             return _report_end(launcher)
     except CannotListen:
         return EXIT_BOOT_ERROR
@@ -243,11 +243,11 @@ def _run_app(
     exit_code = None
 
     @contextmanager
-    def listen(poll: Poll | None) -> Iterator[Listener]:
+    def listen(poll: Poll | None) -> Iterator[WorkerSetup]:
         nonlocal exit_code
-        with _listen(None, context, options, launcher, poll) as listener:
+        with _listen(None, context, options, launcher, poll) as setup:
             exit_code = 0
-            yield listener
+            yield setup
             exit_code = _report_end(launcher)
 
     try:
@@ -268,7 +268,7 @@ def _listen(
     options: argparse.Namespace,
     launcher: Launcher,
     poll: Poll | None,
-) -> Iterator[Listener]:
+) -> Iterator[WorkerSetup]:
     """Open the worker's sockets, and report that it is ready. Raise CannotListen if that fails."""
     if not options.template:  # else the template has frozen what it loaded
         _freeze_what_is_loaded()
@@ -297,7 +297,7 @@ def _listen(
             for one in (handler, *handler.methods.values()) if handler else ():
                 one.has_key = True
         _report_ready(handler, options, launcher, address)
-        yield Listener(inbox, stop, options.max_body, _recycle_limits(options, launcher))
+        yield WorkerSetup(inbox, stop, options.max_body, _recycle_limits(options, launcher))
 
 
 def _listen_with_key(inbox: Any, key_path: str, launcher: Launcher) -> None:

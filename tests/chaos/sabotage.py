@@ -142,7 +142,7 @@ SABOTAGES: dict[str, Sabotage] = {
         "stop",
         (
             Edit("balancer/worker/handler_calls.py", "now >= expires_at:", "False:"),
-            Edit("balancer/worker/request_loop.py", "now >= expires_at:", "False:"),
+            Edit("balancer/worker/fast_path.py", "now >= expires_at:", "False:"),
             # Only a worker that is frozen before it begins a request shows the bug.
             Edit("tests/chaos/schedule.py", '"stop": 0.12', '"stop": 0.3'),
             Edit("tests/chaos/request_kinds.py", "throw < 0.02", "True"),

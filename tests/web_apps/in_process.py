@@ -12,7 +12,7 @@ import zmq
 
 from balancer.worker.app import asgi, wsgi
 from balancer.worker.app.loading import _is_asgi
-from balancer.worker.request_loop import Listener
+from balancer.worker.request_loop import WorkerSetup
 from balancer.worker.sockets.inbox import Inbox
 from balancer.worker.sockets.rep_socket import RepSocket
 from tests.support.waiting import NEVER_S, PATIENCE_S
@@ -101,7 +101,9 @@ def serving(app, stop_grace_s=NEVER_S):
     def listen(poll):
         with closing(RepSocket(context, address, MAX_BODY_BYTES)) as rep:
             has_started.set()
-            yield Listener(Inbox(rep, None, MAX_BODY_BYTES, stop, poll), stop, MAX_BODY_BYTES, None)
+            yield WorkerSetup(
+                Inbox(rep, None, MAX_BODY_BYTES, stop, poll), stop, MAX_BODY_BYTES, None
+            )
 
     def serve():
         try:

@@ -21,8 +21,8 @@ from balancer.wire import encoding, worker_messages
 from balancer.wire.encoding import Blob
 from balancer.wire.unix_stream_frames import encode
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
+from balancer.worker.fast_path import answer_single
 from balancer.worker.handler import Handler
-from balancer.worker.request_loop import answer_single
 from balancer.worker.sockets import rep_socket
 from balancer.worker.sockets.inbox import Inbox
 from balancer.worker.sockets.rep_socket import RepSocket

@@ -17,7 +17,7 @@ from balancer.worker.app.lane import Lane
 from balancer.worker.app.lifespan import AsgiApp, Lifespan
 from balancer.worker.async_handlers import process_loop
 from balancer.worker.handler import current_request
-from balancer.worker.request_loop import Listen, Listener
+from balancer.worker.request_loop import Listen, WorkerSetup
 from balancer.worker.sockets.polls import DescriptorSet
 
 TASKS_SHARE_OF_GRACE, CLEANUP_SHARE_OF_GRACE = 0.8, 0.1
@@ -31,8 +31,8 @@ async def serve(app: AsgiApp, listen: Listen, stop_grace_s: float) -> None:
     calls: set[asyncio.Task[None]] = set()
     await lifespan.announce("startup")
     try:
-        with listen(descriptors) as listener:
-            await AsgiLane(app, lifespan.state, calls, listener, descriptors.fileno()).serve()
+        with listen(descriptors) as setup:
+            await AsgiLane(app, lifespan.state, calls, setup, descriptors.fileno()).serve()
     finally:
         await _end_background_tasks(calls, stop_grace_s)
         await lifespan.announce("shutdown")
@@ -57,7 +57,7 @@ class AsgiLane:
         app: AsgiApp,
         state: dict[str, Any],
         calls: set[asyncio.Task[None]],
-        listener: Listener,
+        setup: WorkerSetup,
         descriptor: int,
     ) -> None:
         """``calls`` gets the tasks of the calls that have not ended."""
@@ -65,7 +65,7 @@ class AsgiLane:
         self._loop = asyncio.get_running_loop()
         self._context = copy_context()
         """Each call gets a copy, so that none sees the context variables of another."""
-        self._lane = Lane(listener, partial(self._loop.call_soon_threadsafe, self._look))
+        self._lane = Lane(setup, partial(self._loop.call_soon_threadsafe, self._look))
         self._descriptor = descriptor
         self._is_reading = False
         self._call: AsgiCall | None = None

@@ -15,7 +15,7 @@ from balancer.worker.app.exchange import Exchange
 from balancer.worker.app.ticker import Ticker
 from balancer.worker.handler import current_request
 from balancer.worker.handler_calls import last_reply
-from balancer.worker.request_loop import Listener
+from balancer.worker.request_loop import WorkerSetup
 
 if TYPE_CHECKING:
     from balancer.worker.sockets.inbox import Inbox
@@ -31,14 +31,16 @@ _KEYS = {
 class Lane:
     """Receives HTTP requests and the messages that continue them. Answers all other messages."""
 
-    def __init__(self, listener: Listener, on_tick: Callable[[], object] = lambda: None) -> None:
+    def __init__(self, setup: WorkerSetup, on_tick: Callable[[], object] = lambda: None) -> None:
         """``on_tick`` is called in the ticker's thread, after that has advanced an exchange."""
-        self.max_body_bytes = listener.max_body_bytes
+        self.max_body_bytes = setup.max_body_bytes
         self.lock = RLock()
         """Held by the thread that uses the sockets or changes the exchange."""
         self.ticker = Ticker(self._tick)
         self.exchange: Exchange | None = None
-        self._inbox, self._stop, self._limits = listener.inbox, listener.stop, listener.limits
+        self._inbox = setup.inbox
+        self._stop = setup.stop
+        self._limits = setup.recycle_limits
         self._on_tick = on_tick
         self._other_message: Sequence[Blob] | None = None
         self._is_for_balancer = True
@@ -74,7 +76,8 @@ class Lane:
 
     def _exchange_of(self, task: Task) -> Exchange | None:
         """Return the exchange that a task begins. Answer the task if it begins none."""
-        request, now = None if task.is_ping else unpack_value(task.payload), monotonic()
+        request = None if task.is_ping else unpack_value(task.payload)
+        now = monotonic()
         if task.is_ping:
             self._inbox.send(worker_messages.PONG_ALONE)
         elif task.stream not in (None, BEGIN):

@@ -29,8 +29,8 @@ from balancer.worker.sockets.polls import poll_for_main_thread
 
 def serve(app: WSGIApplication, listen: Listen) -> None:
     """Answer HTTP requests until the worker stops."""
-    with listen(poll_for_main_thread()) as listener:
-        lane = Lane(listener)
+    with listen(poll_for_main_thread()) as setup:
+        lane = Lane(setup)
         while not lane.is_stopped:
             if (exchange := lane.begin_exchange(POLL_TIMEOUT_MS)) is not None:
                 WsgiCall(exchange).run(app)

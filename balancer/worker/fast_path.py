@@ -1,0 +1,98 @@
+"""Answer the usual message, a single request from the balancer's Unix stream, in one function.
+
+``answer`` in ``handler_calls.py`` gives the same reply, and handles all other messages too, but in
+a dozen functions. After other processes have used the caches, each function costs some
+microseconds: together 40 of the 130 that a worker took beside its handler. A change to one of the
+two ways needs the same change in the other; ``tests/worker/test_request_loop.py`` compares them.
+"""
+
+import time
+from functools import partial
+
+from balancer.values.registry import NOT_PLAIN, new_packer
+from balancer.wire.binary_task import (
+    BEGINS_STREAM,
+    FIXED,
+    FIXED_BYTES,
+    HAS_ROUTE,
+    HEADER_AT,
+    SHORTEST_BYTES,
+    WANTS_TIME,
+    route_in,
+    task_of,
+    unpack_head,
+)
+from balancer.wire.encoding import LARGE_BYTES, unpack
+from balancer.wire.unix_stream_frames import pack_one
+from balancer.worker.handler import Current, Handler, current_request
+from balancer.worker.replies import (
+    TEXTS,
+    current_for,
+    encode_reply,
+    reply_to_error,
+    reply_to_too_large,
+    reply_to_unpackable,
+)
+from balancer.worker.streams import GENERATORS, first_reply
+
+
+def answer_single(
+    message: bytes, handler: Handler, max_body_bytes: int
+) -> bytes | list[bytes] | None:
+    """Run the handler on one ordinary request from the local balancer.
+
+    Return the reply as bytes ready for the stream, or as frames if it is large. Return None if the
+    message is anything else or has expired. Nothing has then been done; pass it on to ``answer``.
+    """
+    # Decode the request. Leave everything unusual to ``answer``.
+    if len(message) < SHORTEST_BYTES or handler.is_batch_handler:
+        return None
+    count, header_bytes, payload_bytes, kind, flags, _, _, expires_at = unpack_head(message)
+    payload_at = HEADER_AT + header_bytes
+    is_one = count == 2 and payload_at + payload_bytes == len(message)
+    if not is_one or kind != FIXED or flags & WANTS_TIME or header_bytes < FIXED_BYTES:
+        return None
+    try:
+        request = unpack(message[payload_at:], strict_map_key=False)
+    except Exception:
+        return None
+    now = time.monotonic()
+    if now >= expires_at:
+        return None
+
+    # Call the handler.
+    chosen = handler.for_route(route_in(message, payload_at)) if flags & HAS_ROUTE else handler
+    call = chosen.call
+    if flags & BEGINS_STREAM:
+        if chosen.begin_stream is None or handler.stream is not None:
+            return None
+        call = chosen.begin_stream
+    current_request.make_current = partial(_current_for_message, message, now)
+    try:
+        result = call(request)
+    except BaseException as error:
+        current_request.make_current = None
+        return reply_to_error(task_of(message), error)
+    current_request.make_current = None
+
+    # Encode the result. Only a plain value that is not empty is packed here.
+    if flags & BEGINS_STREAM and isinstance(result, GENERATORS):
+        return first_reply(result, task_of(message), handler, max_body_bytes)
+    if result is None or (isinstance(result, TEXTS) and not 0 < len(result) < LARGE_BYTES):
+        return encode_reply(task_of(message), result, chosen, max_body_bytes)
+    try:
+        packed = new_packer[0]().pack(result)
+    except NOT_PLAIN:
+        packed = None
+    except BaseException as error:
+        return reply_to_unpackable(task_of(message), result, error)
+    if packed is None:
+        return encode_reply(task_of(message), result, chosen, max_body_bytes)
+    size_bytes = len(packed)
+    if size_bytes > max_body_bytes:
+        return reply_to_too_large(task_of(message), size_bytes, max_body_bytes)
+    return [packed] if size_bytes >= LARGE_BYTES else pack_one(1, size_bytes) + packed
+
+
+def _current_for_message(message: bytes, began_at: float) -> Current:
+    return current_for(task_of(message), began_at)
