@@ -75,6 +75,7 @@ _OUR_MODULES = {
     "balancer.wire.worker_messages",
     "balancer.worker.__main__",
     "balancer.worker.async_handlers",
+    "balancer.worker.decoding",
     "balancer.worker.fast_path",
     "balancer.worker.replies",
     "balancer.worker.handler_calls",

@@ -7,14 +7,12 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from balancer.values.payloads import unpack_value
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import Blob
 from balancer.worker import fork_guard, streams
-from balancer.worker.exception_text import (
-    format_traceback,
-)
+from balancer.worker.decoding import TaskRefused, request_of
+from balancer.worker.exception_text import format_traceback
 from balancer.worker.handler import Current, Decline, Handler, Retry, current_request
 from balancer.worker.replies import (
     _is_bad_request,
@@ -98,19 +96,13 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
 
 def _respond(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
     try:
-        request = encoding.unpack(task.payload, strict_map_key=False)
-    except Exception:  # rare; the line above saves plain values two calls
-        try:
-            request = unpack_value(task.payload)
-        except encoding.WireError as unreadable:  # compiled code wants one type for each name
-            return worker_messages.encode_error(400, str(unreadable))
-    now, expires_at = time.monotonic(), task.expires_at
-    if expires_at is not None and now >= expires_at:
-        return worker_messages.EXPIRED_REPLY
+        request = request_of(task)
+    except TaskRefused as refused:
+        return refused.reply
     if task.route is not None:
         handler = handler.for_route(task.route)
     try:
-        result = handler.handle(request, partial(current_for, task, now))
+        result = handler.handle(request, partial(current_for, task, time.monotonic()))
     except BaseException as error:
         return reply_to_error(task, error)
     return encode_reply(task, result, handler, max_body_bytes)
@@ -129,14 +121,9 @@ def _respond_to_batch(
     """By their number in the batch, without those that were refused."""
     for number, task in enumerate(batch):
         try:
-            request = unpack_value(task.payload)
-        except encoding.WireError as error:
-            replies[number] = worker_messages.encode_error(400, str(error))
-            continue
-        if task.expires_at is not None and time.monotonic() >= task.expires_at:
-            replies[number] = worker_messages.EXPIRED_REPLY
-        else:
-            requests[number] = request
+            requests[number] = request_of(task)
+        except TaskRefused as refused:
+            replies[number] = refused.reply
     if requests:
         tasks = [batch[number] for number in requests]
         results = _call_batch(tasks, [*requests.values()], handler, max_body_bytes, logged)

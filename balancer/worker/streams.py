@@ -6,9 +6,9 @@ from functools import partial
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
-from balancer.values.payloads import unpack_value
-from balancer.wire import encoding, worker_messages
+from balancer.wire import worker_messages
 from balancer.wire.binary_task import BEGIN, Task
+from balancer.worker.decoding import TaskRefused, request_of
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.handler import (
     Decline,
@@ -103,13 +103,10 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
     if chosen.begin_stream is None:
         return None
     try:
-        request = unpack_value(task.payload)
-    except encoding.WireError as unreadable:
-        return worker_messages.encode_error(400, str(unreadable))
-    now = time.monotonic()
-    if task.expires_at is not None and now >= task.expires_at:
-        return worker_messages.EXPIRED_REPLY
-    current_request.make_current = partial(current_for, task, now)
+        request = request_of(task)
+    except TaskRefused as refused:
+        return refused.reply
+    current_request.make_current = partial(current_for, task, time.monotonic())
     try:
         result = chosen.begin_stream(request)
     except BaseException as error:
