@@ -1,32 +1,18 @@
 """An event loop that starts faster than asyncio: file descriptors, timers, signals, children."""
 
 import contextlib
-import heapq
+import math
 import os
 import selectors
 import signal
 import socket
 import time
 from collections.abc import Callable
-from itertools import count
 
 from balancer.process.child_process import Process
+from balancer.process.timers import Timer, TimerQueue
 
 PR_SET_CHILD_SUBREAPER = 36
-
-
-class Timer:
-    """A callback that is due at one instant. ``cancel`` may be called repeatedly."""
-
-    __slots__ = ("callback", "when")
-
-    def __init__(self, when: float, callback: Callable[[], None] | None) -> None:
-        self.when = when
-        self.callback = callback
-        """None once the timer has run or was cancelled."""
-
-    def cancel(self) -> None:
-        self.callback = None
 
 
 class Loop:
@@ -40,9 +26,8 @@ class Loop:
         self.selector = selector or selectors.DefaultSelector()
         self.children: dict[Process, Callable[[], None]] = {}
         """The watched processes that have not ended, each with its callback."""
-        self._timers: list[tuple[float, int, Timer]] = []
+        self._timers = TimerQueue()
         self._has_orphans = os.getpid() == 1  # as in a container
-        self._numbers = count()
         self._signal_handlers: dict[int, Callable[[], None]] = {}
         self._signals, wake_up = socket.socketpair()
         self._signals.setblocking(False)
@@ -91,20 +76,15 @@ class Loop:
                 os.waitpid(dead.si_pid, 0)
 
     def after(self, delay_s: float, callback: Callable[[], None]) -> Timer:
-        timer = Timer(time.monotonic() + delay_s, callback)
-        heapq.heappush(self._timers, (timer.when, next(self._numbers), timer))
-        return timer
+        return self._timers.add(time.monotonic() + delay_s, callback)
 
     def turn(self) -> None:
         """Wait for the next event or timer, and run the callbacks that are due."""
         for key, _ in self.selector.select(self._timeout_s()):
             if self._is_registered(key):
                 key.data()
-        while self._timers and self._timers[0][0] <= time.monotonic():
-            timer = heapq.heappop(self._timers)[2]
-            callback, timer.callback = timer.callback, None
-            if callback is not None:
-                callback()
+        while self._timers.next_at <= time.monotonic():
+            self._timers.run_next()
 
     def close(self) -> None:
         signal.set_wakeup_fd(-1)
@@ -119,9 +99,9 @@ class Loop:
         return registered is not None and registered.fileobj is key.fileobj
 
     def _timeout_s(self) -> float | None:
-        while self._timers and self._timers[0][2].callback is None:
-            heapq.heappop(self._timers)
-        return max(0.0, self._timers[0][0] - time.monotonic()) if self._timers else None
+        self._timers.skip_cancelled()
+        next_at = self._timers.next_at
+        return None if next_at == math.inf else max(0.0, next_at - time.monotonic())
 
     def _read_signals(self) -> None:
         for number in dict.fromkeys(self._signals.recv(4096)):

@@ -6,11 +6,10 @@ send or receive may consume the edge (zmq_getsockopt(3), ZMQ_FD). Every socket t
 therefore checked once more before the loop sleeps.
 """
 
-import heapq
+import math
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
-from itertools import count
 from operator import attrgetter
 from typing import Any
 
@@ -34,6 +33,7 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.limits import Limits
+from balancer.process.timers import TimerQueue
 from balancer.server.clients.frontend import Frontend
 from balancer.server.clients.open_requests import once_id_digest
 from balancer.server.links.all_links import Links
@@ -100,11 +100,10 @@ class Transport:
             self.after,
             self.frontend.open_requests.__contains__,
         )
-        self._numbers = count(1)
         self._events: list[Event] = []
         """Events that did not arrive on a client's or a worker's socket."""
         self._unread_until = 0.0
-        self._later: list[tuple[float, int, Callable[[], None]]] = []
+        self._timers = TimerQueue()
         self._performers: dict[type[Action], Callable[[Any], None]] = {
             Forward: self._forward,
             ForwardBatch: self._forward_batch,
@@ -138,8 +137,8 @@ class Transport:
         yield from self._read(requests_first=had_unread and self.frontend.has_priorities)
         if until is not None and time.monotonic() > until + STALL_S:
             yield from self._settle()
-        while self._later and self._later[0][0] <= time.monotonic():
-            heapq.heappop(self._later)[2]()
+        while self._timers.next_at <= time.monotonic():
+            self._timers.run_next()
         if self._events:
             yield from self._take_emitted()
 
@@ -211,7 +210,8 @@ class Transport:
         return events
 
     def _take_emitted(self) -> list[Event]:
-        events, self._events = self._events, []
+        events = self._events
+        self._events = []
         return events
 
     def _has_more(self) -> bool:
@@ -221,11 +221,12 @@ class Transport:
     def _poll_timeout_s(self, until: float | None) -> float | None:
         if self._has_more():
             return 0.0
-        if self._later and (until is None or self._later[0][0] < until):
-            until = self._later[0][0]
-        if until is None:
+        wakes_at = self._timers.next_at
+        if until is not None and until < wakes_at:
+            wakes_at = until
+        if wakes_at == math.inf:
             return None
-        left_s = until - time.monotonic()
+        left_s = wakes_at - time.monotonic()
         return left_s if left_s > 0 else 0.0  # as in ``_wait``, faster than max()
 
     # --- performing actions -----------------------------------------------------------------------
@@ -274,7 +275,8 @@ class Transport:
 
     def _forward_batch(self, action: ForwardBatch) -> None:
         """Send several requests to one worker immediately, in one message."""
-        boot, open_requests = self._boot, self.frontend.open_requests
+        boot = self._boot
+        open_requests = self.frontend.open_requests
         names = [f"{boot}-{one.request}" for one in action.tries]  # as in ``_forward``
         kept = [open_requests[one.request] for one in action.tries]
         _, _, headers, payloads = zip(*kept, strict=True)
@@ -307,7 +309,7 @@ class Transport:
     # --- delayed calls and closing ----------------------------------------------------------------
 
     def after(self, delay_s: float, what: Callable[[], None]) -> None:
-        heapq.heappush(self._later, (time.monotonic() + delay_s, next(self._numbers), what))
+        self._timers.add(time.monotonic() + delay_s, what)
 
     def close(self) -> None:
         """Close all sockets. Replies in transit get half a second; nothing else is waited for."""

@@ -7,8 +7,8 @@ from balancer.launcher import supervised_process
 from balancer.launcher.services.gateway_processes import WebProcess
 from balancer.process import restart_policy
 from balancer.process.child_process import NoProcess
-from balancer.process.event_loop import Timer
 from balancer.process.restart_policy import DELAY_MAX_S
+from balancer.process.timers import Timer
 
 
 def test_a_web_server_is_never_given_up(monkeypatch):
