@@ -15,8 +15,9 @@ from balancer.cli.arguments import (
     parse_cluster,
     ways_to_install,
 )
-from balancer.cli.check_and_key import check_handlers, print_key
+from balancer.cli.check_command import check_handlers
 from balancer.cli.help_texts import COMMANDS
+from balancer.cli.key_command import print_key
 from balancer.config.cluster import Config, load, to_toml
 from balancer.config.config_error import ConfigError
 from balancer.process.descriptor_limit import raise_descriptor_limit

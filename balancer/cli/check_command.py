@@ -1,14 +1,10 @@
-"""Two commands that need no running cluster: ``check`` imports handlers, ``key`` makes a secret."""
+"""The command ``check``: import each handler without a cluster, and say whether that works."""
 
-import os
-import stat
 import sys
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, OK, parse_command
+from balancer.cli.arguments import BAD_CONFIGURATION, FAILED, OK
 from balancer.config.cluster import Config
-from balancer.net.keys.key_file import KEY_COMMAND, format_line
 from balancer.text.number_format import plural
 from balancer.text.printable_text import printable_block, printable_line, short_message
 
@@ -50,17 +46,3 @@ def _line(result: "CheckResult") -> str:
     if result.not_preloaded:
         return f"{line}; cannot be preloaded: {result.not_preloaded}"
     return "; ".join(filter(None, [line, "can be preloaded", result.left_out]))
-
-
-def print_key(argv: list[str]) -> int:
-    """Print a new secret key for a key file. If stdout is a file, first make it private."""
-    from balancer.net.keys.curve import new_secret  # It loads zmq.
-
-    parse_command(argv, "key")
-    with suppress(OSError):  # some file systems have no modes; reading the file reports that
-        if stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
-            os.fchmod(sys.stdout.fileno(), 0o600)
-    print(format_line(new_secret()), end="", flush=True)
-    if sys.stdout.isatty():
-        print(f"To create a key file: {KEY_COMMAND}", file=sys.stderr)
-    return OK
