@@ -86,7 +86,9 @@ class Server:
 
     async def _accept(self, listener: socket.socket, access: Access) -> None:
         """Accept connections. While there is no room, they wait in the kernel's backlog."""
-        loop, warnings, tls = asyncio.get_running_loop(), access.log, None
+        loop = asyncio.get_running_loop()
+        warnings = access.log
+        tls = None
         if access.certificate is not None:
             tls = TlsAcceptor(access.certificate, self._new_protocol, warnings, self._fd_share)
         listener.setblocking(False)
@@ -174,6 +176,10 @@ class LimitedProtocol(HttpProtocol):
         """Answer the first request with a 503."""
         self._app = self.refusal(503, error, _RETRY | {"connection": "close"})
 
+    def refusal_at_stop(self) -> ASGIApp:
+        """Return the response for a request that is still arriving when the server stops."""
+        return self.refusal(503, STOPPING, _RETRY)
+
     def is_idle_since(self, time: float) -> bool:
         """Return True if the server has only waited for the client since this time."""
         return self.waiting_since <= time and self._is_clients_turn()
@@ -192,7 +198,7 @@ class LimitedProtocol(HttpProtocol):
 
     def shutdown(self) -> None:
         if self._is_in_request() and not self._parser.is_done:
-            self._refuse(503, STOPPING, _RETRY)
+            self._refuse_with(self.refusal_at_stop())
         is_idle = not self._unanswered and not self.is_downloading()
         super().shutdown()
         if is_idle:
@@ -245,13 +251,15 @@ class LimitedProtocol(HttpProtocol):
             unsent_bytes += _unsent_bytes(self._socket)
         delivered_bytes = self._written_bytes - unsent_bytes
         if not unsent_bytes:
-            self._delivered_bytes, self._stalled_since = delivered_bytes, None
+            self._delivered_bytes = delivered_bytes
+            self._stalled_since = None
             return False
         self.waiting_since = now
         if self._closing_since is not None:
             self._closing_since = now
         if self._stalled_since is None or delivered_bytes - self._delivered_bytes >= PROGRESS_BYTES:
-            self._delivered_bytes, self._stalled_since = delivered_bytes, now
+            self._delivered_bytes = delivered_bytes
+            self._stalled_since = now
         elif now - self._stalled_since >= self.stalled_reader_timeout_s:
             self.drop()
         return True

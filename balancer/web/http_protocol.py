@@ -183,6 +183,9 @@ class HttpProtocol(asyncio.Protocol):
         self.state.tasks.add(exchange.task)
 
     def _refuse(self, status: int, error: str, headers: Mapping[str, str] | None = None) -> None:
+        self._refuse_with(self.refusal(status, error, headers))
+
+    def _refuse_with(self, refusal: ASGIApp) -> None:
         """Answer the request that is arriving with an error, after those before it. Then close."""
         self._parser.is_done = True
         scope: Scope = {**self._scope, "method": "GET", "headers": []}
@@ -192,7 +195,7 @@ class HttpProtocol(asyncio.Protocol):
                 return
             scope = last.scope
             self._unanswered.pop().cancel()
-        self._last = Exchange(self, self.refusal(status, error, headers), scope, keeps_alive=False)
+        self._last = Exchange(self, refusal, scope, keeps_alive=False)
         self._enqueue(self._last)
 
     def write(self, data: bytes | memoryview) -> None:

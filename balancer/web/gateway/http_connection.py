@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from balancer.web.connection_limits import STOPPING, LimitedProtocol
+from balancer.web.connection_limits import LimitedProtocol
 from balancer.web.gateway.http_response import Refusal, Response, draining
 
 
@@ -22,4 +22,7 @@ class GatewayProtocol(LimitedProtocol):
     than what most clients keep one for."""
 
     def refusal(self, status: int, error: str, headers: Mapping[str, str] | None) -> Response:
-        return draining().response() if error == STOPPING else refuse(status, error, headers)
+        return refuse(status, error, headers)
+
+    def refusal_at_stop(self) -> Response:
+        return draining().response()

@@ -214,22 +214,22 @@ def _check_batch(target: Any, spec: str) -> None:
     if unpack_option_of(attribute_of_class(owner, "batch")):
         raise UnknownHandler(f"{spec}.batch gets a list of whole requests: remove unpack=True")
     is_bound = isinstance(attribute_of_class(owner, "batch"), staticmethod | classmethod)
-    _check_call(owner.batch, f"{spec}.batch", 1 if is_bound else 2, _REQUESTS)  # type: ignore[attr-defined]
+    _check_call(owner.batch, f"{spec}.batch", 1 if is_bound else 2, is_batch=True)  # type: ignore[attr-defined]
 
 
-def _check_call(call: object, spec: str, arguments: int, what: str = "the request") -> None:
+def _check_call(call: object, spec: str, arguments: int, *, is_batch: bool = False) -> None:
     """Raise UnknownHandler if ``call`` accepts neither this number of arguments nor the items of a
     request.
 
-    A method that is looked up in its class takes two: ``self`` and the request. ``what`` names the
-    request in the error text.
+    A method that is looked up in its class takes two: ``self`` and the request. With ``is_batch``,
+    the request is a list of requests.
     """
     if not callable(call):
         raise UnknownHandler(
             f"{spec} cannot be called: name a function, or a class with __call__, batch or "
             "public methods that return a result; for an object, write module:object.method"
         )
-    may_yield = what != _REQUESTS
+    may_yield = not is_batch
     if isinstance(call, FunctionType) and _takes(call.__code__, arguments, may_yield=may_yield):
         return
     import inspect  # Slow to import, and most handlers are plain functions.
@@ -253,8 +253,9 @@ def _check_call(call: object, spec: str, arguments: int, what: str = "the reques
             raise UnknownHandler(f"{spec} is a web application: write --app {spec}") from error
         if arguments == 1 and "." in spec.partition(":")[2] and "self" in signature.parameters:
             fix = f"; name the class instead: {spec.rpartition('.')[0]}"
-        elif what != _REQUESTS and parameters_of(call if arguments == 1 else _bound(call)):
+        elif not is_batch and parameters_of(call if arguments == 1 else _bound(call)):
             return
+        what = "the list of requests" if is_batch else "the request"
         raise UnknownHandler(f"{spec} must take one argument, {what}: {error}{fix}") from error
 
 
@@ -278,4 +279,3 @@ _APP_PARAMETERS = ({"environ", "start_response"}, {"scope", "receive", "send"})
 _CHOICES_MAX = 10
 _CO_VARARGS, _CO_ASYNC_GENERATOR = 0x4, 0x200
 """The flags of these names in ``inspect``, without the slow import."""
-_REQUESTS = "the list of requests"
