@@ -24,7 +24,7 @@ from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, L
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.map_window import WINDOW, Plan, prepare_map
 from balancer.client.named_calls import CallableByName
-from balancer.client.streams import StreamSteps, async_chunks_of
+from balancer.client.streams import ClientStreamSteps, async_chunks_of
 from balancer.errors import outcome
 from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
@@ -158,7 +158,7 @@ class AsyncClient(BaseClient):
         worker is freed when Python collects the iterator; ``aclose()`` frees it at once.
         """
         request = self._pack(payload, timeout, once, id, options)
-        return async_chunks_of(self._connection, StreamSteps(request), self)
+        return async_chunks_of(self._connection, ClientStreamSteps(request), self)
 
     async def close(self) -> None:
         """Close the connection. Calls that other tasks still wait for raise ``Unavailable``."""

@@ -13,7 +13,7 @@ from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.map_window import WINDOW, Plan, prepare_map
 from balancer.client.named_calls import CallableByName
-from balancer.client.streams import StreamSteps, chunks_of
+from balancer.client.streams import ClientStreamSteps, chunks_of
 from balancer.errors import outcome
 from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
@@ -237,7 +237,7 @@ class Client(BaseClient):
         return self._chunks_of(self._pack(payload, timeout, once, id, options))
 
     def _chunks_of(self, request: Request) -> Iterator[Any]:
-        return chunks_of(self._connection, StreamSteps(request), self)
+        return chunks_of(self._connection, ClientStreamSteps(request), self)
 
     def _run_plan(
         self, plan: Plan[Request], requests: Iterator[Request | Exception]

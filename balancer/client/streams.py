@@ -9,7 +9,7 @@ import contextlib
 import os
 from collections.abc import AsyncGenerator, Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from balancer.client.calls_and_resending import OpenStream, Request
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
@@ -26,51 +26,86 @@ ONE, CHUNK, END = 200, 206, 204
 """The status of an ordinary result, of a chunk of a stream, and of the end of a stream."""
 _NIL = encode_payload(None)
 
+StreamStep = Literal["next", "keep", "close"]
+"""Ask for the next chunk, keep the stream from ending as idle, or end it."""
+
 
 class StreamSteps:
-    """Builds the requests that open, continue and close one stream, and checks their replies."""
+    """Builds the requests that follow the first one of a stream, and keeps track of the replies.
+
+    There are two ways to begin a stream. A client chooses a random id (``ClientStreamSteps``). The
+    HTTP gateway sends BEGIN_STREAM, which makes the id of its first call that of the stream.
+    """
+
+    def __init__(self, first: Request, id: bytes, stream: OpenStream | None = None) -> None:
+        """Follow the stream ``id``, which ``first`` begins. With ``stream``, its requests stay on
+        one socket."""
+        self._id = id
+        self._stream = stream
+        # The first request is not kept, because it may be large.
+        self._request_type = type(first)
+        self._timeout_s = first.timeout_s
+        self._try_timeout_s = first.try_timeout_s
+        self._chunks = 0
+        self.is_over = False
+        """True if the stream has ended well. After an error it may still be open, because the chunk
+        may have been lost on its way."""
+
+    def request(self, step: StreamStep) -> Request:
+        """Return the request for this step."""
+        return self._request_type(
+            _NIL,
+            self._timeout_s,
+            try_timeout_s=self._try_timeout_s,
+            extra={"hello": True, step: self._id},
+            stream=self._stream,
+        )
+
+    def record(self, reply: Reply) -> None:
+        """Note the reply to the first request, or to one for the next chunk."""
+        self.is_over = reply.status in (ONE, END)
+        if reply.status == CHUNK:
+            self._chunks += 1
+
+    def explained(self, error: Reply) -> Reply:
+        """Add the number of received chunks to an error's text, unless the handler raised it."""
+        if not self._chunks or error.reason == "handler_error":
+            return error
+        tried = "".join(f" {one.worker}: {one.why}." for one in error.tried)
+        text = f"The stream ended after {plural(self._chunks, 'chunk')}. {error.error}{tried}"
+        return replace(error, error=text, may_have_run=True)
+
+
+class ClientStreamSteps(StreamSteps):
+    """The steps of a stream that a Python client reads. Its errors are raised."""
 
     def __init__(self, request: Request) -> None:
         """Build the messages for a stream that ``request`` opens."""
         id = os.urandom(ID_BYTES)
         self.stream = OpenStream()
+        super().__init__(request, id, self.stream)
         self.first = replace(request, extra={"hello": True, "stream": id}, stream=self.stream)
-        following = type(request)(
-            _NIL, request.timeout_s, try_timeout_s=request.try_timeout_s, stream=self.stream
-        )
-        self.next = replace(following, extra={"hello": True, "next": id})
-        self.close = replace(following, extra={"hello": True, "close": id})
-        self.is_over = False
-        """True if the stream has ended well. After an error it may still be open, because the chunk
-        may have been lost on its way."""
-        self._chunks = 0
+        self.next = self.request("next")
+        self.close = self.request("close")
 
     def read(self, reply: Reply) -> bool:
         """Return True if the reply has a chunk, and False at the end. Raise if it is an error."""
-        self.is_over = reply.status in (ONE, END)
+        self.record(reply)
         if reply.status == END:
             return False
         if reply.status == ONE and not reply.worker:
             raise error_for(replace(reply, status=501, error=_TOO_OLD))
         if reply.status not in (ONE, CHUNK):
-            raise error_for(explained(reply, self._chunks))
-        self._chunks += 1
+            raise error_for(self.explained(reply))
         return True
-
-
-def explained(reply: Reply, chunks: int) -> Reply:
-    """Add the number of received chunks to an error's text, unless the handler raised it."""
-    if not chunks or reply.reason == "handler_error":
-        return reply
-    tried = "".join(f" {one.worker}: {one.why}." for one in reply.tried)
-    text = f"The stream ended after {plural(chunks, 'chunk')}. {reply.error}{tried}"
-    return replace(reply, error=text, may_have_run=True)
 
 
 _TOO_OLD = "Error 501: Not Implemented. This cluster is too old for streams: update it."
 
 
-def chunks_of(connection: SharedConnection, steps: StreamSteps, client: object) -> Iterator[Any]:
+def chunks_of(
+    connection: SharedConnection, steps: ClientStreamSteps, client: object
+) -> Iterator[Any]:
     """Yield the chunks of a stream. Close the stream if the caller leaves early.
 
     ``client`` is kept meanwhile, because its connection is closed when it is garbage-collected.
@@ -100,7 +135,7 @@ def chunks_of(connection: SharedConnection, steps: StreamSteps, client: object) 
 
 
 async def async_chunks_of(
-    connection: "LoopConnection", steps: StreamSteps, client: object
+    connection: "LoopConnection", steps: ClientStreamSteps, client: object
 ) -> AsyncGenerator[Any, None]:
     """Yield the chunks of a stream on an event loop. Close it if the caller leaves early."""
     call = connection.submit(steps.first)

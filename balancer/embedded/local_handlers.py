@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import Any
 
 from balancer.client.calls_and_resending import Request
-from balancer.client.streams import StreamSteps
+from balancer.client.streams import ClientStreamSteps
 from balancer.config.cluster import Config
 from balancer.config.pools import with_reported_routes
 from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater, WorkerReply
@@ -70,7 +70,7 @@ class LocalHandlers:
 
     def stream(self, request: Request) -> Iterator[Any]:
         """Yield the chunks of the first handler that does not decline the request."""
-        steps = StreamSteps(request)
+        steps = ClientStreamSteps(request)
         reply, handler = self._send(request, StreamedPayload(request.payload))
         try:
             while steps.read(reply):

@@ -7,7 +7,7 @@ import pytest
 
 from balancer.client.calls_and_resending import Request
 from balancer.client.connection.connection import Connection
-from balancer.client.streams import StreamSteps
+from balancer.client.streams import ClientStreamSteps
 from balancer.core.events import Reason
 from balancer.wire.encoding import decode_map
 from tests.client.fake_balancer import answered, refused
@@ -20,7 +20,7 @@ class Scene:
 
     def __init__(self, socket, connection):
         self.socket, self.connection = socket, connection
-        self.steps = StreamSteps(Request(b"\1", NEVER_S))
+        self.steps = ClientStreamSteps(Request(b"\1", NEVER_S))
         connection.streams.add(self.steps.stream)
         first = self.submit(self.steps.first)
         self.peer, _ = self.answer(answered(0))

@@ -10,13 +10,11 @@ from typing import Protocol
 
 from balancer.client.calls_and_resending import BEGIN_STREAM, Request
 from balancer.client.connection.asyncio_connection import AsyncCall, LoopConnection
-from balancer.client.streams import CHUNK, END, ONE, explained
+from balancer.client.streams import CHUNK, StreamStep, StreamSteps
 from balancer.web.gateway.http_response import DRAINING, draining
-from balancer.wire.client_request import encode_payload
 from balancer.wire.reply import Reply
 
 KEEPS_PER_IDLE_TIME = 10
-_NIL = encode_payload(None)
 
 
 class GatewayRequest(Request):
@@ -105,32 +103,31 @@ class Stream:
         delivered_bytes: Callable[[], int],
     ) -> None:
         request.extra = {**request.extra, **BEGIN_STREAM} if request.extra else BEGIN_STREAM
-        self._pool, self._connection = pool, connection
+        self._pool = pool
+        self._connection = connection
         first = connection.submit(request, is_burst=True)
-        self._id = first.id
+        self._steps = StreamSteps(request, first.id)
         self._call: AsyncCall | None = first
         """The call for the next reply; None after the last one, or if the pool is closed."""
-        self._timeouts_s = request.timeout_s, request.try_timeout_s
-        self._chunks = 0
         self._delivered_bytes = delivered_bytes
         self._timer: asyncio.TimerHandle | None = None
 
     async def next_reply(self) -> Reply:
         """Return the next chunk, the whole result, the end or an error."""
         if self._call is None:
-            return explained(DRAINING, self._chunks)
+            return self._steps.explained(DRAINING)
         await self._call.owner
         reply = self._call.reply()
-        if reply.status in (ONE, END):
+        self._steps.record(reply)
+        if self._steps.is_over:
             self._call = None  # it keeps the request and the reply, which may be large
         if reply.status == CHUNK:
-            self._chunks += 1
             self._call = self._send("next")
             if self._timer is None:
                 self._keep_open(self._delivered_bytes())
         if reply.status < 300:
             return reply
-        return explained(self._pool.draining_if_stopped(reply), self._chunks)
+        return self._steps.explained(self._pool.draining_if_stopped(reply))
 
     def close(self) -> None:
         """End the stream in the cluster, too. After an error it may still be open there."""
@@ -148,9 +145,6 @@ class Stream:
         pause_s = self._pool.limits.stream_idle_s / KEEPS_PER_IDLE_TIME
         self._timer = asyncio.get_running_loop().call_later(pause_s, self._keep_open, now_bytes)
 
-    def _send(self, what: str) -> AsyncCall | None:
+    def _send(self, step: StreamStep) -> AsyncCall | None:
         """Send a message about this stream, unless the pool is closed."""
-        timeout_s, try_timeout_s = self._timeouts_s
-        fields = {"hello": True, what: self._id}
-        request = GatewayRequest(_NIL, timeout_s, try_timeout_s=try_timeout_s, extra=fields)
-        return None if self._pool.is_closed else self._connection.submit(request)
+        return None if self._pool.is_closed else self._connection.submit(self._steps.request(step))
