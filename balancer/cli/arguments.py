@@ -36,7 +36,7 @@ class ClusterArguments(NamedTuple):
 def parse_cluster(argv: Sequence[str], command: str = "") -> ClusterArguments:
     """Parse the arguments that run a cluster, or those of a ``command`` that takes the same ones.
 
-    Raise ConfigError if they are wrong, and Done if they only asked for help or the version.
+    Raise ConfigError if they are wrong, and NothingToRun after --help or --version.
     """
     namespace, unknown = _cluster_parser(command).parse_known_intermixed_args(argv)
     flags = vars(namespace)
@@ -56,12 +56,12 @@ def parse_command(
     add_options: Callable[[argparse.ArgumentParser], None] | None = None,
 ) -> dict[str, Any]:
     """Parse the arguments of a command to a running cluster. Raise ConfigError if they are wrong,
-    and Done if they only asked for help.
+    and NothingToRun if they only asked for help.
 
     ``add_options`` adds the options that only this command has.
     """
     usage = f"{PROGRAM} {with_operands(command)} [options]"
-    parser = _Parser(usage, describe(command))
+    parser = _CommandParser(usage, describe(command))
     if add_options is not None:
         add_options(parser)
     for option in OPTIONS:
@@ -77,7 +77,7 @@ def parse_command(
     return vars(parse(argv))
 
 
-class Done(Exception):
+class NothingToRun(Exception):
     """Raised after --help or --version: there is nothing else to do."""
 
 
@@ -106,9 +106,9 @@ def select_cluster(flags: Mapping[str, str], environ: Mapping[str, str]) -> str:
 def _cluster_parser(command: str) -> argparse.ArgumentParser:
     if command:
         usage = f"{PROGRAM} {with_operands(command)} [options as for running]"
-        parser = _Parser(usage, describe(command))
+        parser = _CommandParser(usage, describe(command))
     else:
-        parser = _Parser(USAGE, DESCRIPTION, EPILOG)
+        parser = _CommandParser(USAGE, DESCRIPTION, EPILOG)
     parser.add_argument("handlers", metavar="HANDLER", nargs="*", help=argparse.SUPPRESS)
     for title, options in GROUPS.items():
         group = parser.add_argument_group(title)
@@ -139,7 +139,7 @@ def _add_option(group: argparse._ArgumentGroup, option: Option) -> None:
         group.add_argument(*names, metavar=option.kind.metavar, dest=option.name, help=help)
 
 
-class _Parser(argparse.ArgumentParser):
+class _CommandParser(argparse.ArgumentParser):
     """An argument parser that raises ConfigError instead of exiting, and sets no defaults."""
 
     def __init__(self, usage: str, description: str, epilog: str = "") -> None:
@@ -156,7 +156,7 @@ class _Parser(argparse.ArgumentParser):
 
     def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
         sys.stdout.flush()
-        raise Done
+        raise NothingToRun
 
     def error(self, message: str) -> NoReturn:
         stray = re.fullmatch("unrecognized arguments: ([^-]\\S*)", message)

@@ -10,7 +10,7 @@ from balancer.cli.arguments import (
     BAD_CONFIGURATION,
     FAILED,
     OK,
-    Done,
+    NothingToRun,
     fail,
     parse_cluster,
     ways_to_install,
@@ -35,7 +35,7 @@ def main(argv: list[str]) -> int:
         return _run(argv)
     except ConfigError as error:
         return fail(str(error), BAD_CONFIGURATION)
-    except Done:
+    except NothingToRun:
         return OK
     except BrokenPipeError:
         # The reader has closed the pipe. Without this, Python would print an error when it flushes

@@ -18,11 +18,11 @@ from time import monotonic
 from types import TracebackType
 from typing import Any, Unpack
 
-from balancer.client.calls_and_resending import CallOptions, Request
+from balancer.client.calls_and_resending import CallOptions, PackedRequest
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, BaseClient
 from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, LoopConnection
 from balancer.client.connection.dial_and_reconnect import KeyPath
-from balancer.client.map_window import WINDOW, Plan, prepare_map
+from balancer.client.map_window import WINDOW, MapPlan, prepare_map
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import ClientStreamSteps, async_chunks_of
 from balancer.errors import outcome
@@ -90,7 +90,7 @@ class AsyncClient(BaseClient):
         self._connection.check_open()
         return self._connection.start(self._result_of(request))
 
-    async def _result_of(self, request: Request) -> Any:
+    async def _result_of(self, request: PackedRequest) -> Any:
         return outcome(await self._connection.exchange(request), False)
 
     async def send(
@@ -230,9 +230,9 @@ class _Map:
     def __init__(
         self,
         client: AsyncClient,
-        plan: Plan[Request],
+        plan: MapPlan[PackedRequest],
         payloads: Iterable[Any] | AsyncIterable[Any],
-        pack: Callable[[Any], Request | Exception],
+        pack: Callable[[Any], PackedRequest | Exception],
     ) -> None:
         self._client = client  # a client that is garbage-collected closes its connection
         self._plan = plan

@@ -75,7 +75,7 @@ _OPTIONS = ("timeout", "once", "id", *CallOptions.__annotations__)
 
 
 @dataclass(slots=True, eq=False)
-class OpenStream:
+class StreamBinding:
     """What the requests of one stream share. A balancer knows a stream only on the connection that
     began it."""
 
@@ -84,7 +84,7 @@ class OpenStream:
 
 
 @dataclass(slots=True)  # not frozen, which would triple the time to create one
-class Request:
+class PackedRequest:
     """A request with its payload already packed, so that it can be sent more than once."""
 
     payload: bytes
@@ -99,7 +99,7 @@ class Request:
     without an id ends when its connection is lost."""
     extra: Mapping[str, Any] | None = None
     """Further header fields, such as those of a stream."""
-    stream: OpenStream | None = None
+    stream: StreamBinding | None = None
     """The stream that the request begins, continues or closes."""
     exclusive: bool = False
     """True if the request must not run beside itself. It ends when its connection is lost, because
@@ -123,7 +123,7 @@ class Request:
         route: str | None = None,
         key: str | None = None,
         **unknown: Any,
-    ) -> "Request":
+    ) -> "PackedRequest":
         """Check the options of a call, and return a request with the payload as msgpack.
 
         Raises TypeError or ValueError if an option is invalid, and one of these or OverflowError if
@@ -184,7 +184,7 @@ class Call(Generic[Owner]):
     """One request that a client has to get answered: its deadline, its socket and its reply."""
 
     id: bytes
-    request: Request
+    request: PackedRequest
     deadline: float
     owner: Owner
     answer: bytes | Reply | None = None

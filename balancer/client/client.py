@@ -8,10 +8,10 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, NoReturn, Unpack
 
 from balancer.client.calls_and_resending import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
-from balancer.client.calls_and_resending import Call, CallOptions, Request
+from balancer.client.calls_and_resending import Call, CallOptions, PackedRequest
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
-from balancer.client.map_window import WINDOW, Plan, prepare_map
+from balancer.client.map_window import WINDOW, MapPlan, prepare_map
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import ClientStreamSteps, chunks_of
 from balancer.errors import outcome
@@ -34,9 +34,9 @@ class BaseClient:
 
     def _pack(
         self, payload: Any, timeout: float | None, once: bool, id: Any, options: CallOptions
-    ) -> Request:
+    ) -> PackedRequest:
         timeout_s = self._timeout_s if timeout is None else timeout
-        return Request.pack(payload, timeout_s=timeout_s, once=once, id=id, **options)
+        return PackedRequest.pack(payload, timeout_s=timeout_s, once=once, id=id, **options)
 
     def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
         if not self._is_closed:
@@ -147,7 +147,7 @@ class Client(BaseClient):
         """
         return self._submit(self._pack(payload, timeout, once, id, options))
 
-    def _submit(self, request: Request) -> "CallFuture":
+    def _submit(self, request: PackedRequest) -> "CallFuture":
         # Imported here, because concurrent.futures takes long to load and few programs need it.
         from balancer.client.submitted_calls import SubmittedCalls
 
@@ -172,7 +172,7 @@ class Client(BaseClient):
         """
         return self._exchange(self._pack(payload, timeout, once, id, options))
 
-    def _exchange(self, request: Request) -> Reply:
+    def _exchange(self, request: PackedRequest) -> Reply:
         return self._connection.exchange(request).reply()
 
     @CallableByName
@@ -236,11 +236,11 @@ class Client(BaseClient):
         """
         return self._chunks_of(self._pack(payload, timeout, once, id, options))
 
-    def _chunks_of(self, request: Request) -> Iterator[Any]:
+    def _chunks_of(self, request: PackedRequest) -> Iterator[Any]:
         return chunks_of(self._connection, ClientStreamSteps(request), self)
 
     def _run_plan(
-        self, plan: Plan[Request], requests: Iterator[Request | Exception]
+        self, plan: MapPlan[PackedRequest], requests: Iterator[PackedRequest | Exception]
     ) -> Iterator[tuple[int, Reply | Exception]]:
         connection, waiter = self._connection, Waiter()
         in_flight: dict[Call[Waiter], int] = {}

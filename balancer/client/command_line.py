@@ -181,13 +181,13 @@ def _message_if_slow() -> Iterator[None]:
 # --- arguments ----------------------------------------------------------------------------------
 
 
-class _Parser(argparse.ArgumentParser):
+class _ClientParser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         super().error(short_message(message))
 
 
 def _parser(environ: Mapping[str, str]) -> argparse.ArgumentParser:
-    parser = _Parser(
+    parser = _ClientParser(
         prog="python -m balancer.client",
         description="Send requests to a running cluster and print the replies.",
         epilog="Without a REQUEST, each line of the standard input is sent as one request. "

@@ -21,7 +21,7 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Generic, TypeVar
 
-from balancer.client.calls_and_resending import Request
+from balancer.client.calls_and_resending import PackedRequest
 from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
 
@@ -48,7 +48,7 @@ Payload = TypeVar("Payload")
 
 
 @dataclass(slots=True, eq=False)
-class _Item(Generic[Payload]):
+class _MapItem(Generic[Payload]):
     payload: Payload
     sent_at: float = 0.0
     send_number: int = 0
@@ -59,7 +59,7 @@ class _Item(Generic[Payload]):
     runs: int = 0
 
 
-class Plan(Generic[Payload]):
+class MapPlan(Generic[Payload]):
     """The flow control of one ``Client.map``: decides when each payload (an item) is sent. It does
     no I/O: the caller passes the time, sends the items, and reports the replies."""
 
@@ -87,11 +87,11 @@ class Plan(Generic[Payload]):
         self._once = once
         self._is_growing_fast = True
         self._good_answers = 0
-        self._items: dict[int, _Item[Payload]] = {}
+        self._items: dict[int, _MapItem[Payload]] = {}
         """The items without an answer, by number."""
         self._to_send: list[int] = []
         """The numbers of the items to send, as a heap: the lowest is sent first."""
-        self._in_flight: dict[int, _Item[Payload]] = {}
+        self._in_flight: dict[int, _MapItem[Payload]] = {}
         self._running_alone: int | None = None
         """The number of the item in flight that must be alone, if there is one."""
         self._answers: dict[int, Reply | Exception] = {}
@@ -133,7 +133,7 @@ class Plan(Generic[Payload]):
             self._answers[self._added] = payload
         else:
             heappush(self._to_send, self._added)
-            self._items[self._added] = _Item(payload)
+            self._items[self._added] = _MapItem(payload)
         self._added += 1
 
     def complete(self) -> None:
@@ -196,12 +196,12 @@ class Plan(Generic[Payload]):
         del self._items[number]
         self._answers[number] = reply
 
-    def _was_overload(self, item: _Item[Payload], reply: Reply) -> bool:
+    def _was_overload(self, item: _MapItem[Payload], reply: Reply) -> bool:
         if not item.had_others_in_flight or (self._once and reply.may_have_run):
             return False
         return (reply.status, reply.reason) in _OVERLOADED
 
-    def _send_again(self, number: int, item: _Item[Payload], reply: Reply, now: float) -> None:
+    def _send_again(self, number: int, item: _MapItem[Payload], reply: Reply, now: float) -> None:
         self._shrink(item)
         if reply.retry_after_ms is not None:
             pause_s = min(max(reply.retry_after_ms / 1000, 0.0), PAUSE_MAX_S)
@@ -211,7 +211,7 @@ class Plan(Generic[Payload]):
         item.must_run_alone = item.failures >= FAILURES_MAX or item.runs >= RUNS_MAX
         heappush(self._to_send, number)
 
-    def _shrink(self, item: _Item[Payload]) -> None:
+    def _shrink(self, item: _MapItem[Payload]) -> None:
         self._is_growing_fast = False
         self._good_answers = 0
         if item.send_number > self._sends_at_shrinking:
@@ -228,23 +228,25 @@ class Plan(Generic[Payload]):
 
 def prepare_map(
     timeout: float, *, window: int, once: bool, keep_going: bool, ordered: bool, **options: Any
-) -> tuple[Plan[Request], Callable[[Any], Request | Exception], dict[int, Any] | None]:
+) -> tuple[
+    MapPlan[PackedRequest], Callable[[Any], PackedRequest | Exception], dict[int, Any] | None
+]:
     """Check the arguments of a ``map``. Return its flow control and a function that encodes its
     payloads. Unless ``ordered``, also return the dict in which that function keeps them by
     index."""
     timeout_s = checked_seconds("timeout", timeout)  # before the plan multiplies it
-    plan: Plan[Request] = Plan(
+    plan: MapPlan[PackedRequest] = MapPlan(
         window=window, timeout_s=timeout_s, once=once, keep_going=keep_going, ordered=ordered
     )
     options.update(timeout_s=plan.timeout_s, once=once)
-    Request.pack(None, **options)
+    PackedRequest.pack(None, **options)
     numbers, unanswered = count(), None if ordered else dict[int, Any]()
 
-    def pack(payload: Any) -> Request | Exception:
+    def pack(payload: Any) -> PackedRequest | Exception:
         if unanswered is not None:
             unanswered[next(numbers)] = payload
         try:
-            return Request.pack(payload, **options)
+            return PackedRequest.pack(payload, **options)
         except (TypeError, ValueError, OverflowError) as error:
             if not keep_going:
                 raise

@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Literal
 
-from balancer.client.calls_and_resending import OpenStream, Request
+from balancer.client.calls_and_resending import PackedRequest, StreamBinding
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.errors import error_for
 from balancer.text.number_format import plural
@@ -37,7 +37,9 @@ class StreamSteps:
     HTTP gateway sends BEGIN_STREAM, which makes the id of its first call that of the stream.
     """
 
-    def __init__(self, first: Request, id: bytes, stream: OpenStream | None = None) -> None:
+    def __init__(
+        self, first: PackedRequest, id: bytes, stream: StreamBinding | None = None
+    ) -> None:
         """Follow the stream ``id``, which ``first`` begins. With ``stream``, its requests stay on
         one socket."""
         self._id = id
@@ -51,7 +53,7 @@ class StreamSteps:
         """True if the stream has ended well. After an error it may still be open, because the chunk
         may have been lost on its way."""
 
-    def request(self, step: StreamStep) -> Request:
+    def request(self, step: StreamStep) -> PackedRequest:
         """Return the request for this step."""
         return self._request_type(
             _NIL,
@@ -79,10 +81,10 @@ class StreamSteps:
 class ClientStreamSteps(StreamSteps):
     """The steps of a stream that a Python client reads. Its errors are raised."""
 
-    def __init__(self, request: Request) -> None:
+    def __init__(self, request: PackedRequest) -> None:
         """Build the messages for a stream that ``request`` opens."""
         id = os.urandom(ID_BYTES)
-        self.stream = OpenStream()
+        self.stream = StreamBinding()
         super().__init__(request, id, self.stream)
         self.first = replace(request, extra={"hello": True, "stream": id}, stream=self.stream)
         self.next = self.request("next")

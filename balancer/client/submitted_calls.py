@@ -17,7 +17,7 @@ from balancer.client.calls_and_resending import (
     IN_FLIGHT_MAX,
     PRIORITIES,
     Call,
-    Request,
+    PackedRequest,
 )
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.error_replies import UNSENT
@@ -69,14 +69,14 @@ class SubmittedCalls:
         garbage-collected closes its connection."""
         self._lock = InterruptibleLock()
         """Protects the following attributes."""
-        self._unsent: list[OrderedDict[Waiter, Request]] = [OrderedDict() for _ in PRIORITIES]
+        self._unsent: list[OrderedDict[Waiter, PackedRequest]] = [OrderedDict() for _ in PRIORITIES]
         """For each priority, the calls that wait until fewer are in flight."""
         self._in_flight: set[Waiter] = set()
         self._has_thread = False
         self._is_idle = False
         """True while the thread waits for another call to be submitted."""
 
-    def submit(self, request: Request, client: object) -> CallFuture:
+    def submit(self, request: PackedRequest, client: object) -> CallFuture:
         """Send the request as soon as fewer than IN_FLIGHT_MAX are in flight.
 
         Raises RuntimeError if the connection is closed or belongs to another process.
@@ -117,7 +117,7 @@ class SubmittedCalls:
 
     # --- under the lock -------------------------------------------------------------------------
 
-    def _add(self, waiter: Waiter, request: Request) -> None:
+    def _add(self, waiter: Waiter, request: PackedRequest) -> None:
         if not self._has_thread:
             threading.Thread(target=self._run, name="submitted calls", daemon=True).start()
             self._has_thread = True

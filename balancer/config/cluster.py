@@ -10,7 +10,14 @@ from balancer.config.addresses import check_is_local, is_loopback, unix_path_of
 from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
 from balancer.config.options import APP_ADDRESS, APP_UPLOAD_BYTES_MAX, FILE_KINDS, OPTIONS, Settings
-from balancer.config.pools import POOL_KEYS, Pool, Variables, build_pools, check_weights, read_pool
+from balancer.config.pools import (
+    POOL_KEYS,
+    PoolConfig,
+    Variables,
+    build_pools,
+    check_weights,
+    read_pool,
+)
 from balancer.config.value_types_and_ranges import DURATION_MIN_S, HANDLER, WORKERS_MAX
 from balancer.control.runtime_directory import path_of
 from balancer.core.limits import Limits
@@ -28,7 +35,7 @@ _SLOW_WORKER_OPTIONS = ("try_timeout", "hang_kill_after", "overtime")
 class Config(Settings):
     """The settings and the pools of a cluster. ``load`` checks them, this class does not."""
 
-    pools: tuple[Pool, ...] = ()
+    pools: tuple[PoolConfig, ...] = ()
 
     @property
     def web_scheme(self) -> str:
@@ -53,7 +60,7 @@ class Config(Settings):
             del files["--token"]  # the application authenticates its users
         return [name for name, path in files.items() if path is None]
 
-    def preloads(self, pool: Pool) -> bool:
+    def preloads(self, pool: PoolConfig) -> bool:
         """Return True if the workers of this pool are to be forked from a template process."""
         return pool.handler is not None and (self.preload if pool.preload is None else pool.preload)
 
@@ -80,7 +87,7 @@ def from_json(data: Mapping[str, Any]) -> Config:
     pools = []
     for pool in data["pools"]:
         own = {key: _with_tuples(value) for key, value in pool.items() if key != "policy"}
-        pools.append(Pool(**own, policy=Policy(pool["policy"])))
+        pools.append(PoolConfig(**own, policy=Policy(pool["policy"])))
     values: dict[str, Any] = {**data, "pools": tuple(pools), "limits": Limits(**data["limits"])}
     return Config(**values)
 
@@ -109,7 +116,7 @@ def to_toml(config: Config) -> str:
             is_unset |= option.name == "max_body" and config.max_upload_bytes is not None
             line = f"{option.name} = {text if option.kind.is_bare else quote(text)}"
             lines.append(f"# {line}" if is_unset else line)
-    plain = Pool(name="", handler=None)
+    plain = PoolConfig(name="", handler=None)
     optional = ("routes", "weight", "policy", "overflow", "on_empty")
     for pool in config.pools:
         keys = ["name", "handler", "workers"] if pool.handler else ["name", "endpoints", "probe"]

@@ -52,7 +52,7 @@ VARIABLE_BYTES_MAX = 128 * 1024 - 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pool:
+class PoolConfig:
     """The configuration of one pool: a handler to start workers for, or endpoints to connect to."""
 
     name: str
@@ -177,7 +177,7 @@ def _read_variable(name: object, value: object, source: str) -> tuple[str, str]:
 
 def build_pools(
     drafts: Sequence[Mapping[str, Any]], workers: int | None, settings: Mapping[str, Any]
-) -> tuple[Pool, ...]:
+) -> tuple[PoolConfig, ...]:
     """Create the pools from their parsed tables, with defaults for names and sizes. ``workers``,
     from a flag or a variable, overrides the size of every pool."""
     is_alone = sum("handler" in draft for draft in drafts) == 1
@@ -188,7 +188,7 @@ def build_pools(
         named = workers or draft.get("workers") or settings.get("workers")
         count = named or len(draft.get("worker", ())) or default
         own = {"workers": count} if "handler" in draft else {}
-        pools.append(Pool(**{"handler": None, **draft, "name": name, **own}))
+        pools.append(PoolConfig(**{"handler": None, **draft, "name": name, **own}))
     return tuple(pools)
 
 
@@ -225,7 +225,7 @@ def _variables_of_workers(table: Mapping[str, Any]) -> list[Variables]:
     return [tuple(dict(table.get("env", ()) + one).items()) for one in workers]
 
 
-def check_weights(pools: Sequence[Pool]) -> None:
+def check_weights(pools: Sequence[PoolConfig]) -> None:
     """Raise ConfigError if only some pools of a route have a weight, or if all weights are 0."""
     for route in dict.fromkeys(route for pool in pools for route in pool.routes or (NO_ROUTE,)):
         sharing = [pool for pool in pools if route in (pool.routes or (NO_ROUTE,))]
@@ -242,10 +242,10 @@ def check_weights(pools: Sequence[Pool]) -> None:
             )
 
 
-def standby_notes(pools: Sequence[Pool]) -> Iterator[str]:
+def standby_notes(pools: Sequence[PoolConfig]) -> Iterator[str]:
     """Yield a warning for each pool that is only a fallback for an earlier one with the same
     handler but another environment. The user may expect both to work, for example on two GPUs."""
-    first_pools: dict[tuple[str | None, tuple[str, ...]], Pool] = {}
+    first_pools: dict[tuple[str | None, tuple[str, ...]], PoolConfig] = {}
     for pool in pools:
         first = first_pools.setdefault((pool.handler, pool.routes), pool)
         is_used = pool.weight is not None or first.overflow == pool.name
@@ -274,8 +274,8 @@ def _free_name(handler: str, taken: set[str]) -> str:
 
 
 def with_reported_routes(
-    pools: Sequence[Pool], reported: Mapping[str, Sequence[str]]
-) -> tuple[Pool, ...]:
+    pools: Sequence[PoolConfig], reported: Mapping[str, Sequence[str]]
+) -> tuple[PoolConfig, ...]:
     """Give each pool without ``routes`` the function names that its workers have reported, as
     routes. A cluster's only function also gets the requests without a route."""
     found = [replace(pool, routes=pool.routes or (*reported.get(pool.name, ()),)) for pool in pools]
@@ -284,7 +284,7 @@ def with_reported_routes(
     return tuple(found)
 
 
-def with_any_route(pools: Sequence[Pool], loading: Container[str]) -> tuple[Pool, ...]:
+def with_any_route(pools: Sequence[PoolConfig], loading: Container[str]) -> tuple[PoolConfig, ...]:
     """Let pools whose workers are still starting, and that have no ``routes``, accept every route.
     A request that no other pool serves then waits instead of getting a 404."""
     return tuple(
@@ -293,7 +293,7 @@ def with_any_route(pools: Sequence[Pool], loading: Container[str]) -> tuple[Pool
     )
 
 
-def with_names_as_routes(pools: Sequence[Pool]) -> tuple[Pool, ...]:
+def with_names_as_routes(pools: Sequence[PoolConfig]) -> tuple[PoolConfig, ...]:
     """Give each pool without routes its own name as a route, so that an HTTP path can choose it. A
     single pool stays as it is."""
     if len(pools) == 1:

@@ -14,7 +14,7 @@ from distributed.scheduler import NoValidWorkerError, NoWorkerError
 from balancer.control.channel import Message
 from balancer.dask_engine import agent
 from balancer.dask_engine.launcher_link import LauncherLink
-from balancer.dask_engine.project_code import Version
+from balancer.dask_engine.project_code import ProjectVersion
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
 from balancer.text.number_format import plural
 
@@ -50,7 +50,7 @@ class Host:
     def send(self, op: str, **fields: Any) -> None:
         self._commands.put_nowait({"op": op, **fields})
 
-    def ship(self, version: Version, used: Set[str]) -> None:
+    def ship(self, version: ProjectVersion, used: Set[str]) -> None:
         """Send the project's code to a Dask worker that lacks it, and have old versions deleted."""
         if version.id not in self._versions:
             unused = list(self._versions - used)

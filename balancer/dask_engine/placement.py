@@ -10,7 +10,7 @@ from typing import Any
 from balancer.control.channel import Message
 from balancer.dask_engine.hosts import Host
 from balancer.dask_engine.launcher_link import LauncherLink
-from balancer.dask_engine.project_code import Version
+from balancer.dask_engine.project_code import ProjectVersion
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
 from balancer.launcher.workers.arguments_and_environment import common_arguments
 from balancer.process.restart_policy import RestartPolicy, describe_delay
@@ -30,7 +30,7 @@ class PlacedWorker:
     pool: str
     number: int
     host: Host
-    version: Version
+    version: ProjectVersion
     id: int = field(default_factory=lambda: next(_ids))
     address: str = ""
     """Empty until it is ready."""
@@ -84,7 +84,7 @@ class Placement:
     def __init__(
         self,
         pool: str,
-        version: Version,
+        version: ProjectVersion,
         hosts: Collection[Host],
         workers: dict[int, PlacedWorker],
         launcher: LauncherLink,
@@ -116,7 +116,7 @@ class Placement:
         """The number of each of the pool's slots, by its name."""
         return {f"{self.name}-{number}": number for number in range(1, self.size + 1)}
 
-    def use(self, version: Version) -> None:
+    def use(self, version: ProjectVersion) -> None:
         """Make this version of the code the current one. Workers with another are then replaced."""
         self._version = version
         self._failed_at.clear()

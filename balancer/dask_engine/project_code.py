@@ -18,7 +18,7 @@ _THIS_PACKAGE = Path(__file__).resolve().parents[1]
 
 
 @dataclass(frozen=True, eq=False)
-class Version:
+class ProjectVersion:
     """One snapshot of the configuration and the project's code, with which Dask workers start."""
 
     config: Config
@@ -28,7 +28,7 @@ class Version:
     id: str = field(default_factory=lambda: os.urandom(4).hex())
 
 
-def pack(config: Config, directory: str) -> Version:
+def pack(config: Config, directory: str) -> ProjectVersion:
     """Zip the Python files in the directory, for the hosts. Raise ValueError if they are too large,
     or OSError."""
     root, packed, size_bytes = Path(directory).resolve(), io.BytesIO(), 0
@@ -40,7 +40,7 @@ def pack(config: Config, directory: str) -> Version:
             archive.write(path, path.relative_to(root))
     named = [(root / one).resolve() for one in os.environ.get("PYTHONPATH", "").split(os.pathsep)]
     inside = [str(one.relative_to(root)) for one in named if root in one.parents]
-    return Version(config, packed.getvalue(), [os.curdir, *inside])
+    return ProjectVersion(config, packed.getvalue(), [os.curdir, *inside])
 
 
 def _python_files(root: Path) -> Iterator[Path]:

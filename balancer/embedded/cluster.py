@@ -8,9 +8,9 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Never
 
 from balancer.client import Client
-from balancer.client.calls_and_resending import Request
+from balancer.client.calls_and_resending import PackedRequest
 from balancer.client.client import DEFAULT_TIMEOUT_S
-from balancer.client.map_window import Plan
+from balancer.client.map_window import MapPlan
 from balancer.client.named_calls import CallableByName
 from balancer.config.addresses import read_directory
 from balancer.config.cluster import from_options
@@ -158,10 +158,10 @@ class Cluster(Client):
             raise ValueError(reply["error"])
         return reply
 
-    def _exchange(self, request: Request) -> Reply:
+    def _exchange(self, request: PackedRequest) -> Reply:
         return super()._exchange(request) if self._local is None else self._local.send(request)
 
-    def _submit(self, request: Request) -> "CallFuture":
+    def _submit(self, request: PackedRequest) -> "CallFuture":
         if self._local is None:
             return super()._submit(request)
         # Imported here for the same reason as in ``Client``.
@@ -171,11 +171,11 @@ class Cluster(Client):
         future.set_reply(self._local.send(request))
         return future
 
-    def _chunks_of(self, request: Request) -> Iterator[Any]:
+    def _chunks_of(self, request: PackedRequest) -> Iterator[Any]:
         return super()._chunks_of(request) if self._local is None else self._local.stream(request)
 
     def _run_plan(
-        self, plan: Plan[Request], requests: Iterator[Request | Exception]
+        self, plan: MapPlan[PackedRequest], requests: Iterator[PackedRequest | Exception]
     ) -> Iterator[tuple[int, Reply | Exception]]:
         if self._local is None:
             return super()._run_plan(plan, requests)

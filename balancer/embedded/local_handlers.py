@@ -9,7 +9,7 @@ from itertools import count
 from types import TracebackType
 from typing import Any
 
-from balancer.client.calls_and_resending import Request
+from balancer.client.calls_and_resending import PackedRequest
 from balancer.client.streams import ClientStreamSteps
 from balancer.config.cluster import Config
 from balancer.config.pools import with_reported_routes
@@ -63,12 +63,12 @@ class LocalHandlers:
         self._deadline_s = config.limits.deadline_s
         self._pools_keeping_empty = config.pools_keeping_empty()
 
-    def send(self, request: Request) -> Reply:
+    def send(self, request: PackedRequest) -> Reply:
         """Return the reply of the first handler that does not decline the request."""
         reply, _ = self._send(request, request.payload)
         return reply
 
-    def stream(self, request: Request) -> Iterator[Any]:
+    def stream(self, request: PackedRequest) -> Iterator[Any]:
         """Yield the chunks of the first handler that does not decline the request."""
         steps = ClientStreamSteps(request)
         reply, handler = self._send(request, StreamedPayload(request.payload))
@@ -85,7 +85,7 @@ class LocalHandlers:
             if handler is not None:
                 handler.end_stream()
 
-    def _send(self, request: Request, payload: bytes) -> tuple[Reply, Handler | None]:
+    def _send(self, request: PackedRequest, payload: bytes) -> tuple[Reply, Handler | None]:
         """Ask the handlers in turn. Return the reply, and the handler that answered, if any."""
         reply, hint = None, ""
         pools = self._routes.assign(request.route)
@@ -107,7 +107,7 @@ class LocalHandlers:
         return reply or decode_reply(reply_encoding.encode_refusal(refusal, None)), None
 
     def _try(
-        self, request: Request, payload: bytes, handler: Handler, keeps_empty: bool
+        self, request: PackedRequest, payload: bytes, handler: Handler, keeps_empty: bool
     ) -> WorkerReply:
         """Call one handler and return its reply. Repeat the call after a ``Retry`` while the
         request has time left."""

@@ -59,7 +59,7 @@ class SharedFile:
 Message = bytes | SharedFile
 
 
-class Channel:
+class ExecutorChannel:
     """One end of the socket between an Executor and a worker. It blocks only if the socket does."""
 
     def __init__(self, connection: socket.socket) -> None:

@@ -23,7 +23,7 @@ from traceback import format_exception
 from typing import Any
 
 from balancer.executor import ctrl_c, worker_globals
-from balancer.executor.channel import Channel, Message
+from balancer.executor.channel import ExecutorChannel, Message
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Reducers, loads
 from balancer.process import parent_death
@@ -94,7 +94,11 @@ class _Worker:
             end.settimeout(None)
             os.register_at_fork(after_in_child=end.close)  # a call may fork
         os.register_at_fork(after_in_child=faulthandler.disable)
-        self._channel, self._sender, self._pid = Channel(calls), Sender(reducers), os.getpid()
+        self._channel, self._sender, self._pid = (
+            ExecutorChannel(calls),
+            Sender(reducers),
+            os.getpid(),
+        )
         self._received: deque[Message] = deque()
 
     def serve(self, get_initializer: Callable[[], Any]) -> None:

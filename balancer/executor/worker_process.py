@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from balancer.executor import ctrl_c, worker_main
 from balancer.executor.call_pickling import CallSender, how_to_import_main
-from balancer.executor.channel import NO_SIGPIPE, SMALL_BYTES, Channel, Message
+from balancer.executor.channel import NO_SIGPIPE, SMALL_BYTES, ExecutorChannel, Message
 from balancer.executor.pickling import Deferred, Reducers
 from balancer.executor.worker_main import DUMP_SIGNAL, TICKET
 from balancer.process.process_state import descendants, exit_cause, is_frozen
@@ -48,7 +48,7 @@ class ExecutorWorker:
         self._tickets_sent, self._was_frozen, self._is_retired = 0, False, False
         with ExitStack() as theirs, ExitStack() as ours:
             own_end, their_end = socket.socketpair()
-            self.channel = Channel(ours.enter_context(own_end))
+            self.channel = ExecutorChannel(ours.enter_context(own_end))
             ends: list[Any] = [theirs.enter_context(their_end)]
             self._tickets, self._unread = map(ours.enter_context, socket.socketpair())
             reader, writer = connection.Pipe(duplex=False)

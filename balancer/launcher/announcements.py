@@ -4,7 +4,7 @@ import contextlib
 import os
 import socket
 
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
 from balancer.process.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.process.event_loop import ResettableTimer
@@ -94,7 +94,7 @@ class Announcements:
         pools = self._pools()
         return [pool.name for pool in pools if pool.slots and pool.name not in self._served_pools]
 
-    def _pools(self) -> list[Pool]:
+    def _pools(self) -> list[PoolConfig]:
         """Return the configured pools, each with the endpoints that it has now."""
         return [self._context.endpoints.apply(pool) for pool in self._context.config.pools]
 

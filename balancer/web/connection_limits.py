@@ -32,7 +32,7 @@ STOPPING = "the cluster is about to stop"
 _RETRY = {"retry-after": "1"}
 
 
-class Server:
+class HttpServer:
     """An HTTP server for one ASGI application."""
 
     def __init__(self, app: ASGIApp, protocol: "type[LimitedProtocol]") -> None:

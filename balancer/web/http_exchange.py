@@ -40,7 +40,7 @@ class ServerState:
     """The header Date. The server renews it."""
 
 
-class Connection(Protocol):
+class ExchangeConnection(Protocol):
     """What an exchange needs of its connection."""
 
     loop: asyncio.AbstractEventLoop
@@ -54,7 +54,7 @@ class Connection(Protocol):
     def abort_response(self) -> None: ...
 
 
-class Exchange:
+class HttpExchange:
     """Runs the application for one request, gives it the body, and frames its response."""
 
     task: "asyncio.Task[None] | None" = None
@@ -80,7 +80,7 @@ class Exchange:
 
     def __init__(
         self,
-        connection: Connection,
+        connection: ExchangeConnection,
         app: ASGIApp,
         scope: Scope,
         keeps_alive: bool,

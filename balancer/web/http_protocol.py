@@ -18,8 +18,8 @@ from starlette.types import ASGIApp, Scope
 
 from balancer.net.listener import set_keepalive
 from balancer.web.guards import refuse_in_plain_text
-from balancer.web.http_exchange import PIECE_BYTES, Exchange, ServerState
-from balancer.web.request_parser import BadRequest, RequestParser
+from balancer.web.http_exchange import PIECE_BYTES, HttpExchange, ServerState
+from balancer.web.request_parser import InvalidHttp, RequestParser
 
 SEND_BUFFER_BYTES = 256 * 1024
 PROGRESS_BYTES = 1024
@@ -36,7 +36,7 @@ class HttpProtocol(asyncio.Protocol):
     writable: asyncio.Event | None = None
     """An event to wait for while the client has too much unread."""
 
-    _last: Exchange | None = None
+    _last: HttpExchange | None = None
     """The latest request. It may still arrive although its response is complete."""
     _closing_since: float | None = None
     _needs_reset = False
@@ -53,7 +53,7 @@ class HttpProtocol(asyncio.Protocol):
         self.state = state
         self._connections = state.connections
         self._app = state.app
-        self._unanswered: deque[Exchange] = deque()
+        self._unanswered: deque[HttpExchange] = deque()
         """The requests whose heads have arrived. Only the first of them is being answered."""
         self.waiting_since = monotonic()
         """When the client last made progress with a request, or got its last response."""
@@ -98,7 +98,7 @@ class HttpProtocol(asyncio.Protocol):
         was_in_head = parser.is_in_head
         try:
             parser.feed(data)
-        except BadRequest as error:
+        except InvalidHttp as error:
             self._refuse(error.status, str(error))
             return
         if parser.is_in_head and not was_in_head and self._last is not None:
@@ -112,7 +112,7 @@ class HttpProtocol(asyncio.Protocol):
         else:
             self._pipelined_bytes = 0
 
-    def _note_body(self, exchange: Exchange, size_bytes: int) -> None:
+    def _note_body(self, exchange: HttpExchange, size_bytes: int) -> None:
         self._body_bytes += size_bytes
         if self._body_bytes >= PROGRESS_BYTES:
             self._body_bytes = 0
@@ -120,9 +120,9 @@ class HttpProtocol(asyncio.Protocol):
         if exchange.unread_bytes > PIECE_BYTES:
             self._pause_reading()
 
-    def _on_request(self, scope: Scope, keeps_alive: bool, expects_continue: bool) -> Exchange:
+    def _on_request(self, scope: Scope, keeps_alive: bool, expects_continue: bool) -> HttpExchange:
         self.waiting_since = monotonic()
-        self._last = Exchange(self, self._app, scope, keeps_alive, expects_continue)
+        self._last = HttpExchange(self, self._app, scope, keeps_alive, expects_continue)
         self._enqueue(self._last)
         return self._last
 
@@ -154,7 +154,7 @@ class HttpProtocol(asyncio.Protocol):
             self._end_if_gone()
         return bool(self._unanswered)
 
-    def _write_ahead(self, exchange: Exchange) -> None:
+    def _write_ahead(self, exchange: HttpExchange) -> None:
         """Write bytes that come next in any case. A client that has left answers with a reset."""
         if not exchange.is_started:
             self.write(_RESPONSE_PREFIX)
@@ -173,12 +173,12 @@ class HttpProtocol(asyncio.Protocol):
 
     # --- responding -----------------------------------------------------------------------------
 
-    def _enqueue(self, exchange: Exchange) -> None:
+    def _enqueue(self, exchange: HttpExchange) -> None:
         self._unanswered.append(exchange)
         if len(self._unanswered) == 1:
             self._start(exchange)
 
-    def _start(self, exchange: Exchange) -> None:
+    def _start(self, exchange: HttpExchange) -> None:
         exchange.task = self.loop.create_task(exchange.run())
         self.state.tasks.add(exchange.task)
 
@@ -195,7 +195,7 @@ class HttpProtocol(asyncio.Protocol):
                 return
             scope = last.scope
             self._unanswered.pop().cancel()
-        self._last = Exchange(self, refusal, scope, keeps_alive=False)
+        self._last = HttpExchange(self, refusal, scope, keeps_alive=False)
         self._enqueue(self._last)
 
     def write(self, data: bytes | memoryview) -> None:

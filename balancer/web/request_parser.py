@@ -14,7 +14,7 @@ _LENGTH_DIGITS_MAX = 20
 _ASCII = bytes(range(128))
 
 
-class BadRequest(Exception):
+class InvalidHttp(Exception):
     """The client has sent something that ends its connection."""
 
     def __init__(self, status: int, error: str) -> None:
@@ -56,7 +56,7 @@ class RequestParser:
         self._parser = httptools.HttpRequestParser(self)
 
     def feed(self, data: bytes) -> None:
-        """Parse the next bytes. Raise BadRequest if they are invalid or above the limit."""
+        """Parse the next bytes. Raise InvalidHttp if they are invalid or above the limit."""
         self._bytes_without_result += len(data)
         if self._is_between_requests or self._is_in_first_line:
             data = self._escape_first_line(data)
@@ -70,10 +70,10 @@ class RequestParser:
                 if not self.is_done:
                     raise error.__context__ or error from None
             except httptools.HttpParserInvalidURLError:
-                raise BadRequest(400, _INVALID_URL) from None
+                raise InvalidHttp(400, _INVALID_URL) from None
             except httptools.HttpParserError as error:
                 if not self.is_done:
-                    raise BadRequest(400, f"the request is not valid HTTP: {error}") from None
+                    raise InvalidHttp(400, f"the request is not valid HTTP: {error}") from None
         if self._bytes_without_result > HEAD_BYTES_MAX and not self.is_done:
             raise self._too_large()
 
@@ -94,11 +94,11 @@ class RequestParser:
         lines = [b"%b: %b\r\n" % one for one in self._headers if one[0] in _FRAMING]
         return b"POST / HTTP/1.1\r\n%b\r\n" % b"".join(lines)
 
-    def _too_large(self) -> BadRequest:
+    def _too_large(self) -> InvalidHttp:
         limit = f"a request's URL and headers may have {HEAD_BYTES_MAX // 1024} KiB"
         if self.is_in_head and len(self._target) > HEAD_BYTES_MAX // 2:
-            return BadRequest(414, f"the URL is too long: {limit}; send the data in the body")
-        return BadRequest(431, f"the headers are too large: {limit}; send fewer or shorter ones")
+            return InvalidHttp(414, f"the URL is too long: {limit}; send the data in the body")
+        return InvalidHttp(431, f"the headers are too large: {limit}; send fewer or shorter ones")
 
     def on_message_begin(self) -> None:
         if self.is_done:
@@ -120,12 +120,12 @@ class RequestParser:
             self._head_bytes += len(name) + len(value) + 4
             if name == b"host":
                 if self._has_host:
-                    raise BadRequest(400, "the request has several Host headers: send one")
+                    raise InvalidHttp(400, "the request has several Host headers: send one")
                 self._has_host = True
             elif name == b"expect":
                 self._expects_continue = value.lower() == b"100-continue"
             elif name == b"content-length" and len(value) > _LENGTH_DIGITS_MAX:
-                raise BadRequest(400, f"Content-Length may have {_LENGTH_DIGITS_MAX} digits")
+                raise InvalidHttp(400, f"Content-Length may have {_LENGTH_DIGITS_MAX} digits")
 
     def on_headers_complete(self) -> None:
         if self._is_resuming:
@@ -162,7 +162,7 @@ class RequestParser:
 def _add_target(scope: Scope, target: bytes) -> None:
     """Put the path and the query of a request's target into its scope."""
     if not target.isascii():
-        raise BadRequest(400, _INVALID_URL)  # older versions of httptools let it pass
+        raise InvalidHttp(400, _INVALID_URL)  # older versions of httptools let it pass
     if target[:1] != b"/" and scope["method"] != "CONNECT":
         target = _as_path(scope, target)
     path, _, scope["query_string"] = target.partition(b"#")[0].partition(b"?")
@@ -177,9 +177,9 @@ def _as_path(scope: Scope, target: bytes) -> bytes:
     try:
         url = urlsplit(target)
     except ValueError:
-        raise BadRequest(400, _INVALID_URL) from None
+        raise InvalidHttp(400, _INVALID_URL) from None
     if url.scheme not in (b"http", b"https") or not url.hostname or url.username is not None:
-        raise BadRequest(400, _INVALID_URL)
+        raise InvalidHttp(400, _INVALID_URL)
     others = [one for one in scope["headers"] if one[0] != b"host"]
     scope["headers"] = [(b"host", url.netloc), *others]
     return b"%b?%b" % (url.path or b"/", url.query)

@@ -53,7 +53,7 @@ class CannotListen(Exception):
     """Raised after the reason was reported to the launcher."""
 
 
-class Launcher:
+class LauncherPipe:
     """Reports the worker's state to the process that started it, as JSON lines, or on stderr."""
 
     def __init__(self, fd: int | None) -> None:
@@ -107,7 +107,7 @@ def main() -> int:
     if options.fork_workers:
         options, built = _fork_from_template(options)
     _tie_to_launcher(options.launcher_fd, options.launcher_pid)
-    launcher = Launcher(options.launcher_fd)
+    launcher = LauncherPipe(options.launcher_fd)
     try:
         if options.check:
             _check(options, launcher)
@@ -205,7 +205,7 @@ def _freeze_what_is_loaded() -> None:
     gc.freeze()
 
 
-def _check(options: argparse.Namespace, launcher: Launcher) -> None:
+def _check(options: argparse.Namespace, launcher: LauncherPipe) -> None:
     began_at, spec, fields = time.monotonic(), options.handler, {}
     if options.template:
         from balancer.worker.template_process import Template
@@ -221,7 +221,7 @@ def _check(options: argparse.Namespace, launcher: Launcher) -> None:
 
 
 def _run_handler(
-    handler: Handler, context: zmq.SyncContext, options: argparse.Namespace, launcher: Launcher
+    handler: Handler, context: zmq.SyncContext, options: argparse.Namespace, launcher: LauncherPipe
 ) -> int:
     """Answer requests until the worker ends. Return the exit code."""
     poll = _prepare_for(handler, has_alarm=handler.has_try_timeout and options.key is None)
@@ -235,7 +235,7 @@ def _run_handler(
 
 
 def _run_app(
-    app: Any, context: zmq.SyncContext, options: argparse.Namespace, launcher: Launcher
+    app: Any, context: zmq.SyncContext, options: argparse.Namespace, launcher: LauncherPipe
 ) -> int:
     """Answer HTTP requests until the worker ends. Return the exit code."""
     from balancer.worker.app.loading import serve_app
@@ -266,7 +266,7 @@ def _listen(
     handler: Handler | None,
     context: zmq.SyncContext,
     options: argparse.Namespace,
-    launcher: Launcher,
+    launcher: LauncherPipe,
     poll: Poll | None,
 ) -> Iterator[WorkerSetup]:
     """Open the worker's sockets, and report that it is ready. Raise CannotListen if that fails."""
@@ -300,7 +300,7 @@ def _listen(
         yield WorkerSetup(inbox, stop, options.max_body, _recycle_limits(options, launcher))
 
 
-def _listen_with_key(inbox: Any, key_path: str, launcher: Launcher) -> None:
+def _listen_with_key(inbox: Any, key_path: str, launcher: LauncherPipe) -> None:
     from balancer.net.keys.curve import Unprotected
     from balancer.net.keys.key_file import KeyFileError
 
@@ -311,7 +311,7 @@ def _listen_with_key(inbox: Any, key_path: str, launcher: Launcher) -> None:
         raise CannotListen from error
 
 
-def _recycle_limits(options: argparse.Namespace, launcher: Launcher) -> RecycleLimits | None:
+def _recycle_limits(options: argparse.Namespace, launcher: LauncherPipe) -> RecycleLimits | None:
     if options.max_requests is None and options.max_rss is None:
         return None
     return RecycleLimits(
@@ -322,7 +322,7 @@ def _recycle_limits(options: argparse.Namespace, launcher: Launcher) -> RecycleL
     )
 
 
-def _report_end(launcher: Launcher) -> int:
+def _report_end(launcher: LauncherPipe) -> int:
     """Report it if the handler has asked to be replaced. Return the exit code."""
     reason = current_request.spoilt_because
     if reason is None:
@@ -332,7 +332,7 @@ def _report_end(launcher: Launcher) -> int:
 
 
 def _report_ready(
-    handler: Handler | None, options: argparse.Namespace, launcher: Launcher, address: str
+    handler: Handler | None, options: argparse.Namespace, launcher: LauncherPipe, address: str
 ) -> None:
     if options.stop_signal != signal.SIGTERM:
         set_signal_handler(signal.SIGTERM, launcher.report_sigterm)
@@ -368,7 +368,7 @@ def _look_first_in(folders: list[str]) -> None:
     sys.path[:] = [*folders, *(folder for folder in sys.path if folder not in folders)]
 
 
-def _report_boot_error(launcher: Launcher, error: BaseException) -> int:
+def _report_boot_error(launcher: LauncherPipe, error: BaseException) -> int:
     trace = format_traceback(error)
     launcher.report("boot_error", trace, error=describe(error), traceback=trace)
     return EXIT_BOOT_ERROR
@@ -384,13 +384,13 @@ def _tie_to_launcher(fd: int | None, pid: int | None) -> None:
         parent_death.watch(fd)
 
 
-class _Parser(argparse.ArgumentParser):
+class _WorkerParser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         super().error(short_message(message))
 
 
 def _parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
-    parser = _Parser(
+    parser = _WorkerParser(
         prog="failover-cluster worker" if __name__ == "__main__" else "python -m workers",
         description="Run one worker until SIGTERM. It serves one handler on a ZeroMQ REP socket, "
         "for a cluster that has its address among the endpoints of a pool.",

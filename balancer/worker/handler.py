@@ -160,7 +160,7 @@ class Handler:
         self.take_chunk: Callable[[Any], Any] = next
         """Returns the next chunk of a generator, within the limits of its task."""
         self.stream: Any = None
-        """The ``OpenStream`` that this worker has open."""
+        """The ``GeneratorStream`` that this worker has open."""
         self.has_key = False
         """True in a worker with a key. Each balancer with a key knows all kinds of replies."""
 

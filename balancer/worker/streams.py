@@ -30,7 +30,7 @@ from balancer.worker.replies import (
 GENERATORS = (GeneratorType, AsyncGeneratorType)
 
 
-class OpenStream:
+class GeneratorStream:
     """A handler's running generator, whose values go to a client one chunk at a time."""
 
     def __init__(self, task: Task, chunks: Iterator[Any], take: Callable[[Any], Any]) -> None:
@@ -121,12 +121,12 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
 def first_reply(generator: Any, task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
     """Open a stream of what the generator yields, and return the reply with its first chunk."""
     chosen = handler if task.route is None else handler.for_route(task.route)
-    stream = OpenStream(task, iterator_of(generator), chosen.take_chunk)
+    stream = GeneratorStream(task, iterator_of(generator), chosen.take_chunk)
     return _next_reply(stream, task, handler, max_body_bytes)
 
 
 def _next_reply(
-    stream: OpenStream, task: Task, handler: Handler, max_body_bytes: int
+    stream: GeneratorStream, task: Task, handler: Handler, max_body_bytes: int
 ) -> list[bytes]:
     reply, has_more = stream.next_reply(task, max_body_bytes)
     handler.stream = stream if has_more else None

@@ -8,7 +8,7 @@ from time import monotonic
 import pytest
 
 from balancer.cli.bench import load_generator
-from balancer.cli.bench.schedule import Plan
+from balancer.cli.bench.schedule import BenchPlan
 from balancer.wire.client_request import encode_payload
 from tests.client.fake_balancer import Later, answered, balancing, silence
 from tests.support.ports import free_address, free_port
@@ -19,7 +19,7 @@ class Bench:
     """A load on a thread of its own, which should have begun ``late_s`` ago."""
 
     def __init__(self, address, timeout_s=NEVER_S, concurrency=8, rate_per_s=None, late_s=0.0):
-        plan = Plan(encode_payload("hello"), NEVER_S, timeout_s, concurrency, rate_per_s)
+        plan = BenchPlan(encode_payload("hello"), NEVER_S, timeout_s, concurrency, rate_per_s)
         self.ticks = []
         self.started_at = monotonic() - late_s
         self.load = load_generator.LoadGenerator(address, plan, self.started_at)

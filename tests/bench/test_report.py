@@ -8,7 +8,7 @@ import pytest
 from balancer.cli.bench.command import progress_line
 from balancer.cli.bench.report import bar, heights, render
 from balancer.cli.bench.results import Run, RunStats, result
-from balancer.cli.bench.schedule import OpenLoop, Plan, schedule_of
+from balancer.cli.bench.schedule import BenchPlan, OpenLoop, schedule_of
 from balancer.text.number_format import duration, number
 from balancer.wire.reply import Reply, Try
 
@@ -33,7 +33,7 @@ def result_of(
     stats: RunStats, interrupted: bool = False, took_s: float = 2.0, **plan: Any
 ) -> dict[str, Any]:
     run = Run("blue", "tcp://127.0.0.1:5555", "2026-01-01T00:00:00+00:00", took_s, interrupted)
-    asked = Plan(b"\xa5hello", duration_s=2.0, timeout_s=5.0, **plan)
+    asked = BenchPlan(b"\xa5hello", duration_s=2.0, timeout_s=5.0, **plan)
     return dict(result(run, asked, schedule_of(asked), stats))
 
 
@@ -99,7 +99,7 @@ def test_a_histogram_has_no_holes() -> None:
 def scheduled(loop: OpenLoop) -> tuple[dict[str, Any], str]:
     """What the object and the report say of it."""
     run = Run(None, "tcp://127.0.0.1:5555", "", 1.25, False)
-    plan = Plan(b"\xc0", duration_s=1.0, timeout_s=5.0, rate_per_s=100.0)
+    plan = BenchPlan(b"\xc0", duration_s=1.0, timeout_s=5.0, rate_per_s=100.0)
     found = result(run, plan, loop, stats_of())
     return found["schedule"], render(found)
 

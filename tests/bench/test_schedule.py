@@ -2,7 +2,7 @@
 
 import math
 
-from balancer.cli.bench.schedule import BURST_MAX, ClosedLoop, OpenLoop, Plan, schedule_of
+from balancer.cli.bench.schedule import BURST_MAX, BenchPlan, ClosedLoop, OpenLoop, schedule_of
 
 
 def test_a_closed_loop_fills_up_what_has_ended() -> None:
@@ -75,7 +75,7 @@ def test_what_is_only_just_due_is_not_missing() -> None:
 
 
 def test_a_rate_makes_an_open_loop() -> None:
-    plan = Plan(b"", duration_s=1.0, timeout_s=1.0)
+    plan = BenchPlan(b"", duration_s=1.0, timeout_s=1.0)
     assert isinstance(schedule_of(plan), ClosedLoop)
-    plan = Plan(b"", duration_s=1.0, timeout_s=1.0, rate_per_s=5.0)
+    plan = BenchPlan(b"", duration_s=1.0, timeout_s=1.0, rate_per_s=5.0)
     assert isinstance(schedule_of(plan), OpenLoop)

@@ -7,7 +7,7 @@ from time import monotonic
 import pytest
 import zmq
 
-from balancer.client.calls_and_resending import GRACE_S, Request
+from balancer.client.calls_and_resending import GRACE_S, PackedRequest
 from balancer.client.connection.call_queue import CallQueue
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dial_and_reconnect import FORGET_DRAINING_S, ReconnectPolicy
@@ -17,7 +17,7 @@ from tests.support.waiting import NEVER_S, wait_until
 
 
 def submit(connection, once=False):
-    return connection.submit(Request.pack(1, timeout_s=NEVER_S, once=once), None, monotonic())
+    return connection.submit(PackedRequest.pack(1, timeout_s=NEVER_S, once=once), None, monotonic())
 
 
 def advance_until(connection, condition):
@@ -35,7 +35,7 @@ def drains(asked):
 
 def test_a_silent_balancer_costs_the_timeout_and_no_more():
     with balancing(silence) as up, closing(Connection(up.address, monotonic())) as connection:
-        call = connection.submit(Request(b"\1", NEVER_S), None, now := monotonic())
+        call = connection.submit(PackedRequest(b"\1", NEVER_S), None, now := monotonic())
         advance_until(connection, lambda: call.is_sent)
         assert connection.next_deadline() == now + NEVER_S + GRACE_S
         connection.advance(now + NEVER_S)
@@ -84,7 +84,7 @@ def test_calls_wait_in_the_client_while_the_balancer_reads_none(tmp_path):
         nobody_reads.rcvhwm, nobody_reads.linger = 1, 0
         nobody_reads.bind(address := f"ipc://{tmp_path}/balancer")
         with closing(Connection(address, monotonic())) as connection:
-            request = Request(bytes(1000), NEVER_S)
+            request = PackedRequest(bytes(1000), NEVER_S)
             calls = [connection.submit(request, None, monotonic()) for _ in range(10_000)]
             advance_until(connection, lambda: calls[0].is_sent)
             assert not calls[-1].is_sent

@@ -7,7 +7,7 @@ from time import monotonic
 import pytest
 
 from balancer.client import AsyncClient, Client
-from balancer.client.calls_and_resending import DEFAULT_TIMEOUT_S, Request
+from balancer.client.calls_and_resending import DEFAULT_TIMEOUT_S, PackedRequest
 from balancer.client.connection.call_queue import HELLO_INTERVAL_S
 from balancer.client.connection.connection import Connection
 from tests.client.fake_balancer import balancing, echo, silence
@@ -22,7 +22,9 @@ def with_deadline(deadline_ms, answer=echo):
 
 
 def send_default(connection, now):
-    call = connection.submit(Request.pack(1, timeout_s=DEFAULT_TIMEOUT_S, once=False), None, now)
+    call = connection.submit(
+        PackedRequest.pack(1, timeout_s=DEFAULT_TIMEOUT_S, once=False), None, now
+    )
     wait_until(lambda: connection.advance(now) or call.is_sent)
     return call
 

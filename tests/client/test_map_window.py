@@ -12,7 +12,7 @@ from balancer.client.map_window import (
     PAUSE_MAX_S,
     WINDOW_AT_START,
     WINDOW_ONCE_MAX,
-    Plan,
+    MapPlan,
 )
 from balancer.wire.reply import Reply
 
@@ -39,7 +39,7 @@ class Cluster:
         self._events: list[tuple[float, int, str, list[int]]] = []
         self._order = 0
 
-    def carry_out(self, plan: Plan[int]) -> Iterator[Reply]:
+    def carry_out(self, plan: MapPlan[int]) -> Iterator[Reply]:
         items = iter(range(len(self._work_s)))
         while not plan.is_done:
             if plan.wants_item(self.now):
@@ -72,7 +72,7 @@ class Cluster:
         self._order += 1
         heapq.heappush(self._events, (when, self._order, what, request))
 
-    def _step(self, plan: Plan[int]) -> None:
+    def _step(self, plan: MapPlan[int]) -> None:
         if not self._events or plan.wakes_at(self.now) < self._events[0][0]:
             self.now = plan.wakes_at(self.now)
             return
@@ -92,16 +92,16 @@ class Cluster:
             self._queue.remove(request)
             self._end(plan, request, EXPIRED)
 
-    def _end(self, plan: Plan[int], request: list[int], reply: Reply) -> None:
+    def _end(self, plan: MapPlan[int], request: list[int], reply: Reply) -> None:
         request[2] = 2
         plan.ended(request[0], reply, self.now)
 
 
-def plan_of(window: int = 64, *, once: bool = False) -> Plan[int]:
-    return Plan(window=window, timeout_s=TIMEOUT_S, once=once)
+def plan_of(window: int = 64, *, once: bool = False) -> MapPlan[int]:
+    return MapPlan(window=window, timeout_s=TIMEOUT_S, once=once)
 
 
-def sending(plan: Plan[int], now: float = START) -> list[int]:
+def sending(plan: MapPlan[int], now: float = START) -> list[int]:
     """The numbers of all that the plan sends now, with as many new items as it wants."""
     numbers: list[int] = []
     while True:
@@ -172,7 +172,7 @@ def test_answers_come_in_order_however_they_arrive() -> None:
 
 
 def test_without_an_order_each_answer_can_be_taken_at_once() -> None:
-    plan: Plan[str] = Plan(window=2, timeout_s=TIMEOUT_S, once=False, ordered=False)
+    plan: MapPlan[str] = MapPlan(window=2, timeout_s=TIMEOUT_S, once=False, ordered=False)
     for payload in "ab":
         plan.add(payload)
         plan.next_to_send(START)
@@ -358,7 +358,7 @@ def test_a_window_has_at_least_one_place() -> None:
 
 
 def test_a_map_that_goes_on_answers_everything_failures_in_their_place() -> None:
-    plan: Plan[int] = Plan(window=4, timeout_s=30.0, once=False, keep_going=True)
+    plan: MapPlan[int] = MapPlan(window=4, timeout_s=30.0, once=False, keep_going=True)
     for payload in range(3):
         plan.add(payload)
     plan.complete()

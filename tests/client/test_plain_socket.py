@@ -12,7 +12,7 @@ import pytest
 import zmq
 
 from balancer.client import Client
-from balancer.client.calls_and_resending import Request
+from balancer.client.calls_and_resending import PackedRequest
 from balancer.client.connection import thread_connection
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dealer import PlainDealer
@@ -92,7 +92,7 @@ def test_a_slow_balancer_keeps_the_connection_and_a_frozen_one_loses_it():
         running([sys.executable, "-c", BALANCER], stdout=subprocess.PIPE, text=True) as process,
         closing(Connection(process.stdout.readline().strip(), now, may_be_plain=True)) as link,
     ):
-        call = link.submit(Request(b"\1", NEVER_S), None, now)
+        call = link.submit(PackedRequest(b"\1", NEVER_S), None, now)
         wait_until(lambda: link.advance(now) or call.is_sent)
         dealer = call.dealer
         for second in range(2, 22, 2):
@@ -135,7 +135,7 @@ def test_a_map_sends_and_reads_while_its_caller_is_away():
 def test_a_request_that_was_collected_for_a_burst_is_sent_while_the_caller_is_away(monkeypatch):
     monkeypatch.setattr(thread_connection, "BURST_S", NEVER_S)
     with balancing() as up, closing(thread_connection.SharedConnection(up.address)) as connection:
-        request, waiter = Request(b"\1", NEVER_S), thread_connection.Waiter()
+        request, waiter = PackedRequest(b"\1", NEVER_S), thread_connection.Waiter()
         waiter.inbox.put(connection.exchange(request))  # a reply that the caller has not handled
         connection.submit(request, waiter)
         up.wait_for(2)
@@ -147,7 +147,7 @@ def test_a_reply_that_waited_while_the_client_could_not_read_is_not_timed_out():
     with router() as (socket, address):
         now = monotonic()
         with closing(Connection(address, now, may_be_plain=True)) as connection:
-            call = connection.submit(Request(b"\x01", 1.0), None, now)
+            call = connection.submit(PackedRequest(b"\x01", 1.0), None, now)
             wait_until(lambda: socket.poll(0), step=lambda: connection.advance(now))
             *envelope, _, _ = socket.recv_multipart()
             socket.send_multipart([*envelope, answered(body)])
@@ -160,7 +160,7 @@ def test_closing_keeps_a_reply_that_has_arrived_but_was_not_read():
     with router() as (socket, address):
         now = monotonic()
         with closing(Connection(address, now, may_be_plain=True)) as connection:
-            call = connection.submit(Request(b"\x01", NEVER_S), None, now)
+            call = connection.submit(PackedRequest(b"\x01", NEVER_S), None, now)
             wait_until(lambda: socket.poll(0), step=lambda: connection.advance(now))
             answer_next(socket)
             wait_until(lambda: select.select(connection.filenos(), [], [], 0)[0])

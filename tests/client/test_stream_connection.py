@@ -5,7 +5,7 @@ from time import monotonic
 
 import pytest
 
-from balancer.client.calls_and_resending import Request
+from balancer.client.calls_and_resending import PackedRequest
 from balancer.client.connection.connection import Connection
 from balancer.client.streams import ClientStreamSteps
 from balancer.core.events import Reason
@@ -20,7 +20,7 @@ class Scene:
 
     def __init__(self, socket, connection):
         self.socket, self.connection = socket, connection
-        self.steps = ClientStreamSteps(Request(b"\1", NEVER_S))
+        self.steps = ClientStreamSteps(PackedRequest(b"\1", NEVER_S))
         connection.streams.add(self.steps.stream)
         first = self.submit(self.steps.first)
         self.peer, _ = self.answer(answered(0))
@@ -41,7 +41,7 @@ class Scene:
 
     def retire(self):
         """Refuse another call as a stopping cluster does, and answer it on the next socket."""
-        other = self.submit(Request(b"\1", NEVER_S))
+        other = self.submit(PackedRequest(b"\1", NEVER_S))
         self.answer(refused(Reason.DRAINING))
         assert self.answer(answered(1))[0] != self.peer
         self.advance_until(lambda: other.answer)

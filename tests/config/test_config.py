@@ -16,7 +16,7 @@ from balancer.config.cluster import (
 from balancer.config.config_error import ConfigError
 from balancer.config.cpus_and_thread_limits import usable_cpus
 from balancer.config.options import OPTIONS, Option
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.core.limits import Limits
 from balancer.net.keys.curve import new_secret
 from balancer.text.run_and_install_commands import TO_TYPE
@@ -55,7 +55,7 @@ def file_refusal(tmp_path: Path, text: str) -> str:
 
 def test_without_handler_the_demo_runs_with_the_defaults() -> None:
     pools = tuple(
-        Pool(name=name, handler=f"workers.demo:{name}", workers=1)
+        PoolConfig(name=name, handler=f"workers.demo:{name}", workers=1)
         for name in ("server1", "server2", "server3")
     )
     assert configure() == Config(pools=pools, limits=Limits(overtime=True))
@@ -235,9 +235,9 @@ probe = true
 
 def test_pools_of_a_file_have_their_own_workers_names_and_endpoints(tmp_path: Path) -> None:
     assert from_file(tmp_path, POOLS).pools == (
-        Pool(name="resize", handler="jobs:resize", workers=5, overflow="cropping"),
-        Pool(name="cropping", handler="jobs:crop", workers=2),
-        Pool(
+        PoolConfig(name="resize", handler="jobs:resize", workers=5, overflow="cropping"),
+        PoolConfig(name="cropping", handler="jobs:crop", workers=2),
+        PoolConfig(
             name="elsewhere",
             handler=None,
             endpoints=("tcp://127.0.0.1:7001", "ipc:///tmp/worker"),

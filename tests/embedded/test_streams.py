@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from balancer import AsyncClient, Client, Cluster
-from balancer.client.calls_and_resending import Request
+from balancer.client.calls_and_resending import PackedRequest
 from balancer.client.streams import ClientStreamSteps
 from balancer.errors import ClusterError, DeadlineExceeded, HandlerError, Unavailable
 from balancer.wire.reply import Reply
@@ -171,7 +171,7 @@ def test_a_chunk_that_takes_too_long_ends_the_stream() -> None:
 
 
 def test_a_stream_with_a_chunk_may_have_run_whatever_is_said_of_the_next_chunk() -> None:
-    steps = ClientStreamSteps(Request(b"", 1.0))
+    steps = ClientStreamSteps(PackedRequest(b"", 1.0))
     assert steps.read(Reply(206, body=1, worker="jobs-1"))
     with pytest.raises(Unavailable, match="The stream ended after 1 chunk") as raised:
         steps.read(Reply(503, error="Error 503", reason="draining"))

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from balancer.config.cluster import Config
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.core.limits import Limits
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.process.event_loop import Loop
@@ -32,7 +32,7 @@ def loop() -> Iterator[Loop]:
 
 @pytest.fixture
 def config(worker: Peer) -> Config:
-    pool = Pool(name="echo", handler=None, endpoints=(worker.address,))
+    pool = PoolConfig(name="echo", handler=None, endpoints=(worker.address,))
     # The first request may come before the worker is connected.
     limits = Limits(deadline_s=300.0, try_timeout_s=200.0, revive_grace_s=200.0)
     return Config(bind=free_address(), pools=(pool,), limits=limits)

@@ -6,11 +6,13 @@ import pytest
 
 from balancer.config.cluster import Config
 from balancer.config.config_error import ConfigError
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.core.limits import Limits
 from balancer.launcher.reload.config_reload import refuse_what_cannot_change
 
-OLD = Config(pools=(Pool(name="a", handler="m:a", workers=2), Pool(name="s", handler=None)))
+OLD = Config(
+    pools=(PoolConfig(name="a", handler="m:a", workers=2), PoolConfig(name="s", handler=None))
+)
 
 
 @pytest.mark.parametrize(
@@ -19,7 +21,7 @@ OLD = Config(pools=(Pool(name="a", handler="m:a", workers=2), Pool(name="s", han
         OLD,
         Config(),
         replace(OLD, pools=OLD.pools[::-1]),
-        replace(OLD, pools=(Pool(name="a", handler="m:b", workers=9),)),
+        replace(OLD, pools=(PoolConfig(name="a", handler="m:b", workers=9),)),
         replace(OLD, limits=Limits(deadline_s=1.0, client_limit=1), restart=False, max_requests=5),
     ],
 )
@@ -40,8 +42,14 @@ def test_pools_and_limits_may_change(new: Config) -> None:
         (replace(OLD, app="m:a"), "app cannot change"),
         (replace(OLD, retry_post=True), "retry_post cannot change"),
         (replace(OLD, http="127.0.0.1:80"), "http cannot change"),
-        (replace(OLD, pools=(Pool(name="s", handler="m:a"),)), "pool 's' cannot change between"),
-        (replace(OLD, pools=(Pool(name="a", handler=None),)), "pool 'a' cannot change between"),
+        (
+            replace(OLD, pools=(PoolConfig(name="s", handler="m:a"),)),
+            "pool 's' cannot change between",
+        ),
+        (
+            replace(OLD, pools=(PoolConfig(name="a", handler=None),)),
+            "pool 'a' cannot change between",
+        ),
     ],
 )
 def test_what_cannot_change_is_refused_with_the_fix(new: Config, complaint: str) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from balancer.config.cluster import Config
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.launcher.reload import handler_check
 from balancer.launcher.reload.handler_check import CheckResult, HandlersCheck
 from balancer.process.event_loop import Loop
@@ -241,7 +241,7 @@ def loop() -> Iterator[Loop]:
 
 
 def config_of(*handlers: str, timeout_s: float = NEVER_S) -> Config:
-    pools = (Pool(name=f"pool{n}", handler=handler) for n, handler in enumerate(handlers))
+    pools = (PoolConfig(name=f"pool{n}", handler=handler) for n, handler in enumerate(handlers))
     return Config(pools=tuple(pools), startup_timeout_s=timeout_s)
 
 

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from balancer.config.cluster import Config
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.slot_processes import SlotIdentity
 from balancer.launcher.workers.slot_states import SlotState
@@ -79,7 +79,7 @@ def new_slot(loop: Loop, log: Log, config: Config) -> WorkerSlot:
 
 
 def with_workers(number: int) -> Config:
-    return Config(pools=(Pool(name="a", handler="m:a", workers=number),))
+    return Config(pools=(PoolConfig(name="a", handler="m:a", workers=number),))
 
 
 def test_a_failed_start_is_repeated_later(loop: Loop, log: Log) -> None:

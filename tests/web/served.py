@@ -11,7 +11,7 @@ from unittest.mock import Mock
 from balancer.net.keys.certificate import Certificate
 from balancer.net.listener import listen_tcp, listen_unix
 from balancer.web import connection_limits, http_protocol, tls_acceptor
-from balancer.web.connection_limits import Server
+from balancer.web.connection_limits import HttpServer
 from balancer.web.gateway.http_connection import GatewayProtocol
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
@@ -26,7 +26,7 @@ class Served(ExitStack):
         for module in (connection_limits, http_protocol):
             monkeypatch.setattr(module, "monotonic", lambda: self.now)
         monkeypatch.setattr(tls_acceptor, "HANDSHAKE_TIMEOUT_S", NEVER_S)
-        self._server = Server(self._call_app, protocol)
+        self._server = HttpServer(self._call_app, protocol)
         self.connections = self._server.state.connections
         self.path = path
         listener = listen_unix(path, 0o600) if path else listen_tcp("127.0.0.1", 0)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 from balancer.cli.arguments import parse_command
-from balancer.cli.bench.schedule import CONCURRENCY_DEFAULT, Plan
+from balancer.cli.bench.schedule import CONCURRENCY_DEFAULT, BenchPlan
 from balancer.config.config_error import ConfigError
 from balancer.config.value_types_and_ranges import ADDRESS, COUNT, DURATION, SIZE, duration
 from balancer.text.printable_text import excerpt, quoted
@@ -32,7 +32,7 @@ class BenchArguments(NamedTuple):
 
     cluster: dict[str, str]
     address: str | None
-    plan: Plan
+    plan: BenchPlan
     as_json: bool
 
 
@@ -44,7 +44,7 @@ def parse_bench(argv: Sequence[str]) -> BenchArguments:
         if one in flags and other in flags:
             raise ConfigError(f"--{one} and --{other} exclude each other: leave one of them out")
     request = _value(flags, "request", _from_json, encode_payload(REQUEST_DEFAULT))
-    plan = Plan(
+    plan = BenchPlan(
         payload=_value(flags, "payload", _from_file_or_size, request),
         duration_s=_value(flags, "duration", DURATION.read, DURATION_DEFAULT_S),
         timeout_s=_value(flags, "timeout", DURATION.read, TIMEOUT_DEFAULT_S),

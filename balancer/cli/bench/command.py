@@ -13,7 +13,7 @@ from balancer.cli.bench.arguments import BenchArguments, parse_bench
 from balancer.cli.bench.load_generator import LoadGenerator
 from balancer.cli.bench.report import bar, render
 from balancer.cli.bench.results import Result, Run, RunStats, result
-from balancer.cli.bench.schedule import Plan
+from balancer.cli.bench.schedule import BenchPlan
 from balancer.cli.bench.worker_killer import WorkerKiller
 from balancer.cli.cluster_commands import fail_without_cluster
 from balancer.cli.events_and_trace import print_json
@@ -76,7 +76,7 @@ def _key_file(arguments: BenchArguments, environ: Mapping[str, str]) -> str | No
         raise ConfigError(str(error)) from None
 
 
-def _measure(plan: Plan, address: str, cluster: str | None, key: str | None) -> Result | str:
+def _measure(plan: BenchPlan, address: str, cluster: str | None, key: str | None) -> Result | str:
     """Run the load and return its result, or an error text if no connection was established."""
     started_at, wall_time = monotonic(), datetime.now(UTC).isoformat(timespec="milliseconds")
     load = LoadGenerator(address, plan, started_at, key)

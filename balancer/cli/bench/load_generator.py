@@ -9,8 +9,8 @@ from collections.abc import Callable
 from time import monotonic
 
 from balancer.cli.bench.results import RunStats
-from balancer.cli.bench.schedule import Plan, schedule_of
-from balancer.client.calls_and_resending import Call, Request
+from balancer.cli.bench.schedule import BenchPlan, schedule_of
+from balancer.client.calls_and_resending import Call, PackedRequest
 from balancer.client.connection.connection import Connection
 
 TICK_S = 0.1
@@ -19,10 +19,12 @@ TICK_S = 0.1
 class LoadGenerator:
     """Sends a benchmark's requests to one cluster, and records the results in ``stats``."""
 
-    def __init__(self, address: str, plan: Plan, started_at: float, key: str | None = None) -> None:
+    def __init__(
+        self, address: str, plan: BenchPlan, started_at: float, key: str | None = None
+    ) -> None:
         self.schedule = schedule_of(plan)
         self.stats = RunStats(plan.duration_s)
-        self._request = Request(plan.payload, plan.timeout_s)
+        self._request = PackedRequest(plan.payload, plan.timeout_s)
         self._started_at = started_at
         # The owner of each call is the time at which it was due.
         self._connection: Connection[float] = Connection([address], started_at, key)

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from balancer.cli.bench.schedule import LATE_SHARE_MAX, OpenLoop, Plan, Schedule
+from balancer.cli.bench.schedule import LATE_SHARE_MAX, BenchPlan, OpenLoop, Schedule
 from balancer.control.histogram import LIMITS_S
 from balancer.wire.reply import Reply
 
@@ -204,7 +204,7 @@ class Run:
     is_interrupted: bool
 
 
-def result(run: Run, plan: Plan, schedule: Schedule, stats: RunStats) -> Result:
+def result(run: Run, plan: BenchPlan, schedule: Schedule, stats: RunStats) -> Result:
     """Return the result of a run as the JSON object that ``--json`` prints.
 
     All keys are always present. Missing values are null, 0 or empty.
@@ -245,7 +245,7 @@ def result(run: Run, plan: Plan, schedule: Schedule, stats: RunStats) -> Result:
     }
 
 
-def _load(plan: Plan) -> dict[str, Any]:
+def _load(plan: BenchPlan) -> dict[str, Any]:
     is_open = plan.rate_per_s is not None
     return {
         "loop": "open" if is_open else "closed",

@@ -13,7 +13,7 @@ CONCURRENCY_DEFAULT = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class BenchPlan:
     """The settings of a benchmark run. With ``rate_per_s`` it sends at that rate (open loop).
 
     Otherwise it keeps ``concurrency`` requests open (closed loop).
@@ -95,7 +95,7 @@ class OpenLoop:
 Schedule = ClosedLoop | OpenLoop
 
 
-def schedule_of(plan: Plan) -> Schedule:
+def schedule_of(plan: BenchPlan) -> Schedule:
     if plan.rate_per_s is None:
         return ClosedLoop(plan.concurrency, plan.duration_s)
     return OpenLoop(plan.rate_per_s, plan.duration_s)

@@ -21,7 +21,7 @@ GAPS = 5
 
 
 @dataclass(slots=True)
-class Plan:
+class SectionHeights:
     """How many terminal lines each section of ``top`` gets, such as the graphs or the workers."""
 
     title: int = 0
@@ -42,13 +42,13 @@ class Plan:
 
 def divide_lines(
     height: int, *, workers: int, figures: int, processes: int, details: int, pools: int
-) -> Plan:
+) -> SectionHeights:
     """Divide the terminal's lines among the sections of the screen, in order of importance.
 
     First each part gets its minimum if there is room for all of it. Then the parts grow while lines
     are left.
     """
-    plan, left = Plan(), height
+    plan, left = SectionHeights(), height
     for part, lines, cost in (
         ("title", 1, 1),
         ("rows", min(1, workers), min(1, workers)),
@@ -112,7 +112,7 @@ def _with_cluster(model: Model, width: int, height: int, first: list[Text]) -> l
     return fitted(above, width, height - len(below)) + fitted(below, width, len(below))
 
 
-def _workers(model: Model, width: int, plan: Plan) -> list[Text]:
+def _workers(model: Model, width: int, plan: SectionHeights) -> list[Text]:
     if not model.workers:
         return [Text(" " * MARGIN + "no workers", QUIET)][: plan.heading]
     return [heading(model, width, plan.rows)][: plan.heading] + table(model, width, plan.rows)

@@ -10,7 +10,7 @@ from heapq import heappop, heappush
 from time import monotonic
 from typing import Any
 
-from balancer.client.calls_and_resending import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, Request
+from balancer.client.calls_and_resending import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, PackedRequest
 from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE
@@ -100,7 +100,7 @@ class LoopConnection:
 
     def submit(
         self,
-        request: Request,
+        request: PackedRequest,
         on_end: Callable[[AsyncCall], None] | None = None,
         *,
         is_burst: bool = False,
@@ -138,7 +138,7 @@ class LoopConnection:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def exchange(self, request: Request) -> Reply:
+    async def exchange(self, request: PackedRequest) -> Reply:
         """Send a request and return its reply; first wait if IN_FLIGHT_MAX are in flight. If the
         asyncio task is cancelled, ask the balancer to cancel the request."""
         await self._places.take(request.priority)

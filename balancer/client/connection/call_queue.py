@@ -11,7 +11,7 @@ from balancer.client.calls_and_resending import (
     Call,
     DefaultTimeout,
     Owner,
-    Request,
+    PackedRequest,
     hello_frames,
 )
 from balancer.client.connection.dealer import Dealer
@@ -155,7 +155,7 @@ class CallQueue(Generic[Owner]):
         return [call for call in self.unsent.values() if call.dealer is dealer]
 
 
-def _needs_only_deadline(request: Request) -> bool:
+def _needs_only_deadline(request: PackedRequest) -> bool:
     """Return True if the request waits only to learn the cluster's ``deadline``, its default
     timeout. Later requests may overtake one that waits for another reason."""
     return type(request.timeout_s) is DefaultTimeout and not request.needs_welcome

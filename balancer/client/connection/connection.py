@@ -32,9 +32,9 @@ from balancer.client.calls_and_resending import (
     HELLO_ID,
     REFUSAL_BYTES,
     Call,
-    OpenStream,
     Owner,
-    Request,
+    PackedRequest,
+    StreamBinding,
 )
 from balancer.client.connection.call_queue import CallDeadlines, CallQueue
 from balancer.client.connection.dealer import HEARTBEAT_INTERVAL_S, Dealer, PlainDealer
@@ -107,7 +107,7 @@ class Connection(Generic[Owner]):
         signal handler may raise an exception in the middle of ``advance``. This may cost a
         connection, but no answer is lost. The order of the steps in this class serves the same
         purpose."""
-        self.streams: set[OpenStream] = set()
+        self.streams: set[StreamBinding] = set()
         """The streams that are being read. Any thread may add and remove one."""
         self.is_closed = False
         self.blocked: tuple[int, ...] = ()
@@ -168,7 +168,7 @@ class Connection(Generic[Owner]):
 
     # --- calls and progress ---------------------------------------------------------------------
 
-    def submit(self, request: Request, owner: Owner, now: float) -> Call[Owner]:
+    def submit(self, request: PackedRequest, owner: Owner, now: float) -> Call[Owner]:
         """Queue a request and return its call. The next ``advance`` sends it."""
         id = next(self._ids).to_bytes(8, "big")
         call = Call(id, request, now + request.timeout_s, owner)

@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from queue import Empty, SimpleQueue
 from time import monotonic, sleep
 
-from balancer.client.calls_and_resending import Call, Request
+from balancer.client.calls_and_resending import Call, PackedRequest
 from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.error_replies import USED_AFTER_CLOSE
@@ -90,7 +90,7 @@ class SharedConnection:
         """When the sockets were last served, and when a request was last submitted."""
         self._has_background = False
 
-    def exchange(self, request: Request) -> Call[Waiter]:
+    def exchange(self, request: PackedRequest) -> Call[Waiter]:
         """Send a request, block until it is answered or fails, and return the finished call."""
         waiter = Waiter()
         try:
@@ -104,7 +104,9 @@ class SharedConnection:
             self._start_background()
         return call
 
-    def submit(self, request: Request, waiter: Waiter, *, stays: bool = False) -> Call[Waiter]:
+    def submit(
+        self, request: PackedRequest, waiter: Waiter, *, stays: bool = False
+    ) -> Call[Waiter]:
         """Send a request whose finished call goes to the mailbox ``waiter``. ``stays`` promises
         that the thread calls ``wait`` at once, so no background thread is needed. Call ``forget``
         if the thread stops waiting before its calls have ended.
@@ -172,7 +174,7 @@ class SharedConnection:
 
     # --- under the lock -------------------------------------------------------------------------
 
-    def _submit(self, request: Request, waiter: Waiter) -> Call[Waiter]:
+    def _submit(self, request: PackedRequest, waiter: Waiter) -> Call[Waiter]:
         if self._connection.is_closed:
             raise RuntimeError(USED_AFTER_CLOSE)
         now = self._used_at = monotonic()

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from balancer.config.cluster import Config
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.control.balancer_protocol import Figures, PoolFigures, WorkerFigures
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.workers.slot_states import SlotState
@@ -149,7 +149,7 @@ def _pool_statuses(config: Config, counted: Iterable[PoolFigures]) -> list[dict[
     return [{**figures, **_pool_settings(pools.get(figures["name"]))} for figures in counted]
 
 
-def _pool_settings(pool: Pool | None) -> dict[str, Any]:
+def _pool_settings(pool: PoolConfig | None) -> dict[str, Any]:
     if pool is None:
         return {"workers": 0, "routes": [], "weight": None, "policy": None, "overflow": None}
     return {

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from balancer.config.cluster import check_workers
 from balancer.config.config_error import ConfigError, read_all
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.config.value_types_and_ranges import ENDPOINT, WORKERS_MAX
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.services.dask_process import DaskProcess
@@ -233,7 +233,7 @@ class Operations:
         others = f", but {', '.join(known)}" if known else ""
         raise CommandRefused(f"there is no worker {quoted(name)} here{others}")
 
-    def _pool(self, name: str) -> Pool:
+    def _pool(self, name: str) -> PoolConfig:
         pools = {pool.name: pool for pool in self._context.config.pools}
         if name not in pools:
             known = ", ".join(pools)

@@ -6,7 +6,7 @@ from itertools import count
 
 from balancer.config.addresses import is_dns_name
 from balancer.config.cluster import Config
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.config.value_types_and_ranges import WORKERS_MAX
 
 
@@ -56,7 +56,7 @@ class EndpointLists:
         self.found[dns_name] = addresses
         self._assign_slots()
 
-    def apply(self, pool: Pool) -> Pool:
+    def apply(self, pool: PoolConfig) -> PoolConfig:
         """Return the pool's configuration with its current worker addresses filled in."""
         if self._config.on is not None:
             addresses = (*self.placed.get(pool.name, ()), *[""] * pool.workers)

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from balancer.config.cluster import Config
 from balancer.config.cpus_and_thread_limits import THREAD_VARIABLES, thread_limits
 from balancer.config.options import OPTIONS
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.text.units import format_duration_s
 
 STOP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
@@ -53,7 +53,7 @@ def common_arguments(config: Config) -> list[str]:
     return arguments
 
 
-def worker_environment(config: Config, pool: Pool, number: int) -> dict[str, str]:
+def worker_environment(config: Config, pool: PoolConfig, number: int) -> dict[str, str]:
     """Return the environment of the pool's worker with this number, counted from 1."""
     inherited = {name: value for name, value in os.environ.items() if name not in _REMOVED}
     chosen = inherited | pool.variables_of(number) | {"WORKER_NUMBER": str(number)}
@@ -66,7 +66,7 @@ def template_environment(environment: Mapping[str, str]) -> dict[str, str]:
     return {n: value for n, value in environment.items() if n not in SET_AFTER_FORK} | _ONE_THREAD
 
 
-def why_not_preloaded(config: Config, pool: Pool) -> str:
+def why_not_preloaded(config: Config, pool: PoolConfig) -> str:
     """Return why the pool's workers cannot have a template, whatever their handler does. Return an
     empty text if they can."""
     if sys.platform != "linux":

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.arguments_and_environment import worker_environment
 from balancer.launcher.workers.templates import Templates
@@ -41,7 +41,7 @@ class SlotProcesses:
         self._context = context
         self._observer = observer
         self._started = 0
-        self._pools: dict[str | None, Pool] = {}
+        self._pools: dict[str | None, PoolConfig] = {}
         """The slot's pool as it was last configured with each handler. A reload may change or
         remove the pool while the slot still runs the old handler."""
 
@@ -87,7 +87,7 @@ class SlotProcesses:
         config = self._context.config
         name = self._slot.pool
         self._pools |= {pool.handler: pool for pool in config.pools if pool.name == name}
-        pool = self._pools.get(handler) or Pool(name=name, handler=handler)
+        pool = self._pools.get(handler) or PoolConfig(name=name, handler=handler)
         environment = worker_environment(config, pool, self._slot.number)
         template = templates.for_worker(pool, environment, has_new_code=has_new_code)
         return WorkerProcess(

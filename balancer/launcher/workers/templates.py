@@ -5,7 +5,7 @@ import socket
 import time
 from collections.abc import Iterable, Iterator, Mapping
 
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.control.channel import Message, encode_message
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.supervised_process import END_GRACE_S, SupervisedProcess
@@ -31,7 +31,9 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
     backoff_max_s = 0.5
     """Short, because no dead worker is replaced meanwhile."""
 
-    def __init__(self, context: LauncherContext, pool: Pool, environment: dict[str, str]) -> None:
+    def __init__(
+        self, context: LauncherContext, pool: PoolConfig, environment: dict[str, str]
+    ) -> None:
         super().__init__(context)
         self.name = self.pool = pool.name
         self.handler, self.environment = str(pool.handler), environment
@@ -149,7 +151,7 @@ class Templates:
         return iter([*self._in_use.values(), *self._candidates.values()])
 
     def for_worker(
-        self, pool: Pool, environment: Mapping[str, str], *, has_new_code: bool
+        self, pool: PoolConfig, environment: Mapping[str, str], *, has_new_code: bool
     ) -> TemplateProcess | None:
         """Return the template to fork a worker from, or None if it needs a new interpreter."""
         if not self._context.config.preloads(pool):

@@ -11,7 +11,7 @@ from time import monotonic
 
 from balancer.config.cluster import Config, to_json
 from balancer.config.pools import (
-    Pool,
+    PoolConfig,
     standby_notes,
     with_any_route,
     with_names_as_routes,
@@ -52,7 +52,7 @@ class WorkerSupervisor:
         """By pool: the routes that its workers' methods serve."""
         self.descriptions: dict[str, str] = {}
         """By pool: the handler's docstrings and types, as JSON that only the HTTP gateway reads."""
-        self._former_pools: dict[str, Pool] = {}
+        self._former_pools: dict[str, PoolConfig] = {}
         """Pools of earlier configurations, without their workers. Some may still have workers, if a
         reload goes on or has stopped."""
         self._starting_pools = {pool for _, pool, _ in context.config.worker_slots()}

@@ -1,7 +1,7 @@
 """Add workers to their pools and remove them as the configured worker addresses change."""
 
 from balancer.config.cluster import Config
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.core.events import SlotAdded, SlotRetired, WorkerId
 from balancer.server.transport import Transport
 
@@ -19,7 +19,7 @@ class EndpointSlots:
         self._transport = transport
         self.addresses: dict[str, str] = {}
         """By slot. An address is empty while an engine starts the worker."""
-        self._pools: dict[str, Pool] = {}
+        self._pools: dict[str, PoolConfig] = {}
         """By slot."""
         self._changing_pools: set[str] = set()
         self._pools_with_placeholder: set[str] = set()

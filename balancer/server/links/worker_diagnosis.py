@@ -14,7 +14,7 @@ from functools import partial
 from balancer.net.source_port import bind_source
 from balancer.server.links.loss_causes import LossCause
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp.worker_handshake import TIMEOUT_S, Capabilities, Step, examine
+from balancer.wire.zmtp.worker_handshake import TIMEOUT_S, Capabilities, HandshakeStep, examine
 
 _CONNECT_ERRORS: dict[int | None, LossCause] = {
     errno.ECONNREFUSED: LossCause.NO_LISTENER,
@@ -43,7 +43,7 @@ class Diagnosis:
         self._on_result = on_result
         self._handshake = examine(has_key, kill_token)
         self._socket: socket.socket | None = None
-        self._step: Step | None = None
+        self._step: HandshakeStep | None = None
         """What the handshake waits for; None until the socket is connected."""
         self._received = b""
 
@@ -82,7 +82,7 @@ class Diagnosis:
         self._selector.modify(connection, selectors.EVENT_READ, self._on_ready)
         self._advance(connection, partial(next, self._handshake))
 
-    def _read(self, connection: socket.socket, step: Step) -> None:
+    def _read(self, connection: socket.socket, step: HandshakeStep) -> None:
         try:
             data = connection.recv(step.read_bytes - len(self._received))
         except BlockingIOError:
@@ -97,7 +97,7 @@ class Diagnosis:
             self._received = b""
             self._advance(connection, lambda: self._handshake.send(received))
 
-    def _on_timeout(self, step: Step | None) -> None:
+    def _on_timeout(self, step: HandshakeStep | None) -> None:
         self._on_ready()  # the balancer itself may have been the slow one
         if self._socket is None or self._step is not step:
             return
@@ -106,7 +106,7 @@ class Diagnosis:
         else:
             self._advance(self._socket, lambda: self._handshake.throw(TimeoutError()))
 
-    def _advance(self, connection: socket.socket, resume: Callable[[], Step]) -> None:
+    def _advance(self, connection: socket.socket, resume: Callable[[], HandshakeStep]) -> None:
         """Continue the ZeroMQ handshake with the probed worker, as far as its bytes have
         arrived."""
         try:

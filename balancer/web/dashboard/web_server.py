@@ -14,7 +14,7 @@ from starlette.types import ASGIApp
 from balancer.control.channel import Message
 from balancer.control.readiness import IN_ROTATION, why_not_ready
 from balancer.web.access import Access
-from balancer.web.connection_limits import LimitedProtocol, Server
+from balancer.web.connection_limits import HttpServer, LimitedProtocol
 from balancer.web.dashboard.event_stream import LiveState, TooManyViewers
 from balancer.web.dashboard.metrics import StatusCollector
 from balancer.web.dashboard.worker_actions import admin_routes
@@ -115,7 +115,7 @@ async def serve(
     token = configuration["token"]
     state = LiveState(configuration["name"], is_admin=bool(token))
     app = guarded(Application(state, token).asgi, access, probes=("/healthz", "/readyz"))
-    server = Server(app, LimitedProtocol)
+    server = HttpServer(app, LimitedProtocol)
     async with asyncio.TaskGroup() as group:
         group.create_task(state.watcher.run())
         group.create_task(server.serve_at(listener, access))

@@ -13,7 +13,7 @@ from balancer.client.streams import CHUNK, END, ONE
 from balancer.web.access import WarningLog
 from balancer.web.gateway import health
 from balancer.web.gateway.cluster_paths import TIMEOUT_MIN_S, ClusterPaths
-from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest, Stream
+from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest, GatewayStream
 from balancer.web.gateway.http_request import RawHeaders, read_caller_id, read_headers
 from balancer.web.gateway.http_response import Refusal, to_response
 from balancer.web.gateway.request_body import check_size, log_if_too_large, read_upload
@@ -97,7 +97,7 @@ class AppRequests:
 
     async def _ask(
         self, scope: Scope, headers: RawHeaders, body: bytearray | BodyFile, files: RequestFiles
-    ) -> tuple[Stream, Reply]:
+    ) -> tuple[GatewayStream, Reply]:
         """Send the request. Return its stream, which the caller closes, and the first reply."""
         paths, request = self._paths, _request_of(scope)
         if paths.has_only_local_workers:
@@ -112,7 +112,7 @@ class AppRequests:
 
     async def _ask_in_turn(
         self, scope: Scope, headers: RawHeaders, request: HttpRequest, body: BodyFile
-    ) -> tuple[Stream, Reply]:
+    ) -> tuple[GatewayStream, Reply]:
         """Send an upload within the message, because a worker on another machine may get it."""
         check_size(body.size_bytes, self._paths.max_body_bytes)  # a reload may have lowered it
         clock = asyncio.get_running_loop().time
@@ -129,7 +129,7 @@ class AppRequests:
 
     async def _begin_stream(
         self, scope: Scope, headers: RawHeaders, request: HttpRequest, timeout_s: float
-    ) -> tuple[Stream, Reply]:
+    ) -> tuple[GatewayStream, Reply]:
         once = scope["method"] not in self._repeatable
         exclusive = self._paths.keeps_slow_workers and scope["method"] not in SAFE_METHODS
         packed = GatewayRequest(encode_payload(request), timeout_s, once, exclusive=exclusive)
@@ -143,7 +143,7 @@ class AppRequests:
             raise
 
     async def _send_response(
-        self, first: Reply, stream: Stream, files: RequestFiles, send: Send
+        self, first: Reply, stream: GatewayStream, files: RequestFiles, send: Send
     ) -> None:
         """Send a whole response, or its chunks as fast as the client reads them."""
         content = first.body.pop(2)  # only ``UnsentBodies`` may keep large bytes
@@ -208,7 +208,7 @@ def _request_of(scope: Scope) -> HttpRequest:
     return request
 
 
-async def _read_to_end(stream: Stream) -> None:
+async def _read_to_end(stream: GatewayStream) -> None:
     """Wait for an application that goes on after its complete body. Its worker is still busy."""
     while (await stream.next_reply()).status == CHUNK:
         pass

@@ -16,7 +16,7 @@ TIMEOUT_MIN_S = 0.001
 
 
 @dataclass(frozen=True)
-class Pool:
+class ReportedPool:
     """What the HTTP gateway knows about one pool of workers, as the launcher reports it."""
 
     name: str
@@ -42,7 +42,7 @@ class ClusterPaths:
 
     def update(self, cluster: Message) -> None:
         """Replace the pools and the limits with those of a new message from the launcher."""
-        self.pools = [Pool(**pool) for pool in cluster["pools"]]
+        self.pools = [ReportedPool(**pool) for pool in cluster["pools"]]
         self._exact = frozenset(path for path in self.all() if "*" not in path)
         self.deadline_s: float = cluster["deadline_s"]
         self.deadline_max_s: float = cluster["deadline_max_s"]
@@ -56,10 +56,10 @@ class ClusterPaths:
         self._has_changed.set()
         self._has_changed = asyncio.Event()
 
-    def all(self) -> dict[str, list[Pool]]:
+    def all(self) -> dict[str, list[ReportedPool]]:
         """Return every URL path with the pools that serve it. A ``*`` in a path matches any
         text."""
-        paths: dict[str, list[Pool]] = {}
+        paths: dict[str, list[ReportedPool]] = {}
         for pool in self.pools:
             for route in pool.routes or (NO_ROUTE, *self._name_of_only_pool()):
                 paths.setdefault(f"/{route}", []).append(pool)

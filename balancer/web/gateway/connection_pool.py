@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-from balancer.client.calls_and_resending import BEGIN_STREAM, Request
+from balancer.client.calls_and_resending import BEGIN_STREAM, PackedRequest
 from balancer.client.connection.asyncio_connection import AsyncCall, LoopConnection
 from balancer.client.streams import CHUNK, StreamStep, StreamSteps
 from balancer.web.gateway.http_response import DRAINING, draining
@@ -17,7 +17,7 @@ from balancer.wire.reply import Reply
 KEEPS_PER_IDLE_TIME = 10
 
 
-class GatewayRequest(Request):
+class GatewayRequest(PackedRequest):
     """A request of an HTTP client. Its result has only plain msgpack values. If the client hangs
     up, the request leaves the queue, but no worker is killed for it."""
 
@@ -27,7 +27,7 @@ class GatewayRequest(Request):
     cancel_field = "withdraw"
 
 
-class Limits(Protocol):
+class ConnectionPoolLimits(Protocol):
     """The cluster's limits, which a reload may change."""
 
     client_limit: int
@@ -37,13 +37,13 @@ class Limits(Protocol):
 class ConnectionPool:
     """Connections to one cluster, which are opened when they are needed."""
 
-    def __init__(self, address: str, limits: Limits) -> None:
+    def __init__(self, address: str, limits: ConnectionPoolLimits) -> None:
         self._address = address
         self.limits = limits
         self._open_requests: dict[LoopConnection, int] = {}
         self.is_closed = False
 
-    async def send(self, request: Request) -> Reply:
+    async def send(self, request: PackedRequest) -> Reply:
         """Return the reply to a request. If the task is cancelled, the request is withdrawn."""
         connection = self._take_place()
         try:
@@ -56,10 +56,10 @@ class ConnectionPool:
             self.give_back(connection)
         return self.draining_if_stopped(call.reply())
 
-    def stream(self, request: Request, delivered_bytes: Callable[[], int]) -> "Stream":
+    def stream(self, request: PackedRequest, delivered_bytes: Callable[[], int]) -> "GatewayStream":
         """Send a request whose result may come in chunks. The caller must close the stream.
         ``delivered_bytes`` tells how much the HTTP client has read."""
-        return Stream(self, self._take_place(), request, delivered_bytes)
+        return GatewayStream(self, self._take_place(), request, delivered_bytes)
 
     def close(self) -> None:
         """Close all connections. Requests that are still open end with a reply that says so."""
@@ -92,14 +92,14 @@ class ConnectionPool:
         return connection
 
 
-class Stream:
+class GatewayStream:
     """The replies to a streamed request. The next chunk is asked for as soon as one has arrived."""
 
     def __init__(
         self,
         pool: ConnectionPool,
         connection: LoopConnection,
-        request: Request,
+        request: PackedRequest,
         delivered_bytes: Callable[[], int],
     ) -> None:
         request.extra = {**request.extra, **BEGIN_STREAM} if request.extra else BEGIN_STREAM

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 
 from balancer.web.connection_limits import LimitedProtocol
-from balancer.web.gateway.http_response import Refusal, Response, draining
+from balancer.web.gateway.http_response import Refusal, WholeResponse, draining
 
 
-def refuse(status: int, error: str, headers: Mapping[str, str] | None) -> Response:
+def refuse(status: int, error: str, headers: Mapping[str, str] | None) -> WholeResponse:
     return Refusal(status, error, "refused", headers=headers).response()
 
 
@@ -21,8 +21,8 @@ class GatewayProtocol(LimitedProtocol):
     """A client that reuses a connection just as it is closed loses its request, so this is longer
     than what most clients keep one for."""
 
-    def refusal(self, status: int, error: str, headers: Mapping[str, str] | None) -> Response:
+    def refusal(self, status: int, error: str, headers: Mapping[str, str] | None) -> WholeResponse:
         return refuse(status, error, headers)
 
-    def refusal_at_stop(self) -> Response:
+    def refusal_at_stop(self) -> WholeResponse:
         return draining().response()

@@ -72,7 +72,7 @@ def _media_type(value: bytes) -> str:
 
 
 def read_options(headers: RawHeaders, *, default_timeout_s: float, max_s: float) -> dict[str, Any]:
-    """Read the request's options from its headers, as arguments for ``Request.pack``. Raise Refusal
+    """Read the options in the headers, as arguments for ``PackedRequest.pack``. Raise Refusal
     if a header is invalid.
 
     Times above ``max_s`` are lowered to that, as the balancer would do.

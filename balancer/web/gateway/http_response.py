@@ -21,7 +21,7 @@ DRAINING = Reply(503, error=STOPPING, reason="draining", retry_after_ms=1000)
 
 
 @dataclass(slots=True)
-class Response:
+class WholeResponse:
     """A whole response, as an ASGI application. It takes less time than Starlette's."""
 
     body: bytes
@@ -55,7 +55,7 @@ class Refusal(Exception):
         self.headers = headers
         self.body = {"error": error, "reason": reason, "may_have_run": False, **fields}
 
-    def response(self) -> Response:
+    def response(self) -> WholeResponse:
         return json_response(self.body, self.status, self.headers)
 
 
@@ -66,19 +66,19 @@ def draining() -> Refusal:
 
 def json_response(
     value: Any, status: int = 200, headers: Mapping[str, str] | None = None
-) -> Response:
+) -> WholeResponse:
     """Return a response with the value as one line of JSON. Raise one of NOT_JSON if JSON cannot
     hold the value."""
-    return Response(encode_json(value) + b"\n", status, headers, b"application/json")
+    return WholeResponse(encode_json(value) + b"\n", status, headers, b"application/json")
 
 
-def to_response(reply: Reply) -> Response:
+def to_response(reply: Reply) -> WholeResponse:
     """Convert a reply of the cluster, a result or an error, into an HTTP response."""
     headers = reply_headers(reply)
     if reply.status != 200:
         return json_response(error_fields(reply), reply.status, headers)
     if isinstance(reply.body, bytes):
-        return Response(reply.body, 200, headers, b"application/octet-stream")
+        return WholeResponse(reply.body, 200, headers, b"application/octet-stream")
     try:
         return json_response(reply.body, 200, headers)
     except NOT_JSON as error:

@@ -7,7 +7,7 @@ from starlette.datastructures import Headers
 from starlette.types import Send
 
 from balancer.client.streams import CHUNK, END, ONE
-from balancer.web.gateway.connection_pool import Stream
+from balancer.web.gateway.connection_pool import GatewayStream
 from balancer.web.gateway.http_request import read_qualities
 from balancer.web.gateway.http_response import (
     NOT_JSON,
@@ -51,7 +51,7 @@ class StreamedResponse:
     """The response for one stream. It has the status 200, because the status is sent before it is
     known how the stream ends. An error after that is the last chunk."""
 
-    def __init__(self, stream: Stream, format: ChunkFormat) -> None:
+    def __init__(self, stream: GatewayStream, format: ChunkFormat) -> None:
         """Prepare an HTTP response that sends each chunk of the stream."""
         self._stream = stream
         self._format = format

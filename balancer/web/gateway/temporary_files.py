@@ -28,14 +28,14 @@ class NoRoom(Exception):
     """Raised if a body cannot be written to a file. The text names the fix."""
 
 
-class Limits(Protocol):
+class TemporaryFileLimits(Protocol):
     max_body_bytes: int
 
 
 class TemporaryFiles:
     """The temporary files of one gateway."""
 
-    def __init__(self, runtime_directory: str, limits: Limits) -> None:
+    def __init__(self, runtime_directory: str, limits: TemporaryFileLimits) -> None:
         # The standard library's choice would pass over a TMPDIR that is full at the start.
         usual = (os.environ.get("TMPDIR", ""), "/tmp")
         writable = (path for path in usual if os.access(path, os.W_OK | os.X_OK))

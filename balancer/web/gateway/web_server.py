@@ -7,7 +7,7 @@ from starlette.types import ASGIApp
 
 from balancer.control.channel import Message
 from balancer.web.access import Access
-from balancer.web.connection_limits import Server
+from balancer.web.connection_limits import HttpServer
 from balancer.web.gateway.app_requests import AppRequests
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool
@@ -30,7 +30,7 @@ async def serve(
         access.hosts = None
     compose = _for_app if configuration["serves_app"] else _for_functions
     paths.is_draining = configuration["is_draining"]
-    server = Server(compose(configuration, access, clients, paths), GatewayProtocol)
+    server = HttpServer(compose(configuration, access, clients, paths), GatewayProtocol)
 
     async def follow_commands() -> None:
         async for message in commands:  # also after "stop", because reading answers the pings

@@ -47,7 +47,7 @@ CURRENT = Capabilities(sends_ready=True, answers_heartbeats=True)
 _BEFORE_ZMTP_3 = Capabilities(sends_ready=False, answers_heartbeats=False)
 
 
-class Step(NamedTuple):
+class HandshakeStep(NamedTuple):
     """One I/O step of the handshake with a worker, for the caller to perform: send ``to_send``,
     then pass exactly ``read_bytes`` received bytes to ``examine``, or throw TimeoutError or
     EOFError into it."""
@@ -57,7 +57,9 @@ class Step(NamedTuple):
     timeout_s: float = TIMEOUT_S
 
 
-def examine(has_key: bool = False, kill_token: bytes = b"") -> Generator[Step, bytes, Capabilities]:
+def examine(
+    has_key: bool = False, kill_token: bytes = b""
+) -> Generator[HandshakeStep, bytes, Capabilities]:
     """Run a handshake with a worker, as a generator of Steps, and return its capabilities. Raise
     WireError with the reason if the peer cannot be a worker. With a ``kill_token``, the handshake
     is also a kill order."""
@@ -67,9 +69,9 @@ def examine(has_key: bool = False, kill_token: bytes = b"") -> Generator[Step, b
             return (yield from _examine_curve(start, kill_token))
         if start[0] != GREETING[0]:
             return (yield from _examine_1(start))
-        if not (yield Step(_SIGNATURE_BYTES - len(start)))[-1] & 1:
+        if not (yield HandshakeStep(_SIGNATURE_BYTES - len(start)))[-1] & 1:
             return _BEFORE_ZMTP_3  # version 1 with a long identity
-        (major,) = yield Step(1, GREETING[_SIGNATURE_BYTES : _SIGNATURE_BYTES + 1])
+        (major,) = yield HandshakeStep(1, GREETING[_SIGNATURE_BYTES : _SIGNATURE_BYTES + 1])
         return (yield from _examine_3() if major >= 3 else _examine_2())
     except TimeoutError:
         raise WireError(_SILENT) from None
@@ -77,31 +79,33 @@ def examine(has_key: bool = False, kill_token: bytes = b"") -> Generator[Step, b
         raise WireError(_CLOSED) from None
 
 
-def _read_start() -> Generator[Step, bytes, bytes]:
+def _read_start() -> Generator[HandshakeStep, bytes, bytes]:
     try:
-        return (yield Step(2, GREETING[:_SIGNATURE_BYTES]))
+        return (yield HandshakeStep(2, GREETING[:_SIGNATURE_BYTES]))
     except TimeoutError:
         # Some web servers send nothing before the end of a request.
-        start = yield Step(2, _HTTP_LINE_END)
+        start = yield HandshakeStep(2, _HTTP_LINE_END)
         raise WireError(_HTTP if start == b"HT" else _SILENT) from None
 
 
-def _examine_curve(start: bytes, kill_token: bytes) -> Generator[Step, bytes, Capabilities]:
+def _examine_curve(
+    start: bytes, kill_token: bytes
+) -> Generator[HandshakeStep, bytes, Capabilities]:
     """Check that a worker offers encryption (CURVE). No key is tried, so it logs no refusal."""
     if start[0] != GREETING[0]:
         raise WireError(_HTTP if start == b"HT" else curve_handshake.NOT_CURVE)
     ours = kill_order.encode_order(kill_token) if kill_token else curve_handshake.GREETING
     version_bytes = curve_handshake.FIRST_BYTES
-    start += yield Step(version_bytes - len(start), ours[_SIGNATURE_BYTES:version_bytes])
+    start += yield HandshakeStep(version_bytes - len(start), ours[_SIGNATURE_BYTES:version_bytes])
     curve_handshake.check_opening(start)
     rest = ours[version_bytes:]
     try:
         # libzmq disconnects at the last byte of a greeting with another mechanism, perhaps before
         # it has named its own.
-        theirs = yield Step(len(rest), rest[:-1], OPTIONAL_TIMEOUT_S)
-        yield Step(0, rest[-1:])  # so that a worker without a key can log the cause
+        theirs = yield HandshakeStep(len(rest), rest[:-1], OPTIONAL_TIMEOUT_S)
+        yield HandshakeStep(0, rest[-1:])  # so that a worker without a key can log the cause
     except TimeoutError:
-        theirs = yield Step(len(rest), rest[-1:])
+        theirs = yield HandshakeStep(len(rest), rest[-1:])
     curve_handshake.check_opening(start + theirs)
     return Capabilities(
         sends_ready=True,
@@ -110,27 +114,29 @@ def _examine_curve(start: bytes, kill_token: bytes) -> Generator[Step, bytes, Ca
     )
 
 
-def _examine_1(start: bytes) -> Generator[Step, bytes, Capabilities]:
+def _examine_1(start: bytes) -> Generator[HandshakeStep, bytes, Capabilities]:
     """Check the handshake of a worker that speaks version 1 of ZeroMQ's protocol."""
     if start in (b"HT", b"<h", b"<!"):  # an error page may come without a status line
         raise WireError(_HTTP)
     size_bytes, flags = start
     if not size_bytes or flags not in _IDENTITY_FLAGS_1:
         raise WireError(_NOT_ZMTP)
-    if (yield Step(size_bytes - 1)).startswith(b"\0"):  # no socket can choose such an identity
+    if (yield HandshakeStep(size_bytes - 1)).startswith(
+        b"\0"
+    ):  # no socket can choose such an identity
         raise WireError(_NOT_ZMTP)
     return _BEFORE_ZMTP_3
 
 
-def _examine_2() -> Generator[Step, bytes, Capabilities]:
-    (number,) = yield Step(1)
+def _examine_2() -> Generator[HandshakeStep, bytes, Capabilities]:
+    (number,) = yield HandshakeStep(1)
     if number >= len(_SOCKET_TYPES_2):
         raise WireError(_NOT_ZMTP)
     _check_socket_type(_SOCKET_TYPES_2[number])
     return _BEFORE_ZMTP_3
 
 
-def _examine_3() -> Generator[Step, bytes, Capabilities]:
+def _examine_3() -> Generator[HandshakeStep, bytes, Capabilities]:
     ours = GREETING[_SIGNATURE_BYTES + 1 :]
     greeting, unsent = yield from _read_first(len(ours), ours)
     minor, mechanism = greeting[0], greeting[1:21].rstrip(b"\0")
@@ -138,36 +144,40 @@ def _examine_3() -> Generator[Step, bytes, Capabilities]:
         raise WireError("it requires CURVE security: start the cluster with --key and its key file")
     if mechanism != b"NULL":
         raise WireError(f"it requires {_shown(mechanism)} security: turn that off on its socket")
-    yield Step(0, unsent)
+    yield HandshakeStep(0, unsent)
     head, unsent = yield from _read_first(2, encode_ready(b"REQ"))
     _check_ready((yield from _read_command(head)))
     if minor >= 1:
         return CURRENT
     # libzmq 4.0 to 4.2 all announce version 3.0, but only 4.2 answers heartbeats.
     try:
-        head = yield Step(2, unsent + encode_command(b"PING", bytes(2)), OPTIONAL_TIMEOUT_S)
+        head = yield HandshakeStep(
+            2, unsent + encode_command(b"PING", bytes(2)), OPTIONAL_TIMEOUT_S
+        )
         answers = (yield from _read_command(head)).startswith((b"\x04PONG", b"\x04PING"))
     except (TimeoutError, EOFError, WireError):
         answers = False
     return Capabilities(sends_ready=True, answers_heartbeats=answers)
 
 
-def _read_first(size_bytes: int, ours: bytes) -> Generator[Step, bytes, tuple[bytes, bytes]]:
+def _read_first(
+    size_bytes: int, ours: bytes
+) -> Generator[HandshakeStep, bytes, tuple[bytes, bytes]]:
     """Read the worker's next handshake bytes, and send the balancer's (``ours``) first only if the
     worker waits for them: one that rejects them would disconnect before it sends its own. Return
     the bytes read, and those still unsent."""
     try:
-        return (yield Step(size_bytes, timeout_s=OPTIONAL_TIMEOUT_S)), ours
+        return (yield HandshakeStep(size_bytes, timeout_s=OPTIONAL_TIMEOUT_S)), ours
     except TimeoutError:
-        return (yield Step(size_bytes, ours)), b""
+        return (yield HandshakeStep(size_bytes, ours)), b""
 
 
-def _read_command(start: bytes) -> Generator[Step, bytes, bytes]:
+def _read_command(start: bytes) -> Generator[HandshakeStep, bytes, bytes]:
     while (head := FRAMING.read(start, 0)) is None:
-        start += yield Step(1)
+        start += yield HandshakeStep(1)
     if head.flags != COMMAND or head.size_bytes > _COMMAND_BYTES_MAX:
         raise WireError(_NOT_ZMTP)
-    return (yield Step(head.size_bytes))
+    return (yield HandshakeStep(head.size_bytes))
 
 
 def _check_ready(command: bytes) -> None:

@@ -25,7 +25,7 @@ from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.http_messages import VERSION, FileRange, HttpRequest
 from balancer.wire.worker_messages import CHUNK_HEADER, encode_bytes, encode_value
-from balancer.worker.app.response import Response
+from balancer.worker.app.response import AppResponse
 from balancer.worker.app.response_file import ResponseFile, whole_body
 from balancer.worker.app.ticker import TICK_S, Ticker
 from balancer.worker.exception_text import describe, format_traceback
@@ -90,7 +90,7 @@ class Exchange:
 
     def __init__(self, lane: Sockets, task: Task, request: HttpRequest, now: float) -> None:
         self.request = request
-        self.response = Response(request["method"])
+        self.response = AppResponse(request["method"])
         self.lock = lane.lock
         self.tells_end_of_body = False
         """True if the client is to be released before the application has ended."""

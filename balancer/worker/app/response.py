@@ -12,7 +12,7 @@ _is_name = re.compile(rb"[\w!#$%&'*+.^`|~-]+").fullmatch
 _has_control_character = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]").search
 
 
-class Response:
+class AppResponse:
     """Checks what an application writes, and keeps it until it is taken."""
 
     status = 0
