@@ -1,6 +1,6 @@
 """``Executor``: a process pool on ``multiprocessing`` whose workers may crash or hang.
 
-Its thread (``manager.py``) does what ``core/executor_pool.py`` decides. There is no launcher and no
+Its thread (``manager.py``) does what ``executor_pool.py`` decides. There is no launcher and no
 balancer process: each worker is connected to that thread by sockets without an address.
 """
 

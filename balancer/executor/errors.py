@@ -5,7 +5,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from balancer.core.executor_pool import Call
+    from balancer.executor.executor_pool import SubmittedCall
     from balancer.wire.reply import Try
 
 
@@ -30,7 +30,9 @@ class CallTimedOut(WorkerDied, TimeoutError):
     """The call ran for longer than its ``timeout``, so its worker was killed."""
 
 
-def error_of(call: "Call", cause: str, stack: str, abort: BaseException | None) -> WorkerDied:
+def error_of(
+    call: "SubmittedCall", cause: str, stack: str, abort: BaseException | None
+) -> WorkerDied:
     """Return the WorkerDied or CallTimedOut for a call whose last attempt has failed. ``abort`` is
     the reason if the Executor has ended all workers."""
     tries = call.failed_tries

@@ -16,11 +16,11 @@ from time import monotonic
 from typing import Any
 
 from balancer.client.interruptible_lock import InterruptibleLock
-from balancer.core.executor_pool import EXIT_S, Call, ExecutorPool, State, Worker
 from balancer.executor import ctrl_c
 from balancer.executor.call_future import CallFuture
 from balancer.executor.call_pickling import CallSender
 from balancer.executor.errors import WorkerDied, error_of
+from balancer.executor.executor_pool import EXIT_S, ExecutorPool, SubmittedCall, Worker, WorkerStage
 from balancer.executor.passed_descriptors import PassedDescriptor, record_keys
 from balancer.executor.pickling import loads
 from balancer.executor.worker_process import ExecutorWorker, Start
@@ -55,7 +55,7 @@ class Manager(threading.Thread):
 
     def __init__(self, pool: ExecutorPool, start: Start) -> None:
         super().__init__(name="executor", daemon=True)
-        self.open: dict[CallFuture[Any], Call] = {}
+        self.open: dict[CallFuture[Any], SubmittedCall] = {}
         """The unfinished calls, oldest first. Whoever removes one must complete its future."""
         self.processes: dict[Worker, ExecutorWorker] = {}
         self.failure: BaseException | None = None
@@ -85,7 +85,7 @@ class Manager(threading.Thread):
             self._add_workers(len(self.open) + 1)
         future: CallFuture[Any] = CallFuture()
         future._manager = self
-        call = self.open[future] = Call(timeout_s, future, job)
+        call = self.open[future] = SubmittedCall(timeout_s, future, job)
         self._pool.waiting.append(call)
         self.wake()
         # The thread may have seen no open call just before, and ended.
@@ -154,7 +154,7 @@ class Manager(threading.Thread):
         self.wake()
         return is_withdrawn
 
-    def _forget(self, call: Call) -> bool:
+    def _forget(self, call: SubmittedCall) -> bool:
         if call.worker is not None and call in call.worker.calls and not call.is_running:
             self._take_back(call.worker)
             if call in call.worker.calls:
@@ -264,10 +264,10 @@ class Manager(threading.Thread):
             if self._pool.waiting and (calls := self._take(self._pool.room_of(worker))):
                 _mark_running(self._lock.run(self._send, worker, calls))
 
-    def _take(self, most: int) -> list[Call]:
+    def _take(self, most: int) -> list[SubmittedCall]:
         """Remove up to ``most`` calls from the queue and pickle them, to send to one worker. A
         large call ends the batch."""
-        calls: list[Call] = []
+        calls: list[SubmittedCall] = []
         while len(calls) < most and self._pool.waiting:
             call = self._pool.waiting.popleft()
             try:
@@ -286,7 +286,7 @@ class Manager(threading.Thread):
                 _close_descriptors(call)  # it may have been cancelled while it was pickled
         return calls
 
-    def _pickle(self, call: Call, job: Any) -> None:
+    def _pickle(self, call: SubmittedCall, job: Any) -> None:
         """Pickle a call, once for all its attempts."""
         keys = self._pickled_keys
         keys.clear()  # a future's callback runs in this thread, and may pickle, too
@@ -297,7 +297,7 @@ class Manager(threading.Thread):
                 is_repeatable = self._pool.retries > 0
                 call.descriptors = tuple(PassedDescriptor(key, is_repeatable) for key in keys)
 
-    def _send(self, worker: Worker, calls: list[Call]) -> Call | None:
+    def _send(self, worker: Worker, calls: list[SubmittedCall]) -> SubmittedCall | None:
         if calls := [call for call in calls if call.future in self.open]:
             self._pool.on_sent(worker, calls, monotonic(), not isinstance(calls[-1].message, bytes))
             self.processes[worker].send([call.message for call in calls])
@@ -315,7 +315,7 @@ class Manager(threading.Thread):
         outcomes = process.receive()
         if not process.is_connected or process.start_error:
             self._pool.on_ending(worker, monotonic())
-        elif process.is_ready and worker.state is State.STARTING:
+        elif process.is_ready and worker.state is WorkerStage.STARTING:
             self._lock.run(self._pool.on_ready, worker, monotonic())
         if outcomes:
             calls, begun = self._lock.run(self._on_outcomes, worker, len(outcomes))
@@ -326,13 +326,15 @@ class Manager(threading.Thread):
                 _settle(call.future, outcome, self._in_doubt)
         return outcomes is not None
 
-    def _on_outcomes(self, worker: Worker, count: int) -> tuple[list[Call], Call | None]:
+    def _on_outcomes(
+        self, worker: Worker, count: int
+    ) -> tuple[list[SubmittedCall], SubmittedCall | None]:
         calls = self._pool.on_outcomes(worker, count, monotonic())
         for call in calls:
             del self.open[call.future]
         return calls, worker.begin_first()
 
-    def _fail(self, call: Call, error: BaseException) -> None:
+    def _fail(self, call: SubmittedCall, error: BaseException) -> None:
         if self.open.pop(call.future, None) is not None:
             _close_descriptors(call)
             with suppress(InvalidStateError):
@@ -385,7 +387,7 @@ class Manager(threading.Thread):
         elif process.exit_code and self.failure is None:
             LOG.warning("worker %d %s; no call has failed", process.pid, cause)
 
-    def _remove(self, worker: Worker, process: ExecutorWorker) -> Call | None:
+    def _remove(self, worker: Worker, process: ExecutorWorker) -> SubmittedCall | None:
         # A call that was stopped is charged even if it had not begun, or it might never end.
         most = max(0, len(worker.calls) - worker.is_stopped)
         self._pool.on_withdrawn(worker, process.withdraw(most))
@@ -400,7 +402,7 @@ class Manager(threading.Thread):
             LOG.warning("a worker cannot start: %s", reason)
 
 
-def _mark_running(call: Call | None) -> None:
+def _mark_running(call: SubmittedCall | None) -> None:
     """Mark a call's future as running. Do not call this under the lock: a signal handler may wait
     for the lock while its thread holds the future."""
     if call is not None:
@@ -408,7 +410,7 @@ def _mark_running(call: Call | None) -> None:
             call.future.set_running_or_notify_cancel()
 
 
-def _close_descriptors(call: Call) -> None:
+def _close_descriptors(call: SubmittedCall) -> None:
     for descriptor in call.descriptors:
         descriptor.close()
 

@@ -7,20 +7,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balancer.core.executor_pool import (
+from balancer.executor.executor_pool import (
     BACKOFF_FIRST_S,
     FAILED_STARTS_MAX,
     PREFETCH_S,
     SHORT_S,
     WINDOW_MAX,
-    Call,
     ExecutorPool,
+    SubmittedCall,
 )
 
 
 def pool_of(workers, calls, *, calls_max=inf, retries=0, timeout_s=inf):
     pool = ExecutorPool(workers, calls_max, retries, inf)
-    pool.waiting += (Call(timeout_s, None, number) for number in range(calls))
+    pool.waiting += (SubmittedCall(timeout_s, None, number) for number in range(calls))
     while worker := pool.add_worker(calls, 0.0):
         pool.on_ready(worker, 0.0)
     return pool

@@ -3,6 +3,8 @@ ended, and whether a call runs again.
 
 A worker gets several short calls at once and runs them in order. The calls behind its first one are
 *queued*. They can be withdrawn until the worker begins them.
+
+This module is pure, like the balancer's core: it is told the time, and ``manager.py`` acts for it.
 """
 
 from collections import deque
@@ -26,17 +28,19 @@ BACKOFF_FIRST_S = 0.1
 BACKOFF_MAX_S = 30.0
 
 
-class State(Enum):
+class WorkerStage(Enum):
     STARTING = auto()
     SERVING = auto()
     ENDING = auto()
 
 
-class Call:
+class SubmittedCall:
     """A function call that was submitted to an Executor and has not finished."""
 
     def __init__(self, timeout_s: float, future: Any, job: Any) -> None:
-        self.timeout_s, self.future, self.job = timeout_s, future, job
+        self.timeout_s = timeout_s
+        self.future = future
+        self.job = job
         self.message: Any = None
         """The pickled job. The job, which is the function and its arguments, is then None."""
         self.descriptors: tuple[Any, ...] = ()
@@ -44,28 +48,31 @@ class Call:
         self.worker: Worker | None = None
         self.failed_tries: tuple[tuple[int, str, float], ...] = ()
         """The slot, the cause and the milliseconds of each."""
-        self.is_running = self.is_killed = False
+        self.is_running = False
+        self.is_killed = False
 
 
 class Worker:
     """The state of one worker process of an Executor, with the calls that were sent to it."""
 
     def __init__(self, slot: int, calls_left: float, failed_starts: int) -> None:
-        self.slot, self.state = slot, State.STARTING
+        self.slot = slot
+        self.state = WorkerStage.STARTING
         self.failed_starts = failed_starts
         """How many starts in a row had failed before its own."""
-        self.calls: deque[Call] = deque()
+        self.calls: deque[SubmittedCall] = deque()
         self.calls_left = calls_left
         """How many more outcomes it may give."""
         self.since = 0.0
         """When its first call began, or when it became idle."""
-        self.sent_at = self.kill_at = inf
+        self.sent_at = inf
+        self.kill_at = inf
         self.is_behind = False
         """Calls were withdrawn from it, so it gets none before its next outcome."""
         self.is_stopped = False
         """It is ended because its first call is overdue."""
 
-    def begin_first(self) -> Call | None:
+    def begin_first(self) -> SubmittedCall | None:
         """Mark the worker's oldest call as running and return it. Return None if it runs
         already."""
         if not self.calls or self.calls[0].is_running:
@@ -88,14 +95,18 @@ class ExecutorPool:
         """Create an empty pool. A worker ends after ``calls_max`` calls, or after ``idle_s``
         without one."""
         self.workers: list[Worker] = []
-        self.waiting: deque[Call] = deque()
+        self.waiting: deque[SubmittedCall] = deque()
         """Calls that no worker holds. Any thread may append to it."""
         self.is_broken = False
         """True if no worker is left, and none can start."""
-        self._workers_max, self._calls_max = workers_max, calls_max
-        self.retries, self._idle_s = retries, idle_s
+        self._workers_max = workers_max
+        self._calls_max = calls_max
+        self.retries = retries
+        self._idle_s = idle_s
         self._window = WINDOW_MIN
-        self._has_served, self._failed_starts, self._start_at = False, 0, 0.0
+        self._has_served = False
+        self._failed_starts = 0
+        self._start_at = 0.0
 
     # --- starting -------------------------------------------------------------------------------
 
@@ -103,7 +114,9 @@ class ExecutorPool:
         """Return True if another worker should start, now or after a backoff."""
         if len(self.workers) >= min(open_calls, self._workers_max) or self.is_broken:
             return False
-        return not self._failed_starts or all(w.state is not State.STARTING for w in self.workers)
+        return not self._failed_starts or all(
+            w.state is not WorkerStage.STARTING for w in self.workers
+        )
 
     def add_worker(self, open_calls: float, now: float) -> Worker | None:
         """Add and return the record of a new worker, if a process should start now."""
@@ -114,8 +127,11 @@ class ExecutorPool:
         return self.workers[-1]
 
     def on_ready(self, worker: Worker, now: float) -> None:
-        worker.state, worker.since = State.SERVING, now
-        self._has_served, self._failed_starts, self._start_at = True, 0, 0.0
+        worker.state = WorkerStage.SERVING
+        worker.since = now
+        self._has_served = True
+        self._failed_starts = 0
+        self._start_at = 0.0
 
     def on_failed_start(self, worker: Worker, now: float, may_be_chance: bool) -> None:
         """Remove a worker that never became ready, and delay the next start. ``may_be_chance``
@@ -135,12 +151,16 @@ class ExecutorPool:
         """Return how many calls the worker should get now. Its share of the waiting calls shrinks
         with their number, so that all workers end at about the same time."""
         held = len(worker.calls)
-        if worker.state is not State.SERVING or worker.is_behind or held > self._window // 2:
+        if worker.state is not WorkerStage.SERVING or worker.is_behind or held > self._window // 2:
             return 0
-        share = len(self.waiting) // (2 * self._workers_max) + (held == 0)
+        share = len(self.waiting) // (2 * self._workers_max)
+        if held == 0:
+            share += 1
         return int(min(share, self._window - held, worker.calls_left - held))
 
-    def on_sent(self, worker: Worker, calls: list[Call], now: float, is_large: bool) -> None:
+    def on_sent(
+        self, worker: Worker, calls: list[SubmittedCall], now: float, is_large: bool
+    ) -> None:
         """Record that these calls were sent to the worker. Large calls limit how many more it
         gets."""
         if not worker.calls:
@@ -152,17 +172,19 @@ class ExecutorPool:
         if is_large:
             self._window = WINDOW_MIN
 
-    def on_outcomes(self, worker: Worker, count: int, now: float) -> list[Call]:
+    def on_outcomes(self, worker: Worker, count: int, now: float) -> list[SubmittedCall]:
         """Remove and return the worker's oldest calls, because their results have arrived."""
         if now - worker.since < SHORT_S * count:
             self._window = min(self._window + count, WINDOW_MAX)
-        worker.since, worker.is_behind = now, False
+        worker.since = now
+        worker.is_behind = False
         worker.calls_left -= count
         return [worker.calls.popleft() for _ in range(count)]
 
     def on_withdrawn(self, worker: Worker, count: int) -> None:
         """Move calls that the worker has not begun back to the waiting calls."""
-        worker.is_behind, worker.sent_at = bool(worker.calls), inf
+        worker.is_behind = bool(worker.calls)
+        worker.sent_at = inf
         if count:
             self._window = WINDOW_MIN
             self.waiting.extendleft(worker.calls.pop() for _ in range(count))
@@ -173,14 +195,14 @@ class ExecutorPool:
         """Return when to give other workers the calls that this one has not begun."""
         if len(worker.calls) < 2:
             return inf
-        idle = (one.state is State.SERVING and not one.calls for one in self.workers)
+        idle = (one.state is WorkerStage.SERVING and not one.calls for one in self.workers)
         is_urgent = len(worker.calls) > 2 or any(idle)
         return worker.sent_at + (SHORT_S if is_urgent else PREFETCH_S)
 
     def retire_at(self, worker: Worker) -> float:
         """Return when the worker should end, because it has reached its limit of calls or is
         idle."""
-        if worker.state is not State.SERVING or worker.calls:
+        if worker.state is not WorkerStage.SERVING or worker.calls:
             return inf
         return worker.since + (self._idle_s if worker.calls_left else 0.0)
 
@@ -202,14 +224,15 @@ class ExecutorPool:
 
     def on_ending(self, worker: Worker, now: float, grace_s: float = EXIT_S) -> None:
         """Record that the worker gets no more calls. It is killed if it outlives ``grace_s``."""
-        worker.state, worker.kill_at = State.ENDING, min(worker.kill_at, now + grace_s)
+        worker.state = WorkerStage.ENDING
+        worker.kill_at = min(worker.kill_at, now + grace_s)
 
     def on_stopped(self, worker: Worker, now: float) -> None:
         """Record that a worker whose call timed out was told to print its stack and exit."""
         worker.is_stopped = True
         self.on_ending(worker, now, STACK_DUMP_S)
 
-    def on_exit(self, worker: Worker, now: float) -> Call | None:
+    def on_exit(self, worker: Worker, now: float) -> SubmittedCall | None:
         """Remove a worker that has exited. Return its running call if that may not be tried
         again."""
         self.workers.remove(worker)
@@ -219,6 +242,8 @@ class ExecutorPool:
         cause = "timeout" if worker.is_stopped and not call.is_killed else "died"
         call.failed_tries += ((worker.slot, cause, round((now - worker.since) * 1000, 1)),)
         has_failed = call.is_killed or len(call.failed_tries) > self.retries
-        self.waiting.extendleft(reversed([*worker.calls][has_failed:]))
+        if has_failed:
+            worker.calls.popleft()
+        self.waiting.extendleft(reversed(worker.calls))
         worker.calls.clear()
         return call if has_failed else None

@@ -1,6 +1,6 @@
 """How an Executor counts the starts that Ctrl-C has ended."""
 
-from balancer.core.executor_pool import FAILED_STARTS_MAX, ExecutorPool
+from balancer.executor.executor_pool import FAILED_STARTS_MAX, ExecutorPool
 
 
 def test_workers_that_are_interrupted_together_count_as_one_failed_start() -> None:
