@@ -1,17 +1,19 @@
 """The entry point of the balancer's decision logic: events go in, and actions come out.
 
-Nothing else changes the core's state. Requests are handled in ``scheduler``, ``attempts``,
-``failover_and_retry`` and ``requests``, workers in ``workers`` and ``timeouts``.
+Nothing else changes the core's state. The dispatcher passes each event to one part of the core, as
+the table in its constructor says. The parts share one ``CoreState``, which collects their actions.
 """
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from balancer.core import events as ev
+from balancer.core.core_state import CoreState
 from balancer.core.events import Action, Event, Reason
 from balancer.core.limits import Limits
 from balancer.core.outcomes.cancellation import Cancellation
 from balancer.core.outcomes.failover_and_retry import Failover
+from balancer.core.outcomes.replies import Replies
 from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
 from balancer.core.outcomes.streams import Streams
 from balancer.core.outcomes.timeouts import Timeouts
@@ -21,10 +23,11 @@ from balancer.core.pools.pool import Pool, Pools
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.arrivals import Arrivals
 from balancer.core.scheduling.attempts import Attempts
+from balancer.core.scheduling.ended_waits import EndedWaits
 from balancer.core.scheduling.hedging import Hedging
 from balancer.core.scheduling.overflow import Overflow
-from balancer.core.scheduling.overload import record_missed_deadline
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.timers import Alarm
 
@@ -43,24 +46,31 @@ class Dispatcher:
         pools: Iterable[str],
         settings: Mapping[str, PoolSettings] = NO_SETTINGS,
     ) -> None:
-        self.pools = Pools(pools, settings)
+        core = CoreState(limits, Pools(pools, settings))
+        requests = Requests(core)
+        spoilt = SpoiltWorkers(core)
+        attempts = Attempts(core, requests, spoilt)
+        scheduler = Scheduler(core, requests, attempts, spoilt)
+        arrivals = Arrivals(core, requests, scheduler)
+        waits = EndedWaits(core, requests, scheduler, attempts)
+        failover = Failover(core, requests, scheduler)
+        workers = Workers(core, requests, scheduler, failover)
+        replies = Replies(core, requests, scheduler, failover, workers, spoilt)
+        timeouts = Timeouts(core, requests, scheduler, failover, workers)
+        cancellation = Cancellation(core, requests, scheduler, workers)
+        streams = Streams(core, requests, scheduler, attempts, replies)
+        self._core = core
+        self._requests = requests
+        self._spoilt = spoilt
+        self._scheduler = scheduler
+        self._workers = workers
+        self._streams = streams
+        self._hedging = Hedging(core, requests, scheduler, attempts)
+        self._overflow = Overflow(core, requests.queue, attempts)
         self._drain_alarm: Alarm | None = None
-        self._requests = requests = Requests(limits, self.pools)
-        self._actions, self._deadlines = requests.actions, requests.deadlines
-        self._spoilt = spoilt = SpoiltWorkers(requests)
-        self._attempts = attempts = Attempts(requests, spoilt)
-        scheduler = Scheduler(requests, attempts, spoilt)
-        failover = Failover(requests, scheduler)
-        workers = Workers(requests, scheduler, failover, spoilt)
-        timeouts = Timeouts(requests, scheduler, failover, workers)
-        self._hedging = Hedging(requests, scheduler, attempts)
-        self._overflow = Overflow(self.pools, requests.queue, attempts)
-        cancellation = Cancellation(requests, scheduler, workers)
-        streams = Streams(requests, scheduler, attempts, workers)
-        self._scheduler, self._workers, self._streams = scheduler, workers, streams
         self._usual_handlers: dict[type[Event], Handler] = {
-            ev.RequestArrived: scheduler.accept,
-            ev.RequestsArrived: scheduler.accept_all,
+            ev.RequestArrived: arrivals.on_request,
+            ev.RequestsArrived: arrivals.on_requests,
             ev.RequestUnreadable: self._on_request_unreadable,
             ev.OnceIdsRestored: self._on_once_ids_restored,
             ev.RequestCancelled: cancellation.on_cancelled,
@@ -78,19 +88,19 @@ class Dispatcher:
             ev.WorkerConnected: workers.on_connected,
             ev.WorkerReady: workers.on_ready,
             ev.WorkerLost: workers.on_lost,
-            ev.ReplyArrived: workers.on_reply,
-            ev.BatchReplied: workers.on_batch_reply,
+            ev.ReplyArrived: replies.on_reply,
+            ev.BatchReplied: replies.on_batch_reply,
             ev.DrainStarted: self._on_drain_started,
-            ev.DeadlinePassed: self._on_deadline_passed,
-            ev.QueueTimedOut: self._on_queue_timed_out,
-            ev.GraceEnded: self._on_grace_ended,
+            ev.DeadlinePassed: waits.on_deadline_passed,
+            ev.QueueTimedOut: waits.on_queue_timed_out,
+            ev.GraceEnded: waits.on_grace_ended,
             ev.RetryDue: failover.later.on_due,
-            ev.DeferralEnded: self._on_deferral_ended,
-            ev.StickyWaitEnded: self._on_sticky_wait_ended,
+            ev.DeferralEnded: waits.on_deferral_ended,
+            ev.StickyWaitEnded: waits.on_sticky_wait_ended,
             ev.TryTimedOut: timeouts.on_try_timed_out,
             ev.HangConfirmed: timeouts.on_hang_confirmed,
             ev.EjectionEnded: workers.on_ejection_ended,
-            ev.BatchWaitEnded: self._on_batch_wait_ended,
+            ev.BatchWaitEnded: waits.on_batch_wait_ended,
             ev.HedgeDue: self._hedging.on_due,
             ev.DrainTimedOut: self._on_drain_timed_out,
         }
@@ -98,7 +108,7 @@ class Dispatcher:
 
     def _choose_handlers(self) -> dict[type[Event], Handler]:
         """Map each type of event to the method that handles it."""
-        if not self.pools.have_overflow:
+        if not self._core.pools.have_overflow:
             return self._usual_handlers
         return {
             event: self._with_overflow(handle) for event, handle in self._usual_handlers.items()
@@ -113,6 +123,11 @@ class Dispatcher:
 
         return handle_and_overflow
 
+    @property
+    def pools(self) -> Pools:
+        """Return the pools and their workers, for reading only."""
+        return self._core.pools
+
     def pools_for(self, route: str | None) -> tuple[Pool, ...]:
         """Return the pools that serve this route, those that match it most closely first."""
         return self._requests.routes.serving(route)
@@ -124,8 +139,8 @@ class Dispatcher:
         self._handlers[type(event)](event, now)
         if self._spoilt.has_readmitted:
             self._reschedule(now)
-        actions = self._actions.copy()
-        self._actions.clear()
+        actions = self._core.actions
+        self._core.actions = []
         return actions
 
     def expire(self, now: float) -> list[Action]:
@@ -136,13 +151,14 @@ class Dispatcher:
         """
         actions: list[Action] = []
         scheduler = self._scheduler
-        while (event := self._deadlines.pop_due(now)) is not None or scheduler.must_reschedule:
+        timers = self._core.timers
+        while (event := timers.pop_due(now)) is not None or scheduler.must_reschedule:
             if event is not None:
                 actions += self.step(event, now)
             else:
                 self._reschedule(now)
-                actions += self._actions
-                self._actions.clear()
+                actions += self._core.actions
+                self._core.actions.clear()
         return actions
 
     def _reschedule(self, now: float) -> None:
@@ -154,13 +170,13 @@ class Dispatcher:
 
     def next_deadline(self) -> float | None:
         """Return when the next timer is due and ``expire`` must be called, or None."""
-        return self._deadlines.next()
+        return self._core.timers.next()
 
     @property
     def has_no_idle_worker(self) -> bool:
         """Return True if a new request could only be queued, so reading from clients can wait.
         Return False during a shutdown or a streamed result, whose messages need no idle worker."""
-        for pool in self.pools.order:
+        for pool in self._core.pools.order:
             if pool.idle:
                 return False
         return not self._requests.must_read_clients
@@ -188,13 +204,13 @@ class Dispatcher:
 
     def retry_budget(self, now: float) -> tuple[int, float]:
         """Return how many retries were made lately, and how many are allowed."""
-        return self._requests.budget.balance(now, len(self.pools))
+        return self._requests.budget.balance(now, len(self._core.pools))
 
     # --- requests and their clients -----------------------------------------------------------
 
     def _on_request_unreadable(self, event: ev.RequestUnreadable, now: float) -> None:
         refusal = ev.Refuse(event.request, Reason.MALFORMED, detail=event.error, arrived_at=now)
-        self._actions.append(refusal)
+        self._core.actions.append(refusal)
 
     def _on_once_ids_restored(self, event: ev.OnceIdsRestored, now: float) -> None:
         self._requests.once_ids.learn(event.ids)
@@ -204,50 +220,31 @@ class Dispatcher:
             self._requests.drop(request)
         self._streams.on_client_gone(event, now)
 
-    def _on_deadline_passed(self, event: ev.DeadlinePassed, now: float) -> None:
-        request = self._requests[event.request]
-        record_missed_deadline(request, self._requests, now)
-        self._requests.refuse(request, Reason.DEADLINE, now)
-
-    def _on_queue_timed_out(self, event: ev.QueueTimedOut, now: float) -> None:
-        self._requests.refuse(self._requests[event.request], Reason.QUEUE_TIMEOUT, now)
-
-    def _on_grace_ended(self, event: ev.GraceEnded, now: float) -> None:
-        self._requests.give_up(self._requests[event.request], now)
-
-    def _on_deferral_ended(self, event: ev.DeferralEnded, now: float) -> None:
-        self._scheduler.end_deferral(self._requests[event.request], now)
-
-    def _on_sticky_wait_ended(self, event: ev.StickyWaitEnded, now: float) -> None:
-        self._scheduler.end_sticky_wait(self._requests[event.request], now)
-
-    def _on_batch_wait_ended(self, event: ev.BatchWaitEnded, now: float) -> None:
-        self._scheduler.batch_wait_ended(event.pool, now)
-
     # --- slots and configuration ------------------------------------------------------------------
 
     def _on_slot_added(self, event: ev.SlotAdded, now: float) -> None:
-        self.pools.add(event.slot, event.pool, is_ours=event.is_ours)
-        if self.pools.update_order():
+        self._core.pools.add(event.slot, event.pool, is_ours=event.is_ours)
+        if self._core.pools.update_order():
             self._reroute()
         self._scheduler.reschedule_all(now)
 
     def _on_slot_removed(self, event: ev.SlotRemoved, now: float) -> None:
-        if self.pools.update_order(leaving=event.slot):
+        if self._core.pools.update_order(leaving=event.slot):
             self._reroute()
         self._workers.on_slot_removed(event.slot, now)
 
     def _on_slot_retired(self, event: ev.SlotRetired, now: float) -> None:
-        if self.pools.update_order(leaving=event.slot):
+        if self._core.pools.update_order(leaving=event.slot):
             self._reroute()
         self._workers.on_slot_retired(event.slot, now)
 
     def _on_reconfigured(self, event: ev.Reconfigured, now: float) -> None:
-        self._workers.limits = self._attempts.limits = event.limits
-        self.pools.arrange(event.pools, event.settings)
+        """Use new limits and pools from now on. Open requests keep their timers."""
+        self._core.limits = event.limits
+        self._core.pools.arrange(event.pools, event.settings)
         self._reroute()
-        self._hedging.reconfigure(event.limits, now)
-        self._scheduler.reconfigure(event.limits, now)
+        self._hedging.reconfigure(now)
+        self._scheduler.reschedule_all(now)
         self._handlers = self._choose_handlers()
         self._overflow.serve(now)
 
@@ -259,9 +256,10 @@ class Dispatcher:
     # --- drain --------------------------------------------------------------------------------
 
     def _on_drain_started(self, event: ev.DrainStarted, now: float) -> None:
-        self._requests.is_draining = self._requests.must_read_clients = True
-        self._deadlines.cancel(self._drain_alarm)
-        self._drain_alarm = self._deadlines.set(now + event.timeout_s, ev.DrainTimedOut())
+        self._requests.is_draining = True
+        self._requests.must_read_clients = True
+        self._core.timers.cancel(self._drain_alarm)
+        self._drain_alarm = self._core.timers.set(now + event.timeout_s, ev.DrainTimedOut())
 
     def _on_drain_timed_out(self, event: ev.DrainTimedOut, now: float) -> None:
         for request in self._requests.all():

@@ -302,6 +302,7 @@ class WorkerLost:
 
     worker: WorkerId
     cause: str = ""
+    """A text for the log. The core does not read it."""
     undelivered: bool = False
     """True if the worker's current attempt certainly never reached it."""
     is_silent: bool = False
@@ -561,7 +562,10 @@ class Refuse:
     may_have_run: bool = False
     retry_after_s: float | None = None
     detail: str = ""
+    """A hint for people. Nothing depends on its words."""
     arrived_at: float = field(default=0.0, compare=False)
+    is_overload: bool = False
+    """True if the request was shed because its pool is behind. The reason is QUEUE_FULL."""
 
 
 @record

@@ -69,6 +69,11 @@ class Limits:
     on_empty_next_pool: bool = False
     """Whether an empty reply excludes the whole pool, as its other workers would say the same."""
 
+    def deadline(self, arrived_at: float, timeout_s: float | None) -> float:
+        """Return the deadline of a request, from its arrival and the timeout that it asked for."""
+        wanted_s = self.deadline_s if timeout_s is None else timeout_s
+        return arrived_at + (wanted_s if wanted_s < self.deadline_max_s else self.deadline_max_s)
+
     @property
     def reclaim_after_s(self) -> float:
         """Return how long a worker may be busy or silent before it is replaced."""

@@ -31,7 +31,7 @@ class Alarm:
         return self.event is not None
 
 
-class Deadlines:
+class Timers:
     """All timers of the balancer, ordered by time. At equal times the deadlines of requests fire
     first, then the other timers in the order in which they were set."""
 
@@ -81,7 +81,8 @@ class Deadlines:
         """Return the instant at which the next timer is due, or None."""
         if len(self._requests) > self._tidy_at:
             self._tidy()
-        alarms, requests = self._heap, self._requests
+        alarms = self._heap
+        requests = self._requests
         while alarms and alarms[0][2].event is None:
             heappop(alarms)
             self._cancelled -= 1
@@ -106,5 +107,6 @@ class Deadlines:
         if self._requests and self._requests[0][0] == when:
             return DeadlinePassed(self._requests.popleft()[1])
         alarm = heappop(self._heap)[2]
-        event, alarm.event = alarm.event, None
+        event = alarm.event
+        alarm.event = None
         return event

@@ -94,8 +94,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit("tests/chaos/request_kinds.py", "0.005, dice.random() < 0.3", "0.005, True"),
             Edit(
-                "balancer/core/requests/request_lifecycle.py",
-                "self.once and why not in SAFE_FOR_ONCE",
+                "balancer/core/requests/failed_attempts.py",
+                "request.arrival.once and why not in SAFE_FOR_ONCE",
                 "False",
             ),
         ),
@@ -131,8 +131,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 "balancer/core/requests/requests.py",
-                "        deadline = now + timeout_s\n",
-                "        deadline = now + timeout_s + 2.0\n",
+                "        deadline = limits.deadline(now, event.timeout_s)\n",
+                "        deadline = limits.deadline(now, event.timeout_s) + 2.0\n",
             ),
             Edit("tests/chaos/request_kinds.py", "dice.uniform(0.02, 0.3)", "0.9"),
         ),
@@ -162,8 +162,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FAILOVER,
-                "elif request.strikes >= limits.strikes",
-                "elif request.strikes",
+                "elif request.history.strikes >= limits.strikes",
+                "elif request.history.strikes",
             ),
         ),
     ),
@@ -181,7 +181,7 @@ SABOTAGES: dict[str, Sabotage] = {
     "poison-for-all": Sabotage(
         "C10",
         "crash",
-        (Edit(_FAILOVER, "elif request.strikes >= limits.strikes", "elif False"),),
+        (Edit(_FAILOVER, "elif request.history.strikes >= limits.strikes", "elif False"),),
     ),
     "never-restarted": Sabotage(
         "C11",

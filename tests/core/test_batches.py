@@ -159,7 +159,7 @@ def test_the_way_that_takes_longer_than_the_work_is_not_unusual() -> None:
     began_at = story.now
     story.at(began_at, request(1))
     suspect = story.core.requests()[0]
-    while suspect.attempts < 2:
+    while suspect.runs.attempts < 2:
         held = [(m.slot, m.held) for m in story.core.pools.members() if m.held]
         ended = [
             s for s, h in held if suspect.id not in h.requests and story.now > h.started_at + 0.0095

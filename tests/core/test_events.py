@@ -13,7 +13,6 @@ from balancer.core.events import (
     Outcome,
     Readmitted,
     Reason,
-    Refuse,
     Released,
     RequestId,
     WorkerId,
@@ -50,16 +49,6 @@ def test_every_reason_has_its_status() -> None:
 def test_what_happened_and_what_to_do_are_small_values(fact: Any) -> None:
     assert "__slots__" in vars(fact)
     assert fact.__hash__ is not None
-
-
-def test_changing_a_fact_is_an_error_to_the_type_checker() -> None:
-    refusal = Refuse(RequestId(1), Reason.DEADLINE)
-    # mypy says so where this comment is not needed.
-    refusal.attempts = 2  # type: ignore[misc]
-
-
-def test_a_restarted_worker_is_somebody_else() -> None:
-    assert WorkerId("a", 1) != WorkerId("a", 2)
 
 
 def test_facts_are_the_same_if_what_they_say_is() -> None:

@@ -4,12 +4,12 @@ import pytest
 
 from balancer.core.limits import HEDGE_P95
 from balancer.core.pools.hedge_rules import BURST, SAMPLES, UPDATE_EVERY, HedgeRules
-from balancer.core.timers import Deadlines
+from balancer.core.timers import Timers
 
 
 def count_tries(rules: HedgeRules, count: int) -> None:
     for _ in range(count):
-        rules.begin_try("pool", 1000.0, Deadlines(()))
+        rules.begin_try("pool", 1000.0, Timers(()))
 
 
 def hedges_left(rules: HedgeRules) -> int:

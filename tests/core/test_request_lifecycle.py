@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from balancer.core.events import Event, RequestId, Why, WorkerId
+from balancer.core.requests.failed_attempts import record_failure
 from balancer.core.requests.request_lifecycle import TRANSITIONS, Phase, Request, Step
 from tests.core.story import (
     Story,
@@ -65,20 +66,25 @@ def test_what_a_failed_try_means_for_a_request_that_may_run_once(
     why: Why, strikes: int, may_have_run: bool, excluded: set[str], is_final: bool
 ) -> None:
     one = new_request(once=True)
-    one.forwarded_to(WorkerId("a", 1), 1.0, False)
-    one.record_failed_try(WorkerId("a", 1), why, 0.5)
-    found = (one.strikes, one.may_have_run, set(one.excluded), one.is_final)
+    one.begin_attempt(WorkerId("a", 1), 1.0, False)
+    record_failure(one, WorkerId("a", 1), why, 0.5)
+    found = (
+        one.history.strikes,
+        one.history.may_have_run,
+        set(one.placement.excluded),
+        one.placement.is_final,
+    )
     assert found == (strikes, may_have_run, excluded, is_final)
-    assert one.worker is None
+    assert one.runs.worker is None
 
 
 def test_an_ordinary_request_is_never_final() -> None:
     one = new_request()
-    one.forwarded_to(WorkerId("a", 1), 1.0, False)
+    one.begin_attempt(WorkerId("a", 1), 1.0, False)
     for why in Why:
-        one.record_failed_try(WorkerId("a", 1), why, 0.5)
-    assert not one.is_final
-    assert [failed.why for failed in one.tried] == list(Why)
+        record_failure(one, WorkerId("a", 1), why, 0.5)
+    assert not one.placement.is_final
+    assert [failed.why for failed in one.history.tried] == list(Why)
     assert one.id == RequestId(1)
 
 

@@ -4,7 +4,7 @@ import gc
 import tracemalloc
 
 from balancer.core.events import DeadlinePassed, RequestId, TryTimedOut, WorkerId
-from balancer.core.timers import Alarm, Deadlines
+from balancer.core.timers import Alarm, Timers
 
 
 def event(number: int) -> DeadlinePassed:
@@ -12,7 +12,7 @@ def event(number: int) -> DeadlinePassed:
 
 
 def test_dates_come_out_in_order_of_time() -> None:
-    deadlines = Deadlines(())
+    deadlines = Timers(())
     for when in (1003.0, 1001.0, 1002.0):
         deadlines.set(when, event(int(when)))
     assert [deadlines.pop_due(1009.0) for _ in range(4)] == [
@@ -24,21 +24,21 @@ def test_dates_come_out_in_order_of_time() -> None:
 
 
 def test_equal_dates_come_out_in_the_order_in_which_they_were_set() -> None:
-    deadlines = Deadlines(())
+    deadlines = Timers(())
     for number in range(50):
         deadlines.set(1001.0, event(number))
     assert [deadlines.pop_due(1001.0) for _ in range(50)] == [event(n) for n in range(50)]
 
 
 def test_a_date_is_due_at_its_very_instant_and_not_before() -> None:
-    deadlines = Deadlines(())
+    deadlines = Timers(())
     deadlines.set(1001.0, event(1))
     assert deadlines.pop_due(1000.999) is None
     assert deadlines.pop_due(1001.0) == event(1)
 
 
 def test_the_next_date_skips_the_cancelled_ones() -> None:
-    deadlines = Deadlines(())
+    deadlines = Timers(())
     assert deadlines.next() is None
     first = deadlines.set(1001.0, event(1))
     deadlines.set(1002.0, event(2))
@@ -52,7 +52,7 @@ def test_the_next_date_skips_the_cancelled_ones() -> None:
 
 
 def test_cancelling_twice_or_after_the_fact_or_nothing_is_harmless() -> None:
-    deadlines = Deadlines(())
+    deadlines = Timers(())
     fired, cancelled = deadlines.set(1001.0, event(1)), deadlines.set(1002.0, event(2))
     deadlines.set(1003.0, event(3))
     assert deadlines.pop_due(1001.0) == event(1)
@@ -66,7 +66,7 @@ def test_cancelling_twice_or_after_the_fact_or_nothing_is_harmless() -> None:
 
 def test_a_hundred_thousand_cancelled_alarms_leave_nothing_behind() -> None:
     before = alarms_alive()
-    deadlines = Deadlines(())
+    deadlines = Timers(())
     deadlines.set(2000.0, event(0))
     for number in range(100_000):
         deadlines.cancel(deadlines.set(1030.0 + number, event(number)))
@@ -82,7 +82,7 @@ def alarms_alive() -> int:
 
 
 def test_tidying_keeps_every_live_date_in_order() -> None:
-    deadlines = Deadlines(())
+    deadlines = Timers(())
     alarms = [deadlines.set(1000.0 + number % 7, event(number)) for number in range(1000)]
     for number, alarm in enumerate(alarms):
         if number % 10:
@@ -97,7 +97,7 @@ def test_tidying_keeps_every_live_date_in_order() -> None:
 
 def test_a_deadline_comes_out_if_its_request_is_open_then() -> None:
     open_requests = {RequestId(1), RequestId(2), RequestId(3)}
-    deadlines = Deadlines(open_requests)
+    deadlines = Timers(open_requests)
     for number in open_requests:
         deadlines.set_deadline(number, 1000.0 + number)
     assert deadlines.next() == 1001.0
@@ -107,7 +107,7 @@ def test_a_deadline_comes_out_if_its_request_is_open_then() -> None:
 
 
 def test_deadlines_and_alarms_come_out_in_one_order_and_deadlines_first() -> None:
-    deadlines = Deadlines({RequestId(1), RequestId(3)})
+    deadlines = Timers({RequestId(1), RequestId(3)})
     tried_in_vain = TryTimedOut(WorkerId("a", 1))
     deadlines.set(1003.0, tried_in_vain)
     deadlines.set(1002.0, tried_in_vain)
@@ -126,7 +126,7 @@ def test_many_open_requests_are_not_looked_through_for_each() -> None:
             return super().__contains__(request)
 
     open_requests = Looks()
-    deadlines = Deadlines(open_requests)
+    deadlines = Timers(open_requests)
     for number in range(20_000):
         open_requests.add(RequestId(number))
         deadlines.set_deadline(RequestId(number), 1000.0 + number)
@@ -136,7 +136,7 @@ def test_many_open_requests_are_not_looked_through_for_each() -> None:
 
 def test_a_hundred_thousand_deadlines_of_the_past_leave_nothing_behind() -> None:
     open_requests = {RequestId(number) for number in range(300)}
-    deadlines = Deadlines(open_requests)
+    deadlines = Timers(open_requests)
     tracemalloc.start()
     try:
         for number in range(300):

@@ -2,10 +2,11 @@
 
 import pytest
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import Batching, Outcome, Reconfigured, SlotAdded
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy, PoolSettings
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Member, Pool, Pools
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.retry_budget import RetryBudget
 from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
@@ -29,9 +30,10 @@ from tests.core.story import (
 
 def choice_in(story: Story, *excluded: str, is_final: bool = False) -> str:
     one = Request(request(9), now=1000.0, deadline=1030.0, try_timeout_s=10.0)
-    one.excluded = frozenset(excluded)
-    one.is_final = is_final
-    match choose(one, story.core.pools):
+    one.placement.pools = story.core.pools.order
+    one.placement.excluded = frozenset(excluded)
+    one.placement.is_final = is_final
+    match choose(one):
         case Member() as member:
             return f"try {member.slot}"
         case AwaitWorker(is_alive):
@@ -43,11 +45,10 @@ def choice_in(story: Story, *excluded: str, is_final: bool = False) -> str:
 
 
 def budget_of(share: float, per_worker: int, window_s: int) -> RetryBudget:
-    return RetryBudget(
-        Limits(
-            retry_budget=share, retry_budget_per_worker=per_worker, retry_budget_window_s=window_s
-        )
+    limits = Limits(
+        retry_budget=share, retry_budget_per_worker=per_worker, retry_budget_window_s=window_s
     )
+    return RetryBudget(CoreState(limits, Pools([])))
 
 
 def test_an_idle_worker_is_tried_and_a_busy_one_waited_for() -> None:

@@ -5,11 +5,11 @@ from tests.mutants.table_of_requests import Slips
 BATCHES: dict[str, Slips] = {
     "scheduling/batches.py": {
         "who must go alone is taken along": (
-            "            or other.must_run_alone\n",
+            "            or other.placement.must_run_alone\n",
             "",
         ),
         "who must go alone takes others along": (
-            " or first.must_run_alone:\n",
+            " or first.placement.must_run_alone:\n",
             ":\n",
         ),
         "whoever is there gets a batch": (
@@ -21,23 +21,23 @@ BATCHES: dict[str, Slips] = {
             "len(found) >= most",
         ),
         "the bytes of a batch are not counted": (
-            "        size_bytes += other.size_bytes\n",
-            "        size_bytes = other.size_bytes\n",
+            "        size_bytes += other.arrival.size_bytes\n",
+            "        size_bytes = other.arrival.size_bytes\n",
         ),
         "the bytes of a batch have no bound": (
             "            or size_bytes > limits.max_body_bytes\n",
             "",
         ),
         "the impatient travel with the patient": (
-            "            or other.try_timeout_s != try_timeout_s\n",
+            "            or other.runs.try_timeout_s != try_timeout_s\n",
             "",
         ),
         "who has no time left is taken along": (
-            "            or other.deadline - now < try_start_min_s\n",
+            "            or other.is_too_late_to_try(now, limits)\n",
             "",
         ),
         "the first of a batch may have no time left": (
-            "    if first.deadline - now < try_start_min_s:\n        return []\n",
+            "    if first.is_too_late_to_try(now, limits):\n        return []\n",
             "",
         ),
         "the line is searched for more": (
@@ -68,6 +68,10 @@ BATCHES: dict[str, Slips] = {
             "        and queue.count_in(member.pool) < limits.batch_max\n",
             "",
         ),
+        "who must go alone waits for company": (
+            "return is_whole and not request.placement.must_run_alone\n",
+            "return is_whole\n",
+        ),
     },
     "requests/queue.py": {
         "the room is for one request of each worker": (
@@ -81,31 +85,30 @@ BATCHES: dict[str, Slips] = {
             "expires_at = min([one.expires_at for one in tries])",
         ),
         "company is forgotten": (
-            "forwarded_to(worker, now, was_batched)",
-            "forwarded_to(worker, now, was_batched and request is not requests[0])",
+            "begin_attempt(worker, now, was_batched)",
+            "begin_attempt(worker, now, was_batched and request is not first)",
+        ),
+    },
+    "scheduling/wait_timers.py": {
+        "nobody looks when the wait for company is over": (
+            "pool.batch_wait_alarm = core.timers.set(ends_at, BatchWaitEnded(pool.name))",
+            "pool.batch_wait_alarm = None",
         ),
     },
     "scheduling/scheduler.py": {
-        "nobody looks when the wait for company is over": (
-            "pool.batch_wait_alarm = self._deadlines.set(ends_at, BatchWaitEnded(pool.name))",
-            "pool.batch_wait_alarm = None",
-        ),
         "whoever goes with others stays in the queue": (
-            "queue.take_batch(requests, member.pool)",
-            "queue.take_batch(requests[:-1], member.pool)",
-        ),
-        "the end of a wait for company is told to one worker": (
-            "                    self.serve(member, now, skip_deferred=True)\n",
-            "                    self.serve(member, now, skip_deferred=True)\n"
-            "                    return\n",
+            "queue.take_batch(batch, pool)",
+            "queue.take_batch(batch[:-1], pool)",
         ),
         "a suspect holds up those who wait for company": (
-            "            if request.is_deferred:\n                continue\n",
-            "            if request.is_deferred:\n                break\n",
+            "            if request.waits.is_deferred:\n                continue\n",
+            "            if request.waits.is_deferred:\n                break\n",
         ),
-        "who must go alone waits for company": (
-            "        return is_worth_it and is_whole and not request.must_run_alone\n",
-            "        return is_worth_it and is_whole\n",
+    },
+    "scheduling/ended_waits.py": {
+        "the end of a wait for company is told to one worker": (
+            "._scheduler.serve(member, now, skip_deferred=True)\n",
+            "._scheduler.serve(member, now, skip_deferred=True)\n                    return\n",
         ),
     },
     "requests/request_lifecycle.py": {
@@ -113,39 +116,33 @@ BATCHES: dict[str, Slips] = {
             "min(wait_s, (ends_at - since) / 2)",
             "min(wait_s, ends_at - since)",
         ),
+        "once travels in company": (
+            "arrival.once or arrival.exclusive",
+            "arrival.exclusive",
+        ),
+    },
+    "requests/failed_attempts.py": {
         "a death in company is a strike": (
-            "self.strikes += is_alone and why in STRIKES",
-            "self.strikes += why in STRIKES",
+            "is_strike = is_to_blame and why in STRIKES",
+            "is_strike = why in STRIKES",
         ),
         "a timeout in company makes a suspect": (
-            "self.has_hung or (is_alone and why is Why.TIMEOUT)",
-            "self.has_hung or why is Why.TIMEOUT",
+            "history.has_hung or (is_to_blame and why is Why.TIMEOUT)",
+            "history.has_hung or why is Why.TIMEOUT",
         ),
         "a timeout in company excludes the slot": (
-            "(is_alone and not self.overrun)",
-            "not self.overrun",
-        ),
-        "once travels in company": (
-            "self.must_run_alone = arrived.once or",
-            "self.must_run_alone = False or",
+            "(is_to_blame and not history.overrun)",
+            "not history.overrun",
         ),
         "company is sought again after a death": (
-            "        self.must_run_alone = self.must_run_alone or self.may_have_run\n",
-            "        self.must_run_alone = self.must_run_alone or self.strikes > 0\n",
+            "placement.must_run_alone or request.history.may_have_run",
+            "placement.must_run_alone or request.history.strikes > 0",
         ),
     },
     "outcomes/workers.py": {
         "a worker killed with a batch is said to have one request": (
             "        requests = held.requests if held is not None else ()\n",
             "        requests = held.requests[:1] if held is not None else ()\n",
-        ),
-        "a wrong number of replies is accepted": (
-            "        if len(replies) != len(held.requests):\n",
-            "        if len(replies) < len(held.requests):\n",
-        ),
-        "replies that are missing leave their requests open": (
-            "            replies = (_GARBLED,) * len(held.requests)\n",
-            "            replies = (_GARBLED,) * min(len(replies), len(held.requests))\n",
         ),
         "only the first of a batch that fails goes on": (
             "        for request in self._requests.open_of(held):\n",
@@ -158,14 +155,24 @@ BATCHES: dict[str, Slips] = {
         "a worker says anew what it does with a batch": (
             "        if member is None or member.state is not State.CONNECTING:\n"
             "            return\n"
-            "        self._deadlines.cancel(member.alarm)\n"
+            "        self._core.timers.cancel(member.alarm)\n"
             "        member.alarm = None\n",
             "        if member is not None:\n"
             "            member.batching = event.batching\n"
             "        if member is None or member.state is not State.CONNECTING:\n"
             "            return\n"
-            "        self._deadlines.cancel(member.alarm)\n"
+            "        self._core.timers.cancel(member.alarm)\n"
             "        member.alarm = None\n",
+        ),
+    },
+    "outcomes/replies.py": {
+        "a wrong number of replies is accepted": (
+            "        if len(replies) != len(held.requests):\n",
+            "        if len(replies) < len(held.requests):\n",
+        ),
+        "replies that are missing leave their requests open": (
+            "            replies = (_GARBLED,) * len(held.requests)\n",
+            "            replies = (_GARBLED,) * min(len(replies), len(held.requests))\n",
         ),
     },
     "pools/batch_budget.py": {

@@ -5,11 +5,11 @@ Slips = dict[str, tuple[str, str]]
 HEDGES: dict[str, Slips] = {
     "scheduling/hedging.py": {
         "a request is hedged while others wait": (
-            "        if self._queue.count_in(pool) or left_s",
-            "        if left_s",
+            "if self._requests.queue.count_in(pool) or is_too_late",
+            "if is_too_late",
         ),
         "a hedge goes to a worker that has declined": (
-            "(one for one in by_preference(pool) if one.slot not in request.excluded)",
+            "(one for one in by_preference(pool) if one.slot not in request.placement.excluded)",
             "iter(by_preference(pool))",
         ),
         "no hedge is too many": (
@@ -21,14 +21,30 @@ HEDGES: dict[str, Slips] = {
             "            due_at = _started_at(member) + rules.after_s / 2\n",
         ),
         "the next slow request is forgotten": (
-            "            rules.watch(due_at, pool.name, self._deadlines)\n",
+            "            rules.watch(due_at, pool.name, self._core.timers)\n",
             "",
         ),
         "a new configuration leaves hedging as it was": (
             "            if pool.hedge_rules is not None:\n"
-            "                self._deadlines.cancel(pool.hedge_rules.alarm)\n"
+            "                self._core.timers.cancel(pool.hedge_rules.alarm)\n"
             "                pool.hedge_rules = None\n",
             "            if pool.hedge_rules is not None:\n                continue\n",
+        ),
+        "a once request is hedged": (
+            "or history.has_hung or arrival.once or",
+            "or history.has_hung or",
+        ),
+        "a request with a key is hedged": (
+            "is_harmless and placement.affinity is None and",
+            "is_harmless and",
+        ),
+        "a request that has killed a worker is hedged": (
+            "not (history.strikes or history.has_hung",
+            "not (history.has_hung",
+        ),
+        "a third worker gets a slow request": (
+            "not request.runs.overdue and all(one.why is not Why.HEDGED for one in history.tried)",
+            "not request.runs.overdue",
         ),
     },
     "pools/hedge_rules.py": {
@@ -42,37 +58,22 @@ HEDGES: dict[str, Slips] = {
             "self.alarm is None",
         ),
     },
-    "requests/request_lifecycle.py": {
-        "a once request is hedged": (
-            "or self.has_hung or self.once or",
-            "or self.has_hung or",
-        ),
-        "a request with a key is hedged": (
-            "is_harmless and self.affinity is None and",
-            "is_harmless and",
-        ),
-        "a request that has killed a worker is hedged": (
-            "is_harmless = not (self.strikes or self.has_hung",
-            "is_harmless = not (self.has_hung",
-        ),
-        "a third worker gets a slow request": (
-            "not self.overdue and all(one.why is not Why.HEDGED for one in self.tried)",
-            "not self.overdue",
-        ),
+    "requests/failed_attempts.py": {
         "the second worker is forgotten when the first fails": (
-            "            (self.worker, self.tried_at), self.beside = self.beside, None\n",
-            "            self.beside = None\n",
+            "    runs.end_current()\n",
+            "    runs.beside = None\n    runs.end_current()\n",
         ),
+    },
+    "requests/request_parts.py": {
         "the first worker is taken for the one that failed": (
-            "            (self.worker, self.tried_at), self.beside = self.beside, other\n",
-            "            self.beside = other\n",
+            "            self.end_current()\n",
+            "",
         ),
     },
     "outcomes/failover_and_retry.py": {
         "a third worker is asked when one of two has failed": (
-            "        if request.worker is not None:\n            return\n        choice",
+            "        if request.runs.worker is not None:\n            return\n        choice",
             "        choice",
         ),
     },
-    "requests/requests.py": {},
 }

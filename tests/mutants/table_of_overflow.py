@@ -9,19 +9,19 @@ OVERFLOW: dict[str, Slips] = {
             "    elif affinity.may_wait is None:\n",
         ),
         "a deferred suspect overflows": (
-            " or request.is_deferred:\n",
+            " or request.waits.is_deferred:\n",
             ":\n",
         ),
         "a request overflows to a pool that has declined it": (
-            "pool is None or pool.name in request.excluded_pools or",
+            "pool is None or pool.name in request.placement.excluded_pools or",
             "pool is None or",
         ),
         "a request overflows to a worker that has failed it": (
-            "for member in idle if member.slot not in request.excluded)",
+            "for member in idle if member.slot not in request.placement.excluded)",
             "for member in idle)",
         ),
         "a pool overflows though a worker of its own is idle": (
-            "if member is not None and choose(request, request.pools) is full:\n",
+            "if member is not None and choose(request) is full:\n",
             "if member is not None:\n",
         ),
     },

@@ -5,14 +5,17 @@ from tests.mutants.table_of_requests import Slips
 OVERLOAD: dict[str, Slips] = {
     "scheduling/overload.py": {
         "a pool that is behind begins late requests": (
-            "now - request.arrived_at <= backlog.share *",
-            "now - request.arrived_at <=",
+            "waited_s <= backlog.share *",
+            "waited_s <=",
         ),
         "the last request of a priority gives way": (
-            "any(one.priority == request.priority for one in others)",
+            "any(one.arrival.priority == request.arrival.priority for one in others)",
             "any(others)",
         ),
-        "a request that may have run gives way": ("if request.may_have_run or now", "if now"),
+        "a request that may have run gives way": (
+            "if request.history.may_have_run or waited_s",
+            "if waited_s",
+        ),
         "a pool stays behind beside an idle worker": (
             " and pool.idle:",
             " and not pool.members:",

@@ -3,78 +3,82 @@
 from tests.mutants.table_of_requests import Slips
 
 OVERTIME: dict[str, Slips] = {
-    "requests/request_lifecycle.py": {
+    "requests/request_parts.py": {
         "a third worker gets a request that two are busy with": (
             "RUNS_MAX = 2\n",
             "RUNS_MAX = 3\n",
         ),
+        "an own timeout that is the usual one counts": (
+            "if own_s and own_s != usual_s else",
+            "if own_s else",
+        ),
+    },
+    "requests/failed_attempts.py": {
         "a worker that may finish is a strike": (
             "why in STRIKES and not is_overdue",
             "why in STRIKES",
         ),
         "a late death is no strike": (
-            "self.strikes += is_alone and (why is Why.DIED",
-            "self.strikes += False and (why is Why.DIED",
+            "if is_alone and is_late_strike(",
+            "if False and is_late_strike(",
         ),
         "a late death is a strike for a whole batch": (
-            "self.strikes += is_alone and (why is Why.DIED",
-            "self.strikes += (why is Why.DIED",
+            "if is_alone and is_late_strike(",
+            "if is_late_strike(",
         ),
         "a late death rules the slot out": (
-            "            self.excluded -= {worker.slot}  #",
-            "            self.excluded |= {worker.slot}  #",
+            "excluded -= {worker.slot}  #",
+            "excluded |= {worker.slot}  #",
         ),
         "a late death is still called a timeout": (
             "FailedTry(slot, Why.DIED, tried.took_s) if is_its_own",
             "FailedTry(slot, Why.TIMEOUT, tried.took_s) if is_its_own",
         ),
-        "an own timeout that is the usual one counts": (
-            "if own_s and own_s != try_timeout_s:",
-            "if own_s:",
-        ),
         "work that is done is done again by a copy": (
-            "if is_done or self.once:",
-            "if self.once:",
+            "if is_done or request.arrival.once:",
+            "if request.arrival.once:",
         ),
         "a once request that returned None goes to a copy": (
-            "if is_done or self.once:",
+            "if is_done or request.arrival.once:",
             "if is_done:",
         ),
         "what returned None is said not to have run": (
-            "        self.may_have_run = True\n        if is_done:",
-            "        if is_done:",
+            "replace(request.history, may_have_run=True)",
+            "request.history",
         ),
     },
     "outcomes/failover_and_retry.py": {
         "a failure after work that is done is hidden": (
-            "            request.done = None  # another",
-            "            request.may_have_run = True  # another",
+            "replace(request.history, done=None)",
+            "replace(request.history, may_have_run=True)",
         ),
         "a request is refused for want of budget while its first run goes on": (
-            "            if not request.overdue:\n",
-            "            if request.attempts:\n",
+            "            if not request.runs.overdue:\n",
+            "            if request.runs.attempts:\n",
         ),
         "the budget is not asked for a second run": (
-            "            request.runs_max = len(request.overdue)\n",
+            "            request.runs.limit = len(request.runs.overdue)\n",
             "",
         ),
         "the last late death does not stop poison": (
-            "is_strike = why is Why.DIED or",
-            "is_strike = why is Why.TIMEOUT or",
+            "is_strike = is_late_strike(request.history, why)",
+            "is_strike = why is Why.TIMEOUT or request.history.overrun is not None",
         ),
     },
     "scheduling/scheduler.py": {
         "a request that is waited for is refused for a full queue": (
-            "            and not request.overdue\n",
-            "",
+            " and not request.runs.overdue and not self",
+            " and not self",
         ),
+    },
+    "scheduling/wait_timers.py": {
         "the grace runs out while our launcher starts a worker": (
-            "choice.is_starting and self.limits.revive_grace_s is None",
-            "choice.is_starting and self.limits.revive_grace_s == 0",
+            "is_starting and limits.revive_grace_s is None",
+            "is_starting and limits.revive_grace_s == 0",
         ),
         "work that is done waits for those that are down": (
-            "is_alive = is_alive and has_unasked_pool(request, request.pools)",
-            "is_alive = bool(is_alive)",
+            "return is_expected and has_unasked_pool(request)",
+            "return is_expected",
         ),
     },
     "scheduling/attempts.py": {
@@ -85,8 +89,8 @@ OVERTIME: dict[str, Slips] = {
     },
     "pools/policies.py": {
         "turns are taken by the latest": (
-            "        case Policy.ROUND_ROBIN:\n            return pool.idle.values()\n",
-            "        case Policy.ROUND_ROBIN:\n            return reversed(pool.idle.values())\n",
+            "        idle = pool.idle.values()\n",
+            "        idle = reversed(pool.idle.values())\n",
         ),
         "the slowest is preferred": (
             "key=lambda member: member.mean_s)",
@@ -99,12 +103,13 @@ OVERTIME: dict[str, Slips] = {
     },
     "scheduling/worker_choice.py": {
         "work that is done is answered though another handler is busy with it": (
-            "    if request.overdue:\n        return _AWAITS_OVERDUE\n    if is_down",
-            "    if request.overdue and request.done is None:\n"
-            "        return _AWAITS_OVERDUE\n    if is_down",
+            "    if request.runs.overdue:\n        return _AWAITS_OVERDUE\n    if is_down",
+            "    if request.runs.overdue and request.history.done is None:\n"
+            "        return _AWAITS_OVERDUE\n"
+            "    if is_down",
         ),
         "a request is given up while a worker may still answer": (
-            "    if request.overdue:\n        return _AWAITS_OVERDUE\n",
+            "    if request.runs.overdue:\n        return _AWAITS_OVERDUE\n",
             "",
         ),
     },
@@ -127,7 +132,7 @@ OVERTIME: dict[str, Slips] = {
     },
     "requests/requests.py": {
         "a worker that no client waits for any more goes on": (
-            "        if request.overdue:\n            self.recall_overdue(request)\n",
+            "        if request.runs.overdue:\n            self.recall_overdue(request)\n",
             "",
         ),
     },
@@ -149,26 +154,26 @@ OVERTIME: dict[str, Slips] = {
             "        if held.is_replaced:\n",
         ),
         "a request's only run is given up for others": (
-            "return all(request.is_second_run(member.worker) for",
-            "return all(member.worker in request.overdue for",
+            "return all(request.runs.is_second_run(member.worker) for",
+            "return all(member.worker in request.runs.overdue for",
         ),
         "a second run is given up without need": (
-            "return len(self._pools.replaced(pool)) < len(pool.members)",
-            "return 2 * len(self._pools.replaced(pool)) < len(pool.members)",
+            "return len(self._core.pools.replaced(pool)) < len(pool.members)",
+            "return 2 * len(self._core.pools.replaced(pool)) < len(pool.members)",
         ),
         "a late answer is waited for beyond the deadline": (
             "now < min(request.deadline, held.task_ends_at)",
             "now < held.task_ends_at",
         ),
     },
-    "outcomes/workers.py": {
+    "outcomes/replies.py": {
         "a request waits for a worker that has declined late": (
-            "        if worker in request.overdue:\n",
-            "        if worker in request.overdue and reply.outcome is not Outcome.EMPTY:\n",
+            "        if worker in request.runs.overdue:\n",
+            "        if worker in request.runs.overdue and reply.outcome is not Outcome.EMPTY:\n",
         ),
         "work that is done late waits for the second copy": (
-            "if reply.outcome is _DONE and self",
-            "if reply.outcome is _DONE and request.worker == worker and self",
+            "if is_done and self",
+            "if is_done and request.runs.worker == worker and self",
         ),
     },
 }

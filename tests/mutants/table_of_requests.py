@@ -23,40 +23,40 @@ REQUESTS: dict[str, Slips] = {
     },
     "requests/requests.py": {
         "a request that no pool serves is told that no worker is up": (
-            "            reason, detail = Reason.NO_ROUTE, self.routes.explain(request.route)\n",
-            "            detail = self.routes.explain(request.route)\n",
+            "request, Reason.NO_ROUTE, now",
+            "request, Reason.NO_WORKERS, now",
         ),
         "a try cut short is left out of the list": (
-            "            self.record_failed_try(request, request.worker, Why.TIMEOUT, now)\n",
-            "            request.may_have_run, request.worker = True, None\n",
+            "            self.record_failed_try(request, request.runs.worker, Why.TIMEOUT, now)\n",
+            "            request.runs.worker = None\n",
         ),
         "a refused once name stays known": (
-            "        if request.once and not (signal",
-            "        if not request.once and not (signal",
+            "if arrival.once and not (step",
+            "if not arrival.once and not (step",
         ),
         "a drain takes newcomers": (
             "        elif self.is_draining:\n",
             "        elif self.is_draining and 0:\n",
         ),
         "a client may have one more": (
-            "elif len(of_client) >= limits.client_limit:",
-            "elif len(of_client) > limits.client_limit:",
+            ">= limits.client_limit:",
+            "> limits.client_limit:",
         ),
         "a body may be one byte too large": (
             "event.size_bytes > limits.max_body_bytes",
             "event.size_bytes > limits.max_body_bytes + 1",
         ),
         "a client may ask for any time": (
-            "            timeout_s = limits.deadline_max_s\n",
-            "            pass\n",
+            "limits.deadline(now, event.timeout_s)",
+            "max(limits.deadline(now, event.timeout_s), now + (event.timeout_s or 0))",
         ),
         "a client that leaves takes the once name along": (
-            "request.may_have_run or was_trying",
-            "request.may_have_run",
+            "request.history.may_have_run or was_trying",
+            "request.history.may_have_run",
         ),
         "exhausted and no_workers are mixed up": (
-            "Reason.EXHAUSTED if request.attempts else Reason.NO_WORKERS",
-            "Reason.EXHAUSTED if request.tried or request.once else Reason.NO_WORKERS",
+            "elif request.runs.attempts:",
+            "elif history.tried or request.arrival.once:",
         ),
     },
     "requests/once_ids.py": {
@@ -76,15 +76,15 @@ REQUESTS: dict[str, Slips] = {
         ),
         "a suspect gives way for ever": (
             "        else:\n            self.stop_deferring(request)\n",
-            "        else:\n            request.is_deferred = True\n",
+            "        else:\n            request.waits.is_deferred = True\n",
         ),
         "a suspect leaves no time for its try": (
             "        if request.last_chance_at > now:\n",
             "        if request.deadline > now:\n",
         ),
         "a suspect waits behind all for ever": (
-            "        request.is_deferred = request.waits_last = False\n",
-            "        request.is_deferred = False\n",
+            "        request.waits.is_deferred = False\n        request.waits.is_last = False\n",
+            "        request.waits.is_deferred = False\n",
         ),
         "a suspect's patience does not begin anew": (
             "        for deferral in self.waiting.values():\n",
@@ -99,7 +99,7 @@ REQUESTS: dict[str, Slips] = {
             "return troubled > max(1, len(pool.members) // SHARE)",
         ),
     },
-    "requests/request_lifecycle.py": {
+    "requests/failed_attempts.py": {
         "a death excludes the slot": (
             "EXCLUDES_SLOT = {Why.EMPTY, Why.GARBLED, Why.TIMEOUT}",
             "EXCLUDES_SLOT = {Why.EMPTY, Why.GARBLED, Why.TIMEOUT, Why.DIED}",
@@ -121,14 +121,14 @@ REQUESTS: dict[str, Slips] = {
             "STRIKES = {Why.DIED}",
         ),
         "a death in a request's past is forgotten": (
-            "self.may_have_run = self.may_have_run or why in MAY_HAVE_RUN",
-            "self.may_have_run = why in MAY_HAVE_RUN",
+            "history.may_have_run or why in MAY_HAVE_RUN",
+            "why in MAY_HAVE_RUN",
         ),
     },
     "requests/fair_order.py": {
         "who comes back waits behind newcomers": (
-            "(not request.attempts)",
-            "(request.attempts > 0)",
+            "if request.runs.attempts else rank",
+            "if not request.runs.attempts else rank",
         ),
         "the first in line blocks those behind": (
             "return next(self.all_for(slot), None)",
@@ -147,25 +147,25 @@ REQUESTS: dict[str, Slips] = {
             "            if is_served and len(senders) > 1:\n",
             "            if is_served and len(senders) > 2:\n",
         ),
+        "priority is turned round": (
+            "= 2 * request.arrival.priority",
+            "= 4 - 2 * request.arrival.priority",
+        ),
     },
     "requests/queue.py": {
-        "priority is turned round": (
-            "else 2 * request.priority + 1",
-            "else 5 - 2 * request.priority",
-        ),
         "places are kept by pool and not by urgency": (
             "for request in sorted(requests, key=urgency)]",
             "for request in requests]",
         ),
         "bytes leak from the queue": (
-            ".length -= 1\n        self.size_bytes -= request.size_bytes\n",
-            ".length -= 1\n        self.size_bytes -= request.size_bytes // 2\n",
+            ".length -= 1\n        self.size_bytes -= request.arrival.size_bytes\n",
+            ".length -= 1\n        self.size_bytes -= request.arrival.size_bytes // 2\n",
         ),
     },
     "scheduling/worker_choice.py": {
         "a pool's idle worker is asked again": (
             "                if member.slot not in excluded:\n                    return member",
-            "                if member.slot not in excluded or request.attempts > 1:\n"
+            "                if member.slot not in excluded or request.runs.attempts > 1:\n"
             "                    return member",
         ),
         "a busy pool is passed over": (
@@ -187,11 +187,11 @@ REQUESTS: dict[str, Slips] = {
     },
     "requests/retry_budget.py": {
         "company costs budget": (
-            "    if request.was_batched:\n        return False\n",
+            "    if request.runs.was_batched:\n        return False\n",
             "",
         ),
         "a first death costs budget": (
-            "why in STRIKES and request.strikes > 1",
+            "why in STRIKES and request.history.strikes > 1",
             "why in STRIKES",
         ),
         "the budget's window never ends": (

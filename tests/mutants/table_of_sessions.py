@@ -21,7 +21,7 @@ SESSIONS: dict[str, Slips] = {
             "        return slot != self.key_hash\n",
         ),
         "a worker that is down is waited for": (
-            "for member in members if member.state in _IN_ROTATION]",
+            "for member in members if member.state in IN_ROTATION]",
             "for member in members]",
         ),
         "every answer comes from home": (
@@ -29,42 +29,47 @@ SESSIONS: dict[str, Slips] = {
             "Sticky.HIT",
         ),
     },
-    "scheduling/scheduler.py": {
+    "scheduling/ended_waits.py": {
         "who has waited for his worker is not sent to another": (
-            "            self._queue.remove(request)\n"
+            "            self._requests.queue.remove(request)\n"
             "            self._attempts.start(request, choice, now)\n",
             "            pass\n",
         ),
         "who has waited for his worker among batches is not looked at": (
-            "            self.must_reschedule = True  # alone, it would lose its place\n",
-            "            pass\n",
+            "self._scheduler.must_reschedule = True",
+            "pass",
         ),
+    },
+    "scheduling/scheduler.py": {
         "who could have another worker is refused by a full queue": (
-            "            self.schedule(request, now, is_joining=True)\n\n    def _wait_or_forward",
-            "            self._requests.refuse(request, Reason.QUEUE_FULL, now)\n\n"
-            "    def _wait_or_forward",
+            "self.schedule(request, now, is_new_to_queue=True)",
+            "self._requests.refuse(request, Reason.QUEUE_FULL, now)",
         ),
         "a full queue moves who is to wait for ever": (
-            " or self.limits.sticky_wait_s is None:\n",
+            " or self._core.limits.sticky_wait_s is None:\n",
             ":\n",
         ),
+    },
+    "scheduling/arrivals.py": {
         "requests that come together are placed as if they had no keys": (
-            "                if request.affinity is not None:\n",
-            "                if request.affinity is not None and False:\n",
+            "                if request.placement.affinity is not None:\n",
+            "                if request.placement.affinity is not None and False:\n",
         ),
+    },
+    "scheduling/wait_timers.py": {
         "the wait for a worker has no end": (
-            "affinity.alarm = self._deadlines.set(ends_at, StickyWaitEnded(request.id))",
+            "affinity.alarm = core.timers.set(ends_at, StickyWaitEnded(request.id))",
             "affinity.alarm = None",
         ),
         "the wait for a worker begins anew with every event": (
-            "        if affinity.may_wait and affinity.alarm is None:\n",
-            "        if affinity.may_wait:\n            self._deadlines.cancel(affinity.alarm)\n",
+            "    if affinity.may_wait and affinity.alarm is None:\n",
+            "    if affinity.may_wait:\n        core.timers.cancel(affinity.alarm)\n",
         ),
     },
     "scheduling/attempts.py": {
         "after a failed attempt a request waits for its worker again": (
-            "request.affinity.reset(may_wait=False)",
-            "request.affinity.reset(may_wait=self.limits.sticky_wait_s != 0)",
+            "affinity.reset(may_wait=False)",
+            "affinity.reset(may_wait=self._core.limits.sticky_wait_s != 0)",
         ),
     },
     "pools/routes.py": {
@@ -75,8 +80,8 @@ SESSIONS: dict[str, Slips] = {
     },
     "requests/requests.py": {
         "the wait for a worker outlives its request": (
-            "            if request.affinity is not None:\n"
-            "                self.deadlines.cancel(request.affinity.alarm)\n",
+            "            if request.placement.affinity is not None:\n"
+            "                self._core.timers.cancel(request.placement.affinity.alarm)\n",
             "",
         ),
     },

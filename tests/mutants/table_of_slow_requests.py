@@ -3,23 +3,25 @@
 from tests.mutants.table_of_requests import Slips
 
 SLOW_REQUESTS: dict[str, Slips] = {
-    "requests/request_lifecycle.py": {
+    "scheduling/hedging.py": {
         "slow: an exclusive request is hedged": (
-            "self.once or self.is_exclusive)",
-            "self.once)",
+            "arrival.once or arrival.exclusive)",
+            "arrival.once)",
         ),
+    },
+    "requests/failed_attempts.py": {
         "slow: an exclusive request leaves a silent host": (
-            "if is_silent and self.is_exclusive and",
-            "if False and self.is_exclusive and",
+            "if is_silent and request.arrival.exclusive and",
+            "if False and request.arrival.exclusive and",
         ),
         "slow: an exclusive request ends with its first worker": (
-            "if is_silent and self.is_exclusive and",
-            "if self.is_exclusive and",
+            "if is_silent and request.arrival.exclusive and",
+            "if request.arrival.exclusive and",
         ),
     },
     "scheduling/attempts.py": {
         "slow: an exclusive request moves on at try_timeout": (
-            "if request.is_exclusive or (keeps and",
+            "if request.arrival.exclusive or (keeps and",
             "if (keeps and",
         ),
     },
@@ -31,8 +33,8 @@ SLOW_REQUESTS: dict[str, Slips] = {
     },
     "outcomes/workers.py": {
         "slow: a kept worker must answer its first ping early": (
-            "self.limits.first_ping_timeout_s",
-            "self.limits.reclaim_after_s",
+            "self._core.limits.first_ping_timeout_s",
+            "self._core.limits.reclaim_after_s",
         ),
     },
 }

@@ -43,16 +43,16 @@ SPOILT_WORKERS: dict[str, Slips] = {
         "a worker on probation is not asked last": ("is_test_due else 1", "is_test_due else 0"),
         "a worker on probation gets no test": ("return -1 if streak", "return 1 if streak"),
     },
-    "requests/request_lifecycle.py": {
+    "requests/failed_attempts.py": {
         "a lost host is a strike": (
-            "not self.was_batched and not is_silent",
-            "not self.was_batched",
+            "not runs.was_batched and not is_silent",
+            "not runs.was_batched",
         ),
     },
     "scheduling/worker_choice.py": {
         "the next attempt stays on the lost host": (
-            "            if request.lost_hosts:\n",
-            "            if not request.lost_hosts:\n",
+            "if placement.lost_hosts:",
+            "if not placement.lost_hosts:",
         ),
     },
 }

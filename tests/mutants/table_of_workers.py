@@ -5,73 +5,48 @@ from tests.mutants.table_of_requests import Slips
 WORKERS: dict[str, Slips] = {
     "outcomes/workers.py": {
         "a killed worker is not said to be": (
-            "self._actions.append(Kill(member.worker, requests, is_unneeded, exceeded_s))",
+            "self._core.actions.append(Kill(member.worker, requests, is_unneeded, exceeded_s))",
             "pass",
         ),
         "an ejection ends without anybody hearing of it": (
-            "        self._pools.move(member, Signal.READMITTED)\n"
+            "        self._core.pools.move(member, Signal.READMITTED)\n"
             "        self._scheduler.reschedule_all(now)",
-            "        self._pools.move(member, Signal.READMITTED)",
-        ),
-        "who refused in time is asked again": (
-            "        request.excluded |= {member.slot}",
-            "        if reply.outcome is not Outcome.EXPIRED:\n"
-            "            request.excluded |= {member.slot}",
-        ),
-        "an empty reply does not exclude the slot": (
-            "        request.excluded |= {member.slot}",
-            "        if reply.outcome is not Outcome.EMPTY:\n"
-            "            request.excluded |= {member.slot}",
-        ),
-        "a late bad reply fails the try of another": (
-            "        if request.is_tried_by(worker):\n",
-            "        if request.worker is not None:\n",
+            "        self._core.pools.move(member, Signal.READMITTED)",
         ),
         "a ready worker is still waited for": (
-            "        self._deadlines.cancel(member.alarm)\n"
-            "        member.alarm = None\n        member.batching",
+            "        self._core.timers.cancel(member.alarm)\n"
+            "        member.alarm = None\n"
+            "        member.batching",
             "        member.batching",
         ),
-        "a busy retired worker is never released": (
-            "        if member.state is _DOWN:\n            self._release(member)\n",
-            "        if member.state is State.OVERDUE:\n            self._release(member)\n",
-        ),
         "an idle retired worker is not released": (
-            "        else:\n            self._release(member)\n\n    def _release",
-            "\n    def _release",
+            "        else:\n            self.release(member)\n",
+            "",
         ),
         "a death is not told to those who wait": (
-            "            self.promote_successor(event.worker.slot)\n"
-            "            self._scheduler.reschedule_all(now)\n"
-            "\n"
-            "    def on_slot_removed",
-            "            self.promote_successor(event.worker.slot)\n\n    def on_slot_removed",
+            "(event.worker.slot)\n        self._scheduler.reschedule_all(now)\n",
+            "(event.worker.slot)\n",
         ),
         "a removed slot's request is forgotten": (
-            "        for member in self._pools.remove(slot):\n"
-            "            self.lose(member, Why.DIED, now)",
-            "        for member in self._pools.remove(slot):\n"
-            "            self._pools.move(member, Signal.LOST)",
+            "self._lose(member, Why.DIED, now)",
+            "self._core.pools.move(member, Signal.LOST)",
         ),
         "a retired worker is lost with its request": (
-            "        for member in self._pools.remove(slot):\n            self._retire(member)",
-            "        for member in self._pools.remove(slot):\n"
-            "            self.lose(member, Why.DIED, now)",
+            "            self._retire(member)\n",
+            "            self._lose(member, Why.DIED, now)\n",
         ),
         "a successor does not retire the older one": (
             "        if older is not None:\n            self._retire(older)",
             "        if older is not None and older.held is None:\n            self._retire(older)",
         ),
         "a successor does not get the slot of the dead": (
-            "            if newest is not None:\n"
-            "                self._pools.take_over_slot(newest)",
-            "            if newest is not None and newest.held is not None:\n"
-            "                self._pools.take_over_slot(newest)",
+            "if newest is not None:",
+            "if newest is not None and newest.held is not None:",
         ),
         "a new process leaves the older one's try open": (
-            "                self.lose(older, Why.DIED, now)\n            self._pools.fill",
-            "                self._pools.move(older, Signal.LOST) if older.held is None else"
-            " self.lose(older, Why.UNDELIVERED, now)\n            self._pools.fill",
+            "self._lose(older, Why.DIED, now)",
+            "pools.move(older, Signal.LOST) if older.held is None else self._lose(older,"
+            " Why.UNDELIVERED, now)",
         ),
         "nobody looks after a starting worker": (
             "        if member.is_ours:\n            ends_at",
@@ -81,18 +56,37 @@ WORKERS: dict[str, Slips] = {
             "Why.UNDELIVERED if event.undelivered else Why.DIED",
             "Why.DIED",
         ),
+    },
+    "outcomes/replies.py": {
+        "who refused in time is asked again": (
+            "        request.placement.excluded |= {member.slot}",
+            "        if reply.outcome is not Outcome.EXPIRED:\n"
+            "            request.placement.excluded |= {member.slot}",
+        ),
+        "an empty reply does not exclude the slot": (
+            "        request.placement.excluded |= {member.slot}",
+            "        if reply.outcome is not Outcome.EMPTY:\n"
+            "            request.placement.excluded |= {member.slot}",
+        ),
+        "a late bad reply fails the try of another": (
+            "        if request.runs.is_tried_by(worker):\n",
+            "        if request.runs.worker is not None:\n",
+        ),
+        "a busy retired worker is never released": (
+            "State.DOWN:\n            self._workers.release(member)",
+            "State.OVERDUE:\n            self._workers.release(member)",
+        ),
         "a late reply is never the answer": (
-            "        if request is not None and reply.outcome is _ANSWER:\n",
-            "        if request is not None and reply.outcome is _ANSWER"
-            " and request.worker == member.worker:\n",
+            "elif reply.outcome is _ANSWER:",
+            "elif reply.outcome is _ANSWER and request.runs.worker == member.worker:",
         ),
         "a late worker is free, and those who wait do not hear of it": (
-            "if member.state is _IDLE and not has_changed and not held.is_last_resort:",
-            "if member.state is _IDLE and not held.is_last_resort:",
+            "is _IDLE and not is_late and not held.is_last_resort:",
+            "is _IDLE and not held.is_last_resort:",
         ),
         "a last resort serves its own pool alone": (
-            "if member.state is _IDLE and not has_changed and not held.is_last_resort:",
-            "if member.state is _IDLE and not has_changed:",
+            "is _IDLE and not is_late and not held.is_last_resort:",
+            "is _IDLE and not is_late:",
         ),
         "each ejection is as long as the first": (
             "            member.ejections += 1\n",
@@ -103,6 +97,10 @@ WORKERS: dict[str, Slips] = {
         "requests wait for an ejected worker that is busy": (
             "    (State.EJECTED, Signal.FORWARDED): State.LAST_RESORT,\n",
             "    (State.EJECTED, Signal.FORWARDED): State.BUSY,\n",
+        ),
+        "who is overdue counts as serving": (
+            "IN_ROTATION = {State.IDLE, State.BUSY}",
+            "IN_ROTATION = {State.IDLE, State.BUSY, State.OVERDUE}",
         ),
     },
     "pools/worker_ejection.py": {
@@ -116,8 +114,8 @@ WORKERS: dict[str, Slips] = {
             "elif outcomes & _GOOD:",
         ),
         "a good reply leaves the record as it is": (
-            "        member.bad_tries = member.ejections = 0\n",
-            "        member.ejections = 0\n",
+            "        member.bad_tries = 0\n",
+            "",
         ),
         "ejections have no cap": (
             "min(limits.ejection_max_s, limits.ejection_s * factor)",
@@ -131,12 +129,12 @@ WORKERS: dict[str, Slips] = {
         ),
         "a reply does not stop its timeout": (
             "        if held is None:\n            return\n        if now >= held.task_ends_at:",
-            "        held = held or Assignment((), now, now, self._scheduler.limits, False)\n"
+            "        held = held or Assignment((), now, now, self._core.limits, False)\n"
             "        if now >= held.task_ends_at:",
         ),
         "a short try counts against the worker": (
-            "        member.bad_tries += held.had_full_timeout and not held.has_overtime\n",
-            "        member.bad_tries += not held.has_overtime\n",
+            "if held.had_full_timeout and not held.has_overtime:",
+            "if not held.has_overtime:",
         ),
         "a hanging static worker is killed": (
             "        if member.can_be_killed:\n            # If this timer fired late",
@@ -155,8 +153,8 @@ WORKERS: dict[str, Slips] = {
     },
     "pools/pool.py": {
         "the ejected are not counted back": (
-            "(state is State.EJECTED) - (before is State.EJECTED)",
-            "state is State.EJECTED",
+            "pool.ejected -= 1",
+            "pass",
         ),
         "a successor keeps the older one's place among the idle": (
             "            del idle[member.slot]\n            if state is _BUSY:\n",
@@ -181,8 +179,8 @@ WORKERS: dict[str, Slips] = {
             "self._in_state(State.CONNECTING)",
         ),
         "who comes back is still said to be away": (
-            "        pool.invalidate_unavailable()\n        pool.serving +=",
-            "        pool.serving +=",
+            "        pool.invalidate_unavailable()\n        if before in",
+            "        if before in",
         ),
         "who is new is not said to be away": (
             "            pool.invalidate_unavailable()\n",
@@ -191,10 +189,6 @@ WORKERS: dict[str, Slips] = {
         "who is forgotten is still said to be away": (
             "        member.pool.invalidate_unavailable()\n",
             "",
-        ),
-        "who is overdue counts as serving": (
-            "_SERVING = {State.IDLE, State.BUSY}",
-            "_SERVING = {State.IDLE, State.BUSY, State.OVERDUE}",
         ),
         "a new process keeps the old record": (
             "        self.bad_tries = 0\n",
@@ -241,12 +235,12 @@ WORKERS: dict[str, Slips] = {
             "for request in self._requests.all()[1:]:",
         ),
         "actions come out twice": (
-            "        self._actions.clear()\n        return actions\n\n    def expire",
-            "        return actions\n\n    def expire",
+            "        self._core.actions = []\n",
+            "        self._core.actions = [*actions]\n",
         ),
-        "new limits are known to requests alone": (
-            "self._workers.limits = self._attempts.limits = event.limits",
-            "self._attempts.limits = event.limits",
+        "a reload leaves the old limits in place": (
+            "        self._core.limits = event.limits\n",
+            "",
         ),
     },
 }

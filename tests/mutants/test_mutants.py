@@ -16,7 +16,7 @@ NOTHING = Mutant(
 
 
 def in_each_expiry(statement):
-    old = "        while (event := self._deadlines.pop_due(now))"
+    old = "        while (event := timers.pop_due(now))"
     return Mutant(statement, "dispatcher.py", old, f"        {statement}\n{old}")
 
 

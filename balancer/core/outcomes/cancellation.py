@@ -4,6 +4,7 @@ A worker that is busy with a batch continues, because the other requests of the 
 does a worker that cannot be killed.
 """
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import RequestCancelled, Why
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.pool import Member
@@ -15,8 +16,10 @@ from balancer.core.scheduling.scheduler import Scheduler
 class Cancellation:
     """Handle the requests that their clients cancel."""
 
-    def __init__(self, requests: Requests, scheduler: Scheduler, workers: Workers) -> None:
-        self._pools = requests.pools
+    def __init__(
+        self, core: CoreState, requests: Requests, scheduler: Scheduler, workers: Workers
+    ) -> None:
+        self._core = core
         self._requests = requests
         self._scheduler = scheduler
         self._workers = workers
@@ -27,7 +30,7 @@ class Cancellation:
         request = self._requests.find(event.request)
         if request is None:
             return
-        holders = self._holders(request) if request.attempts and event.stops_work else []
+        holders = self._holders(request) if request.runs.attempts and event.stops_work else []
         self._requests.drop(request, is_cancelled=event.stops_work)
         for member in holders:
             self._workers.kill(member, Why.DIED, now, is_unneeded=True)
@@ -37,12 +40,14 @@ class Cancellation:
     def _holders(self, request: Request) -> list[Member]:
         """Return the killable workers that run the cancelled request and no other. There are
         several if a slow attempt still runs beside a later one."""
-        beside = (request.beside.worker,) if request.beside is not None else ()
+        beside = (request.runs.beside.worker,) if request.runs.beside is not None else ()
         # Some of these have left their slots, and finish what they hold.
         trying = [
-            self._pools.find(one) for one in (*request.overdue, *beside, request.worker) if one
+            self._core.pools.find(one)
+            for one in (*request.runs.overdue, *beside, request.runs.worker)
+            if one
         ]
-        members = dict.fromkeys([*trying, *self._pools.members()])
+        members = dict.fromkeys([*trying, *self._core.pools.members()])
         return [one for one in members if one is not None and _can_be_killed_for(one, request)]
 
 

@@ -5,10 +5,17 @@ it is queued ahead of the untried requests of its priority, unless it is deferre
 """
 
 from collections.abc import Set
+from dataclasses import replace
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import Reason, RetryDue, RetryLater, Why, WorkerId
 from balancer.core.pools.pool import Member
-from balancer.core.requests.request_lifecycle import MAY_HAVE_RUN, Phase, Request, Step
+from balancer.core.requests.failed_attempts import (
+    MAY_HAVE_RUN,
+    is_late_strike,
+    record_overdue_ended,
+)
+from balancer.core.requests.request_lifecycle import Phase, Request, Step
 from balancer.core.requests.requests import Requests
 from balancer.core.requests.retry_budget import costs_budget
 from balancer.core.scheduling.scheduler import Scheduler
@@ -22,14 +29,11 @@ DELAY_MAX_S = 5.0
 class Failover:
     """Retry, answer or refuse requests after a failed attempt."""
 
-    def __init__(self, requests: Requests, scheduler: Scheduler) -> None:
-        self._pools = requests.pools
+    def __init__(self, core: CoreState, requests: Requests, scheduler: Scheduler) -> None:
+        self._core = core
         self._requests = requests
-        self._queue = requests.queue
-        self._suspects = requests.suspects
         self._scheduler = scheduler
-        self._budget = requests.budget
-        self.later = LaterRetries(requests, scheduler)
+        self.later = LaterRetries(core, requests, scheduler)
 
     def fail_try(
         self,
@@ -48,53 +52,55 @@ class Failover:
         then stays open if nothing else can be done for it. With ``is_silent`` the worker's host was
         lost, which costs the request nothing.
         """
-        limits = self._scheduler.limits
+        limits = self._core.limits
         self._requests.record_failed_try(
             request, member.worker, why, now, is_overdue=is_overdue, is_silent=is_silent
         )
-        if request.worker is None:
+        if request.runs.worker is None:
             request.move(Step.TRY_FAILED)
-        if request.is_suspect:
-            for other in self._suspects.record_failure(request, now):
-                if other.id in self._queue:
-                    self._queue.reorder(other)
-        if why in MAY_HAVE_RUN and member.pool.name not in request.excluded_pools:
-            request.done = None  # another handler has failed, not another copy of the same
+        if request.history.is_suspect:
+            for other in self._requests.suspects.record_failure(request, now):
+                if other.id in self._requests.queue:
+                    self._requests.queue.reorder(other)
+        if why in MAY_HAVE_RUN and member.pool.name not in request.placement.excluded_pools:
+            # Another handler has failed, not another copy of the one whose work is done.
+            request.history = replace(request.history, done=None)
         if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):
-            request.excluded_pools |= {member.pool.name}
-        if request.worker is not None:
+            request.placement.excluded_pools |= {member.pool.name}
+        if request.runs.worker is not None:
             return
-        choice = choose(request, request.pools)
+        choice = choose(request)
         if isinstance(choice, GiveUp):
             self._requests.give_up(request, now)
-        elif request.strikes >= limits.strikes:
+        elif request.history.strikes >= limits.strikes:
             self._requests.refuse(request, Reason.POISONED, now)
         elif request.awaits_overdue:
-            self._scheduler.apply_choice(choice, request, now, is_joining=True)
+            self._scheduler.apply_choice(choice, request, now, is_new_to_queue=True)
         elif (
             not is_silent
             and costs_budget(request, why)
-            and not self._budget.spend(now, len(self._pools))
+            and not self._requests.budget.spend(now, len(self._core.pools))
         ):
-            if not request.overdue:
+            if not request.runs.overdue:
                 self._requests.refuse(request, Reason.RETRY_BUDGET, now)
                 return
-            request.runs_max = len(request.overdue)
-            self._scheduler.schedule(request, now, is_joining=True)
+            request.runs.limit = len(request.runs.overdue)
+            self._scheduler.schedule(request, now, is_new_to_queue=True)
         else:
-            if request.is_suspect:
-                self._suspects.add(request, now)
-            self._scheduler.schedule(request, now, is_joining=True)
+            if request.history.is_suspect:
+                self._requests.suspects.add(request, now)
+            self._scheduler.schedule(request, now, is_new_to_queue=True)
 
     def answer_if_done(self, request: Request, pools: Set[str], now: float) -> bool:
         """Answer a request with None after a handler that never returns a value has run it. Return
         False instead if a pool other than ``pools`` may still give a result."""
         self._requests.recall_overdue(request, pools)
-        self._suspects.restart_deferral(request, now)
-        holder = self._pools.find(request.worker) if request.worker is not None else None
+        self._requests.suspects.restart_deferral(request, now)
+        worker = request.runs.worker
+        holder = self._core.pools.find(worker) if worker is not None else None
         if holder is not None and holder.pool.name not in pools:
             return False
-        if not isinstance(choose(request, request.pools), GiveUp):
+        if not isinstance(choose(request), GiveUp):
             return False
         self._requests.give_up(request, now)
         return True
@@ -104,19 +110,20 @@ class Failover:
     ) -> None:
         """Record that a worker whose attempt had timed out will not answer this request any more.
         The caller must then reschedule all waiting requests."""
-        request.record_overdue_ended(worker, why, is_alone=is_alone)
-        is_strike = why is Why.DIED or request.overrun is not None
+        record_overdue_ended(request, worker, why, is_alone=is_alone)
+        is_strike = is_late_strike(request.history, why)
         is_queued = request.phase is Phase.QUEUED
-        if is_strike and is_queued and request.strikes >= self._scheduler.limits.strikes:
+        if is_strike and is_queued and request.history.strikes >= self._core.limits.strikes:
             self._requests.refuse(request, Reason.POISONED, now)
         else:
-            self._suspects.restart_deferral(request, now)
+            self._requests.suspects.restart_deferral(request, now)
 
 
 class LaterRetries:
     """Delays the requests whose handlers raised ``Retry``. They wait outside the queue."""
 
-    def __init__(self, requests: Requests, scheduler: Scheduler) -> None:
+    def __init__(self, core: CoreState, requests: Requests, scheduler: Scheduler) -> None:
+        self._core = core
         self._requests = requests
         self._scheduler = scheduler
 
@@ -124,23 +131,26 @@ class LaterRetries:
         """End an attempt whose handler raised ``Retry``, and set the time of the next one. Refuse
         the request if that would be too late, or if it must not run twice."""
         self._requests.record_failed_try(request, member.worker, Why.RETRY, now)
-        if request.worker is not None:
+        if request.runs.worker is not None:
             return  # it was hedged, and the other attempt goes on
         request.move(Step.TRY_FAILED)
         due_at = now + (reply.delay_s or _delay_s(request))
-        if request.is_final or due_at + self._scheduler.limits.try_start_min_s > request.deadline:
+        if (
+            request.placement.is_final
+            or due_at + self._core.limits.try_start_min_s > request.deadline
+        ):
             detail = f"the handler asked for a later attempt: {reply.error}"
             self._requests.refuse(request, Reason.EXHAUSTED, now, detail)
         else:
-            request.grace_alarm = self._requests.deadlines.set(due_at, RetryDue(request.id))
+            request.waits.grace_alarm = self._core.timers.set(due_at, RetryDue(request.id))
 
     def on_due(self, event: RetryDue, now: float) -> None:
         """Schedule a request again when the delay after its handler's ``Retry`` is over."""
         request = self._requests[event.request]
-        request.grace_alarm = None
-        self._scheduler.schedule(request, now, is_joining=True)
+        request.waits.grace_alarm = None
+        self._scheduler.schedule(request, now, is_new_to_queue=True)
 
 
 def _delay_s(request: Request) -> float:
-    times = sum([tried.why is Why.RETRY for tried in request.tried])
+    times = [tried.why for tried in request.history.tried].count(Why.RETRY)
     return float(min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(times - 1, 10)))

@@ -6,33 +6,37 @@ gets the next as a test, then lets two pass, and so on. Its first success ends t
 
 from collections.abc import Sequence
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import EjectionEnded, Outcome, Readmitted, Spoilt, WorkerReply
 from balancer.core.pools.error_streak import PROBATION_FROM, ErrorStreak
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import prefers
 from balancer.core.pools.worker_ejection import doubled_ejection_s, eject
-from balancer.core.pools.worker_states import Signal, State
+from balancer.core.pools.worker_states import IN_ROTATION, Signal, State
 from balancer.core.requests.request_lifecycle import Request
-from balancer.core.requests.requests import Requests
 
 CALM_SUCCESSES = 50
 """After so many successes in a row, a pool forgets its needless pauses."""
+
+# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_ANSWER = Outcome.ANSWER
 
 
 class SpoiltWorkers:
     """Keeps the probation of workers whose handlers raise, and pauses or replaces them."""
 
-    def __init__(self, requests: Requests) -> None:
-        self._requests = requests
-        self._pools = requests.pools
-        self._deadlines = requests.deadlines
-        self._actions = requests.actions
+    def __init__(self, core: CoreState) -> None:
+        self._core = core
         self.has_readmitted = False
         """True if a pause has ended early, so that waiting requests may belong elsewhere."""
 
     def judge(self, member: Member, replies: Sequence[WorkerReply], now: float) -> None:
         """Count a worker's replies as one success, as one error, or not at all."""
-        if self._requests.limits.ejection_s is None or member.state is State.DOWN:
+        pool = member.pool
+        is_calm = not (pool.streaks or pool.needless_pauses or pool.replaced_slots)
+        if is_calm and _is_success(replies[0]):
+            return  # there is no error for a success to make up for
+        if self._core.limits.ejection_s is None or member.state is State.DOWN:
             return
         if any(map(_is_success, replies)):
             _record_success(member)
@@ -42,7 +46,8 @@ class SpoiltWorkers:
     def record_attempt(self, request: Request, chosen: Member) -> None:
         """Count a request that passes the workers on probation. Another one's test does not. After
         an error in one of a worker's own sessions, the sessions of other workers do not either."""
-        streaks, affinity = chosen.pool.streaks, request.affinity
+        streaks = chosen.pool.streaks
+        affinity = request.placement.affinity
         homes = [member for member in streaks if affinity and prefers(affinity, member)]
         for member, streak in streaks.items():
             is_foreign = affinity and streak.has_own_session and member not in homes
@@ -60,8 +65,8 @@ class SpoiltWorkers:
         ends_at = (now + min([request.deadline for request in waiting])) / 2
         for member in filter(_is_paused, pool.streaks):
             if member.alarm is not None and ends_at < member.alarm.when:
-                self._deadlines.cancel(member.alarm)
-                member.alarm = self._deadlines.set(ends_at, EjectionEnded(member.worker, True))
+                self._core.timers.cancel(member.alarm)
+                member.alarm = self._core.timers.set(ends_at, EjectionEnded(member.worker, True))
 
     def _record_error(self, member: Member, now: float) -> None:
         pool = member.pool
@@ -76,7 +81,9 @@ class SpoiltWorkers:
         streak.record_error()
         if streak.is_spoilt and not was_spoilt:
             is_repeat = member.slot in pool.replaced_slots
-            self._actions.append(Spoilt(member.worker, streak.length, member.is_ours, is_repeat))
+            self._core.actions.append(
+                Spoilt(member.worker, streak.length, member.is_ours, is_repeat)
+            )
             if member.is_ours and not is_repeat:
                 pool.replaced_slots.add(member.slot)
                 streak.is_replaced = True
@@ -94,7 +101,8 @@ class SpoiltWorkers:
 
     def _eject(self, member: Member, streak: ErrorStreak, now: float) -> None:
         """Keep a failing worker from taking the requests that wait for the others."""
-        limits, pool = self._requests.limits, member.pool
+        limits = self._core.limits
+        pool = member.pool
         pause_from = PROBATION_FROM * (1 + pool.needless_pauses)
         assert limits.ejection_s is not None
         if streak.is_replaced:
@@ -104,23 +112,25 @@ class SpoiltWorkers:
             streak.ejections += 1
         elif streak.may_pause and streak.lone_errors >= pause_from and _has_healthy_worker(pool):
             duration_s = min(limits.ejection_s * streak.passes_left, limits.ejection_max_s)
-            streak.may_pause, streak.was_paused = False, True
+            streak.may_pause = False
+            streak.was_paused = True
         else:
             return
-        self._actions.append(eject(member, duration_s, self._pools, self._deadlines, now, True))
+        eject(self._core, member, duration_s, now, after_errors=True)
 
     def _readmit(self, member: Member) -> None:
-        self._deadlines.cancel(member.alarm)
+        self._core.timers.cancel(member.alarm)
         member.alarm = None
-        self._pools.move(member, Signal.READMITTED)
-        self._actions.append(Readmitted(member.worker, after_errors=True))
+        self._core.pools.move(member, Signal.READMITTED)
+        self._core.actions.append(Readmitted(member.worker, after_errors=True))
         self.has_readmitted = True
 
 
 def _record_success(member: Member) -> None:
     pool = member.pool
     streak = pool.streaks.pop(member, None)
-    pool.needless_pauses += streak is not None and streak.was_paused
+    if streak is not None and streak.was_paused:
+        pool.needless_pauses += 1
     for other in pool.streaks.values():
         other.round_successes += 1
         other.others_lead += 1
@@ -131,12 +141,12 @@ def _record_success(member: Member) -> None:
 
 
 def _is_success(reply: WorkerReply) -> bool:
-    return reply.outcome is Outcome.DONE or (reply.outcome is Outcome.ANSWER and reply.status < 400)
+    return (reply.outcome is _ANSWER and reply.status < 400) or reply.outcome is Outcome.DONE
 
 
 def _has_healthy_worker(pool: Pool) -> bool:
     """Return True if a worker in rotation has not failed its latest request."""
-    return pool.serving > sum(one.state in (State.IDLE, State.BUSY) for one in pool.streaks)
+    return pool.serving > len([one for one in pool.streaks if one.state in IN_ROTATION])
 
 
 def _is_tested(member: Member) -> bool:

@@ -5,6 +5,7 @@ then keeps its assignment and is busy until the stream has ended. Each further c
 its own. It has a deadline and a timeout like others, but only this worker can answer it.
 """
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import (
     END_STATUS,
     ChunkArrived,
@@ -24,7 +25,7 @@ from balancer.core.events import (
     TryTimedOut,
     WorkerReply,
 )
-from balancer.core.outcomes.workers import Workers
+from balancer.core.outcomes.replies import Replies
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_ejection import update_record
@@ -60,15 +61,18 @@ class Streams:
     """Handles the events of streams: their chunks, their ends and their idle timeouts."""
 
     def __init__(
-        self, requests: Requests, scheduler: Scheduler, attempts: Attempts, workers: Workers
+        self,
+        core: CoreState,
+        requests: Requests,
+        scheduler: Scheduler,
+        attempts: Attempts,
+        replies: Replies,
     ) -> None:
-        self._pools = requests.pools
+        self._core = core
         self._requests = requests
-        self._deadlines = requests.deadlines
         self._scheduler = scheduler
         self._attempts = attempts
-        self._workers = workers
-        self._actions = requests.actions
+        self._replies = replies
         self._streams: dict[tuple[ClientId, StreamId], Stream] = {}
         """May have some that are not open any more."""
         self._alarms = 0
@@ -86,8 +90,8 @@ class Streams:
         request = self._requests.admit(event.arrival, now)
         if request is not None:
             request.stream = event.stream
-            request.must_run_alone = True
-            self._scheduler.schedule(request, now, is_joining=True)
+            request.placement.must_run_alone = True
+            self._scheduler.schedule(request, now, is_new_to_queue=True)
 
     def on_chunk_asked(self, event: ChunkAsked, now: float) -> None:
         """Pass a client's request for the next chunk to the stream's worker, or refuse it."""
@@ -95,7 +99,7 @@ class Streams:
         stream = self._streams.get((arrival.client, event.stream))
         if stream is None or not stream.is_open or stream.alarm is None:
             refusal = Refuse(arrival.request, Reason.STREAM_OVER, may_have_run=True, arrived_at=now)
-            self._actions.append(refusal)
+            self._core.actions.append(refusal)
             return
         self._stop_waiting(stream)
         request = self._requests.admit_next(arrival, now)
@@ -108,7 +112,7 @@ class Streams:
         """End a stream whose client needs no more of it. If the worker is busy with a chunk, it
         ends the stream after that."""
         for request in self._requests.of(event.client):
-            if stream_of(request) == event.stream:
+            if request.stream == event.stream:
                 self._requests.drop(request, is_cancelled=True)
         self._end((event.client, event.stream), now)
 
@@ -137,7 +141,7 @@ class Streams:
                 self._close(stream.member, now)
 
     def _stop_waiting(self, stream: Stream) -> None:
-        self._deadlines.cancel(stream.alarm)
+        self._core.timers.cancel(stream.alarm)
         stream.alarm = None
         self._alarms -= 1
         self._requests.must_read_clients = self._requests.is_draining or self._alarms > 0
@@ -147,7 +151,7 @@ class Streams:
         because only the worker that began the stream can answer them."""
         for stream in self._streams.values():
             for request in self._requests.open_of(stream.held):
-                request.pools = ()
+                request.placement.pools = ()
 
     def forget_all(self) -> None:
         """Forget all streams, because the balancer is about to end."""
@@ -158,14 +162,14 @@ class Streams:
     def on_chunk(self, event: ChunkArrived, now: float) -> None:
         """Send a worker's chunk to the client, and reserve the worker for the next chunk. If the
         client no longer waits, have the worker end the stream."""
-        member = self._pools.find(event.worker)
+        member = self._core.pools.find(event.worker)
         if member is None or member.held is None:
             return
         held = member.held
         request = self._requests.find(held.requests[0])
-        stream = stream_of(request)
+        stream = request.stream if request is not None else None
         if request is not None and stream is None:  # no stream was asked for
-            self._workers.on_reply(ReplyArrived(event.worker, WorkerReply(Outcome.GARBLED)), now)
+            self._replies.on_reply(ReplyArrived(event.worker, WorkerReply(Outcome.GARBLED)), now)
         elif event.reply.status == END_STATUS:
             self._on_ended(member, request, event, now)
         else:
@@ -174,7 +178,7 @@ class Streams:
             if request is None or stream is None:
                 self._close(member, now)
             else:
-                self._wait_for_client((request.client, stream), Stream(member, held), now)
+                self._wait_for_client((request.arrival.client, stream), Stream(member, held), now)
                 self._requests.answer(request, event.worker, event.reply, held.started_at)
             if enters_rotation:  # waiting requests may belong elsewhere now
                 self._scheduler.reschedule_all(now)
@@ -183,30 +187,30 @@ class Streams:
         self, member: Member, request: Request | None, event: ChunkArrived, now: float
     ) -> None:
         if request is None:
-            self._workers.free(member, now)
+            self._replies.on_stream_closed(member, now)
             return
-        self._streams.pop((request.client, request.stream), None)
-        self._workers.on_reply(ReplyArrived(event.worker, event.reply), now)
+        assert request.stream is not None
+        self._streams.pop((request.arrival.client, request.stream), None)
+        self._replies.on_reply(ReplyArrived(event.worker, event.reply), now)
 
     def _keep_worker(self, member: Member, held: Assignment, now: float) -> None:
         """Reserve the worker for its stream and stop its timers, until the client asks for more."""
-        self._deadlines.cancel(held.alarm)
-        self._deadlines.cancel(member.try_alarm)
-        held.alarm = member.try_alarm = None
+        self._core.timers.cancel(held.alarm)
+        self._core.timers.cancel(member.try_alarm)
+        held.alarm = None
+        member.try_alarm = None
         update_record(member, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
-        elapsed_s = now - held.started_at
-        if elapsed_s > held.limits.try_timeout_s and held.teaches_timeout:
-            member.pool.learned_timeout.record(elapsed_s, now)
-        self._pools.move(member, Signal.YIELDED)
+        member.pool.learned_timeout.learn_from(held, now)
+        self._core.pools.move(member, Signal.YIELDED)
 
     def _wait_for_client(self, key: tuple[ClientId, StreamId], stream: Stream, now: float) -> None:
         self._end_other(key, stream, now)
         idle = StreamIdle(*key)
-        stream.alarm = self._deadlines.set(now + self._requests.limits.stream_idle_s, idle)
+        stream.alarm = self._core.timers.set(now + self._core.limits.stream_idle_s, idle)
         self._streams[key] = stream
         self._alarms += 1
         self._requests.must_read_clients = True
-        if len(self._streams) > ENDED_KEPT_MAX + 2 * len(self._pools):
+        if len(self._streams) > ENDED_KEPT_MAX + 2 * len(self._core.pools):
             for old in [old for old, one in self._streams.items() if not one.is_open]:
                 self._end(old, now)
 
@@ -219,7 +223,8 @@ class Streams:
     def _close(self, member: Member, now: float) -> None:
         """Have the worker end its stream. If that takes too long, the worker is killed."""
         assert member.held is not None
-        limits, before = self._requests.limits, member.held
+        limits = self._core.limits
+        before = member.held
         kept_for_s = limits.deadline_s if limits.keeps_slow_workers else 0.0
         member.held = Assignment(
             before.requests,
@@ -233,10 +238,5 @@ class Streams:
             is_replaced=before.is_replaced,
         )
         timeout = TryTimedOut(member.worker)
-        member.try_alarm = self._deadlines.set(member.held.expires_at, timeout)
-        self._actions.append(CloseStream(member.worker, kept_for_s or None))
-
-
-def stream_of(request: Request | None) -> StreamId | None:
-    """Return the stream that the request begins or continues, or None."""
-    return getattr(request, "stream", None)
+        member.try_alarm = self._core.timers.set(member.held.expires_at, timeout)
+        self._core.actions.append(CloseStream(member.worker, kept_for_s or None))

@@ -1,14 +1,16 @@
 """Handle attempts that take too long: fail them, and replace or kill their workers."""
 
+from dataclasses import replace
 from math import inf
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import HangConfirmed, Replace, TryTimedOut, Why
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import Signal, State
-from balancer.core.requests.request_lifecycle import Overrun
+from balancer.core.requests.request_parts import Overrun
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.scheduler import Scheduler
 
@@ -21,22 +23,26 @@ class Timeouts:
     """Fails the attempts that take too long, and kills or replaces their workers."""
 
     def __init__(
-        self, requests: Requests, scheduler: Scheduler, failover: Failover, workers: Workers
+        self,
+        core: CoreState,
+        requests: Requests,
+        scheduler: Scheduler,
+        failover: Failover,
+        workers: Workers,
     ) -> None:
-        self._pools = requests.pools
+        self._core = core
         self._requests = requests
         self._scheduler = scheduler
         self._failover = failover
         self._workers = workers
-        self._deadlines = requests.deadlines
-        self._actions = requests.actions
 
     def on_try_timed_out(self, event: TryTimedOut, now: float) -> None:
         """Fail a worker's attempt if its time is over. Otherwise set the timer again, and request a
         replacement for a worker that is unusually slow."""
-        member = self._pools.find(event.worker)
+        member = self._core.pools.find(event.worker)
         assert member is not None
-        held, member.try_alarm = member.held, None
+        held = member.held
+        member.try_alarm = None
         if held is None:
             return
         if now >= held.task_ends_at:
@@ -45,7 +51,7 @@ class Timeouts:
         if now >= held.expires_at:
             self._end_try(member, held, now)
             if member.can_be_killed and held.task_timeout_s < inf:
-                member.try_alarm = self._deadlines.set(held.task_ends_at, event)
+                member.try_alarm = self._core.timers.set(held.task_ends_at, event)
             return
         look_again_at = held.expires_at
         if held.has_overtime and member.can_be_killed:
@@ -58,13 +64,14 @@ class Timeouts:
                     self._kill(member, Why.DIED, now)
         if member.held is held:
             due_at = min(look_again_at, held.expires_at, held.task_ends_at)
-            member.try_alarm = self._deadlines.set(due_at, event)
+            member.try_alarm = self._core.timers.set(due_at, event)
 
     def _end_task(self, member: Member, held: Assignment, now: float) -> None:
         """Fail an attempt that exceeds its ``@task(try_timeout=…)``, and kill the worker. One that
         cannot be killed ends itself by its own timer."""
         for request in self._requests.open_of(held):
-            request.overrun = Overrun(member.slot, held.task_timeout_s)
+            overrun = Overrun(member.slot, held.task_timeout_s)
+            request.history = replace(request.history, overrun=overrun)
         if member.can_be_killed:
             self._kill(member, Why.TIMEOUT, now)
         else:
@@ -73,13 +80,14 @@ class Timeouts:
     def _end_try(self, member: Member, held: Assignment, now: float) -> None:
         """Fail the attempt as timed out. Set the timer that kills the worker if it still does not
         reply."""
-        self._pools.move(member, Signal.TIMED_OUT)
-        member.bad_tries += held.had_full_timeout and not held.has_overtime
+        self._core.pools.move(member, Signal.TIMED_OUT)
+        if held.had_full_timeout and not held.has_overtime:
+            member.bad_tries += 1
         if member.can_be_killed:
             # If this timer fired late, our own process was paused. Extend the kill deadline by the
             # same delay, so that the worker is not killed for our pause.
             held.timer_late_s = now - held.expires_at
-            held.alarm = self._deadlines.set(held.reclaim_at, HangConfirmed(member.worker))
+            held.alarm = self._core.timers.set(held.reclaim_at, HangConfirmed(member.worker))
         for request in self._requests.tried_by(member.worker, held):
             is_overdue = held.has_overtime and now < min(request.deadline, held.task_ends_at)
             self._failover.fail_try(request, member, Why.TIMEOUT, now, is_overdue=is_overdue)
@@ -91,17 +99,17 @@ class Timeouts:
         A long job and a hang look alike at this moment. So another process is requested for the
         slot, and the worker goes on beside it.
         """
-        member = self._pools.find(event.worker)
+        member = self._core.pools.find(event.worker)
         assert member is not None
         held = member.held
         if held is None or not any(
-            member.worker in request.overdue for request in self._requests.open_of(held)
+            member.worker in request.runs.overdue for request in self._requests.open_of(held)
         ):
             self._kill(member, Why.DIED, now)
             return
         self._replace(member, held, now)
         if member.held is held:
-            held.alarm = self._deadlines.set(now + LOOK_AGAIN_S, event)
+            held.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
 
     def _replace(self, member: Member, held: Assignment, now: float) -> None:
         """Request a replacement for a worker that takes too long, unless that was done.
@@ -114,31 +122,31 @@ class Timeouts:
             return
         if member.state is not State.DRAINING:
             if not self._has_place_beside(member.pool):
-                members = [member, *self._pools.replaced(member.pool)]
+                members = [member, *self._core.pools.replaced(member.pool)]
                 second = next(filter(self._is_second_run, members), None)
                 if second is not None:
                     self._give_up_run(second, now)
                 if member.held is None or not self._has_place_beside(member.pool):
                     return
-            self._actions.append(Replace(member.worker, held.requests))
+            self._core.actions.append(Replace(member.worker, held.requests))
         held.is_replaced = True
 
     def _has_place_beside(self, pool: Pool) -> bool:
         """Return True if the pool has room for one more slow worker that finishes beside its
         replacement."""
-        return len(self._pools.replaced(pool)) < len(pool.members)
+        return len(self._core.pools.replaced(pool)) < len(pool.members)
 
     def _is_second_run(self, member: Member) -> bool:
         """Return True if this worker only repeats requests that an earlier worker still runs."""
         requests = self._requests.open_of(member.held) if member.held is not None else []
-        return all(request.is_second_run(member.worker) for request in requests)
+        return all(request.runs.is_second_run(member.worker) for request in requests)
 
     def _give_up_run(self, member: Member, now: float) -> None:
         """Kill a worker that repeats a request which an earlier worker still runs, and let that
         request run on only one worker at a time from now on."""
         assert member.held is not None
         for request in self._requests.open_of(member.held):
-            request.runs_max = 1
+            request.runs.limit = 1
         self._kill(member, Why.TIMEOUT, now)
 
     def _kill(self, member: Member, why: Why, now: float) -> None:

@@ -4,7 +4,7 @@ from collections import deque
 
 from balancer.core.events import HedgeDue
 from balancer.core.limits import HEDGE_P95
-from balancer.core.timers import Alarm, Deadlines
+from balancer.core.timers import Alarm, Timers
 
 SAMPLES = 200
 """The 95th percentile is that of so many recent attempts."""
@@ -35,18 +35,18 @@ class HedgeRules:
         self.alarm: Alarm | None = None
         """Due when the next attempt may have to be hedged, or earlier."""
 
-    def begin_try(self, pool: str, now: float, deadlines: Deadlines) -> None:
+    def begin_try(self, pool: str, now: float, timers: Timers) -> None:
         """Note a new attempt: it adds to the budget for sending slow requests to a second worker,
         and sets the timer that checks whether it is slow."""
         self._unspent = min(self._unspent + 1, BURST * self.tries_per_hedge)
-        self.watch(now + self.after_s, pool, deadlines)
+        self.watch(now + self.after_s, pool, timers)
 
-    def watch(self, due_at: float, pool: str, deadlines: Deadlines) -> None:
+    def watch(self, due_at: float, pool: str, timers: Timers) -> None:
         """Set the timer that looks for slow requests in the pool, unless it is due earlier. One
         timer is enough for all workers, because most attempts end before it is due."""
         if due_at < _NEVER and (self.alarm is None or self.alarm.when > due_at):
-            deadlines.cancel(self.alarm)
-            self.alarm = deadlines.set(due_at, HedgeDue(pool))
+            timers.cancel(self.alarm)
+            self.alarm = timers.set(due_at, HedgeDue(pool))
 
     def spend(self) -> bool:
         """Use up budget to send one slow request to a second worker; False if none is left."""

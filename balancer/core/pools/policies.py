@@ -8,11 +8,22 @@ from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import State
 
+# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_RECENT = Policy.RECENT
+
 
 def by_preference(pool: Pool) -> Iterable[Member]:
     """Return the idle workers of the pool in the order in which its policy asks them. A worker on
     probation comes first when its test is due, and otherwise last."""
-    idle = _by_policy(pool)
+    policy = pool.settings.policy
+    idle: Iterable[Member]
+    if policy is _RECENT:
+        idle = reversed(pool.idle.values())
+    elif policy is Policy.ROUND_ROBIN:
+        idle = pool.idle.values()
+    else:
+        latest_first = reversed(pool.idle.values())
+        idle = sorted(latest_first, key=lambda member: member.mean_s)
     return sorted(idle, key=_probation_rank) if pool.streaks else idle
 
 
@@ -21,17 +32,6 @@ def _probation_rank(member: Member) -> int:
     if streak is None or not streak.is_on_probation:
         return 0
     return -1 if streak.is_test_due else 1
-
-
-def _by_policy(pool: Pool) -> Iterable[Member]:
-    match pool.settings.policy:
-        case Policy.RECENT:
-            return reversed(pool.idle.values())
-        case Policy.ROUND_ROBIN:
-            return pool.idle.values()
-        case Policy.FASTEST:
-            idle = [*reversed(pool.idle.values())]
-            return sorted(idle, key=lambda member: member.mean_s)
 
 
 def assume_slowest(member: Member) -> None:

@@ -11,7 +11,7 @@ from balancer.core.pools.backlog import Backlog
 from balancer.core.pools.batch_budget import ServiceTime
 from balancer.core.pools.error_streak import ErrorStreak
 from balancer.core.pools.hedge_rules import HedgeRules
-from balancer.core.pools.worker_states import WORKER_TRANSITIONS, Signal, State
+from balancer.core.pools.worker_states import IN_ROTATION, WORKER_TRANSITIONS, Signal, State
 from balancer.core.timers import Alarm
 
 LONG_FACTOR = 2
@@ -54,7 +54,8 @@ class Member:
         """Reset this record for a newly started worker process, with no failures counted."""
         self.worker = worker
         self.host = ""
-        self.has_supervisor = self.takes_kill_orders = False
+        self.has_supervisor = False
+        self.takes_kill_orders = False
         self.batching = Batching.NONE
         self.task_timeouts_s: Mapping[str, float] | None = None
         self.route: str | None = None
@@ -104,14 +105,22 @@ class LearnedTimeout:
     __slots__ = ("_longest_at", "longest_s")
 
     def __init__(self) -> None:
-        self.longest_s = self._longest_at = 0.0
+        self.longest_s = 0.0
+        self._longest_at = 0.0
+
+    def learn_from(self, held: Assignment, now: float) -> None:
+        """Record the duration of an attempt that ends now, if it exceeded the usual timeout."""
+        elapsed_s = now - held.started_at
+        if elapsed_s > held.limits.try_timeout_s and held.teaches_timeout:
+            self.record(elapsed_s, now)
 
     def record(self, elapsed_s: float, now: float) -> None:
         """Record the duration of a request that was answered after the usual timeout."""
         if now > self._longest_at + LONG_MEMORY_S:
             self.longest_s = 0.0
         if elapsed_s * LONG_FACTOR >= self.longest_s:
-            self.longest_s, self._longest_at = max(elapsed_s, self.longest_s), now
+            self.longest_s = max(elapsed_s, self.longest_s)
+            self._longest_at = now
 
     def timeout_s(self, now: float) -> float:
         """Return an attempt's timeout as learned from recent slow requests, or 0 if none was."""
@@ -126,7 +135,6 @@ class Pool:
     def __init__(self, name: str) -> None:
         self.name = name
         self.settings = PoolSettings()
-        self.has_default_policy = True
         self.overflow: Pool | None = None
         """The pool whose idle workers take requests that would wait for this one."""
         self.members: dict[str, Member] = {}
@@ -138,7 +146,8 @@ class Pool:
         self.ejected = 0
         self.streaks: dict[Member, ErrorStreak] = {}
         """The workers whose latest answers were errors of the handler."""
-        self.needless_pauses = self.successes_in_row = 0
+        self.needless_pauses = 0
+        self.successes_in_row = 0
         self.replaced_slots: set[str] = set()
         """The slots that have had no success since their worker was replaced as spoilt."""
         self.service = ServiceTime()
@@ -171,11 +180,13 @@ class Pool:
         self._unavailable = None
 
 
-_SERVING = {State.IDLE, State.BUSY}
 _LEAVING = {State.DRAINING, State.DOWN}
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_DOWN, _IDLE, _BUSY, _REPLIED = State.DOWN, State.IDLE, State.BUSY, Signal.REPLIED
+_DOWN = State.DOWN
+_IDLE = State.IDLE
+_BUSY = State.BUSY
+_REPLIED = Signal.REPLIED
 
 
 class Pools:
@@ -219,14 +230,14 @@ class Pools:
     def arrange(self, names: Iterable[str], settings: Mapping[str, PoolSettings]) -> None:
         """Apply the configured order and settings of the pools. A pool that is no longer configured
         stays at the end, with its old settings, as long as it has workers."""
-        known, wanted = self._pools, dict.fromkeys(names)
+        known = self._pools
+        wanted = dict.fromkeys(names)
         order = dict.fromkeys([*wanted, *known])
         self._pools = {name: known.get(name) or Pool(name) for name in order}
         self._configured = wanted
         self.update_order()
         for pool in [self._pools[name] for name in wanted]:
             pool.settings = settings.get(pool.name) or PoolSettings()
-            pool.has_default_policy = pool.settings.policy is Policy.RECENT
             pool.overflow = self._pools.get(pool.settings.overflow or "")
         self.have_overflow = any(pool.overflow is not None for pool in self.order)
 
@@ -246,7 +257,9 @@ class Pools:
     def add(self, slot: str, pool_name: str, *, is_ours: bool = True) -> None:
         if slot not in self._members:
             pool = self._pools[pool_name]
-            self._members[slot] = pool.members[slot] = Member(slot, pool, is_ours)
+            member = Member(slot, pool, is_ours)
+            self._members[slot] = member
+            pool.members[slot] = member
             pool.invalidate_unavailable()
 
     def remove(self, slot: str) -> list[Member]:
@@ -304,7 +317,8 @@ class Pools:
             return None
         older = self._members[successor.slot]
         del self._aside[successor.worker]
-        self._members[older.slot] = older.pool.members[older.slot] = successor
+        self._members[older.slot] = successor
+        older.pool.members[older.slot] = successor
         older.pool.invalidate_unavailable()
         return older
 
@@ -322,8 +336,10 @@ class Pools:
     def move(self, member: Member, signal: Signal) -> None:
         """Change the worker's state as WORKER_TRANSITIONS says, and update the pool's idle list and
         counts."""
-        before, idle = member.state, member.pool.idle
-        member.state = state = WORKER_TRANSITIONS[before, signal]
+        before = member.state
+        idle = member.pool.idle
+        state = WORKER_TRANSITIONS[before, signal]
+        member.state = state
         if before is _IDLE:
             del idle[member.slot]
             if state is _BUSY:
@@ -341,8 +357,14 @@ class Pools:
         change between idle and busy does not need this."""
         pool = member.pool
         pool.invalidate_unavailable()
-        pool.serving += (state in _SERVING) - (before in _SERVING)
-        pool.ejected += (state is State.EJECTED) - (before is State.EJECTED)
+        if before in IN_ROTATION:
+            pool.serving -= 1
+        elif before is State.EJECTED:
+            pool.ejected -= 1
+        if state in IN_ROTATION:
+            pool.serving += 1
+        elif state is State.EJECTED:
+            pool.ejected += 1
         if before is _DOWN:
             self._up[member.worker] = member
         elif state is _DOWN:

@@ -12,12 +12,11 @@ from functools import lru_cache
 
 from balancer.core.events import Sticky
 from balancer.core.pools.pool import Member, Pool
-from balancer.core.pools.worker_states import State
+from balancer.core.pools.worker_states import IN_ROTATION, State
 from balancer.core.timers import Alarm
 
 _HASH_BYTES = 8
 _HASHES = 1 << 8 * _HASH_BYTES
-_IN_ROTATION = {State.IDLE, State.BUSY}
 
 
 class Affinity:
@@ -69,7 +68,7 @@ def prefers(affinity: Affinity, member: Member) -> bool:
     """Return True if the session key prefers this worker to all others that are in rotation."""
     order = own_order(affinity.key_hash, tuple(member.pool.members))
     before = order[: order.index(member.slot)]
-    return not any(member.pool.members[slot].state in _IN_ROTATION for slot in before)
+    return not any(member.pool.members[slot].state in IN_ROTATION for slot in before)
 
 
 def await_preferred(affinity: Affinity, pool: Pool) -> None:
@@ -82,7 +81,7 @@ def await_preferred(affinity: Affinity, pool: Pool) -> None:
 def _in_rotation(affinity: Affinity, pool: Pool) -> list[Member]:
     """Return the pool's usable workers in the order in which a session key prefers them."""
     members = [pool.members[slot] for slot in own_order(affinity.key_hash, tuple(pool.members))]
-    return [member for member in members if member.state in _IN_ROTATION]
+    return [member for member in members if member.state in IN_ROTATION]
 
 
 def rate_answer(

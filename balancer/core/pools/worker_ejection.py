@@ -4,11 +4,11 @@ A worker is judged by its latest attempts. Each good reply clears its record, an
 starts with a clean one.
 """
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import Ejected, EjectionEnded, Outcome
 from balancer.core.limits import Limits
-from balancer.core.pools.pool import Member, Pools
+from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal, State
-from balancer.core.timers import Deadlines
 
 _GOOD = {Outcome.ANSWER, Outcome.EMPTY, Outcome.NOTHING, Outcome.DONE}
 _EJECTIONS_COUNTED_MAX = 16
@@ -19,7 +19,8 @@ def update_record(member: Member, outcomes: set[Outcome], *, is_late: bool) -> N
     if Outcome.GARBLED in outcomes and not is_late:
         member.bad_tries += 1
     elif outcomes & _GOOD and not is_late:
-        member.bad_tries = member.ejections = 0
+        member.bad_tries = 0
+        member.ejections = 0
 
 
 def ejection_s(member: Member, limits: Limits) -> float | None:
@@ -38,18 +39,12 @@ def doubled_ejection_s(ejections: int, limits: Limits) -> float:
 
 
 def eject(
-    member: Member,
-    duration_s: float,
-    pools: Pools,
-    deadlines: Deadlines,
-    now: float,
-    after_errors: bool = False,
-) -> Ejected:
-    """Give a failing worker no requests for ``duration_s``. Return the notice for the log."""
-    ended = EjectionEnded(member.worker, after_errors)
-    member.alarm = deadlines.set(now + duration_s, ended)
-    pools.move(member, Signal.EJECTED)
-    return Ejected(member.worker, duration_s, after_errors)
+    core: CoreState, member: Member, duration_s: float, now: float, *, after_errors: bool = False
+) -> None:
+    """Give a failing worker no requests for ``duration_s``, and report that."""
+    member.alarm = core.timers.set(now + duration_s, EjectionEnded(member.worker, after_errors))
+    core.pools.move(member, Signal.EJECTED)
+    core.actions.append(Ejected(member.worker, duration_s, after_errors))
 
 
 def may_eject(member: Member) -> bool:

@@ -1,15 +1,53 @@
-"""The states of a worker, and the one table of transitions between them.
+"""The state machine of a worker process.
 
-Rule 1: every change of a worker's state is a row of WORKER_TRANSITIONS; a missing row is our bug.
-Rule 2: a worker in rotation holds at most one attempt, and is idle exactly when it holds none.
+A worker runs one request or one batch at a time. That is the loop of IDLE and BUSY, in which a
+healthy worker stays. A worker in these two states is *in rotation*: requests wait for it. ::
 
-States and signals are strings, because Python computes the hash of a plain Enum at each look-up.
+    DOWN --CONNECTED--> CONNECTING
+                            | READY
+              EJECTED       v       FORWARDED
+    EJECTED <----------    IDLE   -----------> BUSY
+       |    ---------->    ^  ^   <-----------  |
+       |     READMITTED    |  |      REPLIED    | TIMED_OUT
+       |                   |  |                 v
+       | FORWARDED         |  +---REPLIED--- OVERDUE
+       v                   |                    ^
+    LAST_RESORT --REPLIED--+                    |
+       +----------------TIMED_OUT---------------+
+
+    every state but DOWN        --LOST----->  DOWN
+    CONNECTING, IDLE, EJECTED   --RETIRED-->  DOWN
+    BUSY, OVERDUE, LAST_RESORT  --RETIRED-->  DRAINING --REPLIED--> DOWN
+
+- DOWN: there is no process. CONNECTING: a new one has not answered its first ping yet.
+- OVERDUE: the attempt has timed out, but the worker still runs it. It gets nothing new until it
+  replies. If that takes too long, it is killed, which is the signal LOST.
+- EJECTED: the worker gets no requests for a while, after failures in a row. Only a request with no
+  other worker left goes to it, as a LAST_RESORT.
+- DRAINING: the worker is not needed any more, and finishes what it has.
+
+YIELDED is a chunk of a stream. It makes the worker BUSY until the stream ends, unless it is
+DRAINING.
+
+``outcomes/workers.py`` gives the signals for processes that come and go, ``scheduling/attempts.py``
+gives FORWARDED, ``outcomes/replies.py`` REPLIED and ``outcomes/timeouts.py`` TIMED_OUT.
+
+Each request has a state machine of its own (``requests/request_lifecycle.py``). FORWARDED makes the
+worker's request TRYING. REPLIED, TIMED_OUT and LOST end that attempt: the request is answered, or
+it is QUEUED for the next worker. The reverse does not hold. A request that ends does not free its
+worker, which holds it until it replies or is lost. So a reply always belongs to that request.
+
+Only ``Pools.move`` changes the state, by a row of WORKER_TRANSITIONS. A missing row is a bug in
+this project, and raises KeyError.
 """
 
 from enum import StrEnum
 
 
+# States and signals are strings, because Python computes the hash of a plain Enum at each look-up.
 class State(StrEnum):
+    """The state of a worker."""
+
     DOWN = "down"
     CONNECTING = "connecting"
     IDLE = "idle"
@@ -21,7 +59,14 @@ class State(StrEnum):
     DRAINING = "draining"
 
 
+IN_ROTATION = {State.IDLE, State.BUSY}
+AT_WORK = {State.BUSY, State.LAST_RESORT}
+"""The states of a pool's worker whose attempt has not timed out."""
+
+
 class Signal(StrEnum):
+    """What moves a worker from one state to the next."""
+
     CONNECTED = "connected"
     READY = "ready"
     FORWARDED = "forwarded"
@@ -35,34 +80,40 @@ class Signal(StrEnum):
 
 
 WORKER_TRANSITIONS: dict[tuple[State, Signal], State] = {
+    # The usual way.
     (State.DOWN, Signal.CONNECTED): State.CONNECTING,
     (State.CONNECTING, Signal.READY): State.IDLE,
     (State.IDLE, Signal.FORWARDED): State.BUSY,
     (State.BUSY, Signal.REPLIED): State.IDLE,
-    (State.BUSY, Signal.YIELDED): State.BUSY,  # a chunk of a stream, which stays open
-    (State.OVERDUE, Signal.YIELDED): State.BUSY,
-    (State.LAST_RESORT, Signal.YIELDED): State.BUSY,
-    (State.DRAINING, Signal.YIELDED): State.DRAINING,
+    # Timeouts.
     (State.BUSY, Signal.TIMED_OUT): State.OVERDUE,
     (State.OVERDUE, Signal.REPLIED): State.IDLE,
+    # Ejection.
     (State.IDLE, Signal.EJECTED): State.EJECTED,
     (State.EJECTED, Signal.READMITTED): State.IDLE,
     (State.EJECTED, Signal.FORWARDED): State.LAST_RESORT,
     (State.LAST_RESORT, Signal.REPLIED): State.IDLE,
     (State.LAST_RESORT, Signal.TIMED_OUT): State.OVERDUE,
-    (State.LAST_RESORT, Signal.RETIRED): State.DRAINING,
-    (State.LAST_RESORT, Signal.LOST): State.DOWN,
+    # Streams.
+    (State.BUSY, Signal.YIELDED): State.BUSY,
+    (State.OVERDUE, Signal.YIELDED): State.BUSY,
+    (State.LAST_RESORT, Signal.YIELDED): State.BUSY,
+    (State.DRAINING, Signal.YIELDED): State.DRAINING,
+    # Retirement.
     (State.CONNECTING, Signal.RETIRED): State.DOWN,
     (State.IDLE, Signal.RETIRED): State.DOWN,
     (State.EJECTED, Signal.RETIRED): State.DOWN,
     (State.BUSY, Signal.RETIRED): State.DRAINING,
     (State.OVERDUE, Signal.RETIRED): State.DRAINING,
+    (State.LAST_RESORT, Signal.RETIRED): State.DRAINING,
     (State.DRAINING, Signal.TIMED_OUT): State.DRAINING,
     (State.DRAINING, Signal.REPLIED): State.DOWN,
+    # Loss.
     (State.CONNECTING, Signal.LOST): State.DOWN,
     (State.IDLE, Signal.LOST): State.DOWN,
     (State.BUSY, Signal.LOST): State.DOWN,
     (State.OVERDUE, Signal.LOST): State.DOWN,
     (State.EJECTED, Signal.LOST): State.DOWN,
+    (State.LAST_RESORT, Signal.LOST): State.DOWN,
     (State.DRAINING, Signal.LOST): State.DOWN,
 }

@@ -46,27 +46,28 @@ def explain_empty_result(worker: str) -> str:
 
 def explain_last_attempt(request: Request) -> str:
     """Return the hint for a request that has no worker left to try, or an empty string."""
-    if request.is_final and not request.once:
-        return f"{request.tried[-1].worker} was cut off and may still run it: not sent to another"
-    if request.is_final:
+    history = request.history
+    if request.placement.is_final and not request.arrival.once:
+        return f"{history.tried[-1].worker} was cut off and may still run it: not sent to another"
+    if request.placement.is_final:
         return "marked once: not sent to another worker"
-    if request.returned_nothing:
-        return explain_empty_result(request.returned_nothing[-1])
-    if request.tried and request.tried[-1].why is Why.TIMEOUT and not request.overrun:
-        return f"it took {request.tried[-1].worker} longer than try_timeout"
-    died = [one.worker for one in request.tried if one.why is Why.DIED]
+    if history.returned_nothing:
+        return explain_empty_result(history.returned_nothing[-1])
+    if history.tried and history.tried[-1].why is Why.TIMEOUT and not history.overrun:
+        return f"it took {history.tried[-1].worker} longer than try_timeout"
+    died = [one.worker for one in history.tried if one.why is Why.DIED]
     return f"{died[-1]} died while it had the request" if died else ""
 
 
 def explain_missed_deadline(request: Request, limits: Limits) -> str:
     """Return what would have helped the request to meet its deadline, or an empty string."""
-    if request.tried and request.tried[-1].why is Why.TIMEOUT:
+    if request.history.tried and request.history.tried[-1].why is Why.TIMEOUT:
         if limits.keeps_slow_workers:
             return "a worker was busy with it: if requests need this long, raise --deadline"
         longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
         if request.deadline >= request.arrived_at + limits.deadline_max_s:
             return f"a worker was busy with it: no call gets more time than {longest}"
         return f"a worker was busy with it: give the call a longer timeout, up to {longest}"
-    if not request.attempts and not any(pool.serving for pool in request.pools):
+    if not request.runs.attempts and not any(pool.serving for pool in request.placement.pools):
         return "no worker was available: all are starting or busy for long"
     return ""

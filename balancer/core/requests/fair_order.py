@@ -24,7 +24,8 @@ class PoolQueue:
     __slots__ = ("by_urgency", "length", "order", "orders")
 
     def __init__(self) -> None:
-        self.by_urgency = parts = tuple([RoundRobin() for _ in range(_LAST + 1)])
+        parts = tuple([RoundRobin() for _ in range(_LAST + 1)])
+        self.by_urgency = parts
         """The retries and the untried requests of each priority, then the deferred suspects."""
         orders = [parts] * SHARE
         orders[SHARE // 2 - 1] = parts[2:4] + parts[:2] + parts[4:]
@@ -52,7 +53,7 @@ class PoolQueue:
             if part.clients:
                 for senders in part.clients.values():
                     for request in senders.values():
-                        if slot not in request.excluded and request.affinity is None:
+                        if request.placement.may_go_to(slot):
                             return request
                         return next(self.all_for(slot), None)
         return None
@@ -61,9 +62,10 @@ class PoolQueue:
 def urgency(request: Request) -> int:
     """Return a request's rank in the queue, lowest first: by priority, and retries before new
     requests. Requests that are held back because they may kill workers come last."""
-    if request.waits_last:
+    if request.waits.is_last:
         return _LAST
-    return 2 * request.priority + (not request.attempts)
+    rank_of_retries = 2 * request.arrival.priority
+    return rank_of_retries if request.runs.attempts else rank_of_retries + 1
 
 
 class RoundRobin:
@@ -94,23 +96,27 @@ class RoundRobin:
 
     def _line(self, first: Request, slot: str | None) -> Iterator[Request]:
         """Yield one sender's waiting requests from ``first`` on, if the worker may take them."""
-        own = chain((first,), self._further.get((first.client, first.sender), ()))
+        own = chain((first,), self._further.get((first.arrival.client, first.arrival.sender), ()))
         return own if slot is None else _allowed(own, slot)
 
     def count_ahead(self, request: Request) -> int:
         """Return how many requests would have their turn before a new one, at least."""
-        senders = self.clients.get(request.client, {})
-        turns = len(senders) + len(self._further.get((request.client, request.sender), ()))
+        senders = self.clients.get(request.arrival.client, {})
+        turns = len(senders) + len(
+            self._further.get((request.arrival.client, request.arrival.sender), ())
+        )
         others = [one for one in self.clients.values() if one is not senders]
         return turns + sum([min(len(one), turns + 1) for one in others])
 
     def add(self, request: Request) -> None:
         """Queue a request behind the other waiting requests of the same sender."""
-        senders = self.clients.get(request.client)
+        senders = self.clients.get(request.arrival.client)
         if senders is None:
-            self.clients[request.client] = {request.sender: request}
-        elif senders.setdefault(request.sender, request) is not request:
-            self._further.setdefault((request.client, request.sender), []).append(request)
+            self.clients[request.arrival.client] = {request.arrival.sender: request}
+        elif senders.setdefault(request.arrival.sender, request) is not request:
+            self._further.setdefault((request.arrival.client, request.arrival.sender), []).append(
+                request
+            )
 
     def remove_served(self, requests: Sequence[Request]) -> None:
         """Dequeue the requests that a worker got as a batch. Their clients' turns come last."""
@@ -120,13 +126,15 @@ class RoundRobin:
             return
         [senders] = self.clients.values()
         for request in requests:
-            del senders[request.sender]
+            del senders[request.arrival.sender]
         if not senders:
             self.clients.clear()
 
     def remove(self, request: Request, is_served: bool) -> None:
         """Dequeue a request. If a worker got it, its client's next turn comes last."""
-        clients, client, sender = self.clients, request.client, request.sender
+        clients = self.clients
+        client = request.arrival.client
+        sender = request.arrival.sender
         senders = clients[client]
         if self._further and (further := self._further.get((client, sender))):
             if senders[sender] is request:
@@ -148,8 +156,7 @@ class RoundRobin:
 def _allowed(requests: Iterable[Request], slot: str) -> Iterator[Request]:
     """Yield those of the requests that the named worker may take."""
     for request in requests:
-        # The first two conditions are enough for almost all requests, and save them a call.
-        if (not request.excluded and request.affinity is None) or request.may_go_to(slot):
+        if request.placement.may_go_to(slot):
             yield request
 
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import RequestArrived, RequestId
-from balancer.core.limits import Limits
 from balancer.core.requests.request_lifecycle import Request
 
 
@@ -15,8 +15,8 @@ class OnceIds:
     would have accepted.
     """
 
-    def __init__(self, limits: Limits) -> None:
-        self.limits = limits
+    def __init__(self, core: CoreState) -> None:
+        self._core = core
         self._ids: dict[bytes | str, RequestId | None] = {}
         """None stands for a request of an earlier balancer process. Its id cannot be removed."""
 
@@ -30,17 +30,17 @@ class OnceIds:
         return event.once and event.id is not None and event.id in self._ids
 
     def add(self, request: Request) -> None:
-        if request.once and request.client_request_id is not None:
-            self._store(request.client_request_id, request.id)
+        if request.arrival.once and request.arrival.id is not None:
+            self._store(request.arrival.id, request.id)
 
     def _store(self, name: bytes | str, request: RequestId | None) -> None:
         self._ids[name] = request
-        if len(self._ids) > self.limits.once_ids_limit:
+        if len(self._ids) > self._core.limits.once_ids_limit:
             del self._ids[next(iter(self._ids))]
 
     def forget(self, request: Request) -> None:
         """Remove the id of a request that is over and did not run, so that it can be sent again."""
         # The id may belong to another request: if this one is not marked, or its id was dropped.
-        id = request.client_request_id
+        id = request.arrival.id
         if id is not None and self._ids.get(id) == request.id:
             del self._ids[id]

@@ -37,45 +37,42 @@ class Queue:
     def add_all(self, requests: Sequence[Request], pool: Pool | None) -> None:
         """Queue several requests for one pool, keeping their order."""
         name = pool.name if pool is not None else None
-        queue, places = self._queues.get(name), self.places
+        queue = self._queues.get(name)
         if queue is None:
-            queue = self._queues[name] = PoolQueue()
+            queue = PoolQueue()
+            self._queues[name] = queue
         queue.length += len(requests)
-        parts, size_bytes = queue.by_urgency, self.size_bytes
         for request in requests:
-            # The second one is the same for untried requests, and saves them a call.
-            rank = urgency(request) if request.attempts else 2 * request.priority + 1
-            places[request.id] = part = parts[rank]
+            part = queue.by_urgency[urgency(request)]
             part.add(request)
-            size_bytes += request.size_bytes
-        self.size_bytes = size_bytes
+            self.places[request.id] = part
+            self.size_bytes += request.arrival.size_bytes
 
     def remove(self, request: Request) -> None:
         """Dequeue a request that no worker got. Its client does not lose its turn."""
         part = self.places.pop(request.id)
         part.remove(request, False)
         self._holder(part).length -= 1
-        self.size_bytes -= request.size_bytes
+        self.size_bytes -= request.arrival.size_bytes
 
     def take(self, request: Request, pool: Pool) -> None:
         """Dequeue a request because a worker of this pool gets it now."""
         self.places.pop(request.id).remove(request, True)
-        self.size_bytes -= request.size_bytes
+        self.size_bytes -= request.arrival.size_bytes
         queue = self._queues[pool.name]
         queue.length -= 1
         queue.order = next(queue.orders)
 
     def take_batch(self, requests: Sequence[Request], pool: Pool) -> None:
         """Remove the requests that a worker of this pool gets together."""
-        queue, places, size_bytes = self._queues[pool.name], self.places, self.size_bytes
-        parts = [places.pop(request.id) for request in requests]
-        size_bytes -= sum([request.size_bytes for request in requests])
+        queue = self._queues[pool.name]
+        parts = [self.places.pop(request.id) for request in requests]
+        self.size_bytes -= sum([request.arrival.size_bytes for request in requests])
         if parts.count(parts[0]) == len(parts):
             parts[0].remove_served(requests)
         else:
             for part, request in zip(parts, requests, strict=True):
                 part.remove(request, True)
-        self.size_bytes = size_bytes
         queue.length -= len(requests)
         queue.order = next(queue.orders)
 
@@ -90,8 +87,9 @@ class Queue:
         """Move a queued request whose urgency has changed behind the others of that urgency."""
         part = self.places[request.id]
         part.remove(request, False)
-        self.places[request.id] = part = self._holder(part).by_urgency[urgency(request)]
+        part = self._holder(part).by_urgency[urgency(request)]
         part.add(request)
+        self.places[request.id] = part
 
     def _holder(self, part: RoundRobin) -> PoolQueue:
         return next(queue for queue in self._queues.values() if part in queue.by_urgency)
@@ -103,32 +101,25 @@ class Queue:
 
     def first_with_room(self, requests: list[Request], limits: Limits) -> list[Request]:
         """Return as many of these new requests as fit within the queue's limits, in order."""
-        places = limits.queue_limit - len(self.places)
-        if places <= 0:
+        if not _is_within(limits, len(self.places) + 1, self.size_bytes):
             return []
-        size_bytes = self.size_bytes + sum([request.size_bytes for request in requests])
-        if len(requests) <= places and size_bytes <= limits.queue_limit_bytes:
+        size_bytes = self.size_bytes + sum([request.arrival.size_bytes for request in requests])
+        if _is_within(limits, len(self.places) + len(requests), size_bytes):
             return requests
-        size_bytes, fitting = self.size_bytes, 0
-        for request in requests[:places]:
-            size_bytes += request.size_bytes
-            if size_bytes > limits.queue_limit_bytes:
-                break
-            fitting += 1
-        return requests[:fitting]
+        size_bytes = self.size_bytes
+        for fitting, request in enumerate(requests):
+            size_bytes += request.arrival.size_bytes
+            if not _is_within(limits, len(self.places) + fitting + 1, size_bytes):
+                return requests[:fitting]
+        return requests
 
     def has_room_for(self, request: Request, limits: Limits, pools: Pools) -> bool:
         """Return True if the queue's limits leave room for this request."""
-        size_bytes = self.size_bytes + request.size_bytes
-        if len(self.places) < limits.queue_limit and size_bytes <= limits.queue_limit_bytes:
-            return True
+        size_bytes = self.size_bytes + request.arrival.size_bytes
         # Retries may exceed the limits by what the workers can hold, so that a few deaths cause no
         # refusals. Without a bound, a worker that declines everything would fill the queue forever.
-        extra = len(pools) * limits.batch_max if request.attempts else 0
-        return (
-            len(self) < limits.queue_limit + extra
-            and size_bytes <= limits.queue_limit_bytes + extra * limits.max_body_bytes
-        )
+        extra = len(pools) * limits.batch_max if request.runs.attempts else 0
+        return _is_within(limits, len(self.places) + 1, size_bytes, extra)
 
     def all_for(self, member: Member) -> Iterator[Request]:
         """Yield all requests that this worker could take, in order."""
@@ -159,7 +150,7 @@ class Queue:
         if len(queues) > 1:
             requests = self._merge(requests)
         else:  # only the first has its turn now, which may be that of a lower priority
-            turns = sum([not request.waits_last for request in requests[:1]])
+            turns = 1 if requests and not requests[0].waits.is_last else 0
             requests[turns:] = sorted(requests[turns:], key=urgency)
         for queue in queues:
             queue.clear()
@@ -177,5 +168,14 @@ class Queue:
         return [own[_whose(request)].popleft() for request in sorted(requests, key=urgency)]
 
 
+def _is_within(limits: Limits, count: int, size_bytes: int, extra: int = 0) -> bool:
+    """Return True if the queue may hold so many requests and bytes. It may exceed its limits by
+    ``extra`` requests of any size."""
+    return (
+        count <= limits.queue_limit + extra
+        and size_bytes <= limits.queue_limit_bytes + extra * limits.max_body_bytes
+    )
+
+
 def _whose(request: Request) -> tuple[object, ...]:
-    return urgency(request), request.client, request.sender
+    return urgency(request), request.arrival.client, request.arrival.sender

@@ -1,8 +1,9 @@
 """Limit retries, so that failures do not cause more failures."""
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import Why
-from balancer.core.limits import Limits
-from balancer.core.requests.request_lifecycle import STRIKES, Request
+from balancer.core.requests.failed_attempts import STRIKES
+from balancer.core.requests.request_lifecycle import Request
 
 
 class RetryBudget:
@@ -13,8 +14,8 @@ class RetryBudget:
     (https://github.com/envoyproxy/envoy/issues/30205).
     """
 
-    def __init__(self, limits: Limits) -> None:
-        self.limits = limits
+    def __init__(self, core: CoreState) -> None:
+        self._core = core
         self._seconds: dict[int, list[int]] = {}
         """Second → [first attempts, retries]; holds at most the seconds of the window."""
 
@@ -32,8 +33,10 @@ class RetryBudget:
     def balance(self, now: float, workers: int) -> tuple[int, float]:
         """Return how many retries were made in the window, and how many it allows."""
         self._drop_old(now)
-        limits, seconds = self.limits, self._seconds.values()
-        first, spent = sum(second[0] for second in seconds), sum(second[1] for second in seconds)
+        limits = self._core.limits
+        seconds = self._seconds.values()
+        first = sum(second[0] for second in seconds)
+        spent = sum(second[1] for second in seconds)
         return spent, limits.retry_budget * first + limits.retry_budget_per_worker * workers
 
     def _second(self, now: float) -> list[int]:
@@ -41,11 +44,12 @@ class RetryBudget:
         second = self._seconds.get(number)
         if second is None:
             self._drop_old(now)
-            second = self._seconds[number] = [0, 0]
+            second = [0, 0]
+            self._seconds[number] = second
         return second
 
     def _drop_old(self, now: float) -> None:
-        oldest = int(now) - self.limits.retry_budget_window_s
+        oldest = int(now) - self._core.limits.retry_budget_window_s
         if any(number <= oldest for number in self._seconds):
             self._seconds = {n: s for n, s in self._seconds.items() if n > oldest}
 
@@ -57,8 +61,8 @@ def costs_budget(request: Request, why: Why) -> bool:
     The death of one worker must never cost an answer, however many workers other requests have
     killed lately. The requests of a failed batch are retried alone and cost no budget.
     """
-    if request.was_batched:
+    if request.runs.was_batched:
         return False
-    if why is Why.TIMEOUT and request.overrun is None:
+    if why is Why.TIMEOUT and request.history.overrun is None:
         return True
-    return why in STRIKES and request.strikes > 1
+    return why in STRIKES and request.history.strikes > 1

@@ -7,31 +7,39 @@ suspects were, too, a few could hold a whole pool, because each takes one worker
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import DeferralEnded, RequestId
-from balancer.core.limits import Limits
 from balancer.core.pools.pool import Pool
-from balancer.core.pools.worker_states import State
+from balancer.core.pools.worker_states import AT_WORK, State
 from balancer.core.requests.request_lifecycle import Request
-from balancer.core.timers import Alarm, Deadlines
+from balancer.core.timers import Alarm
 
 SHARE = 4
 """Suspects may hold a pool's workers divided by this number, or one worker."""
 UNUSUAL = 10
 """A worker that is busy for this many times the expected time may hang, too."""
-_BUSY = {State.BUSY, State.LAST_RESORT}
-_IN_ROTATION = {State.IDLE, State.EJECTED, *_BUSY}
+_RESPONSIVE = {State.IDLE, State.EJECTED, *AT_WORK}
+
+
+def may_kill_last_worker(request: Request, pool: Pool) -> bool:
+    """Return True if the request has killed a worker, and the pool has only one left."""
+    return bool(request.history.killed_at) and pool.serving == 1
 
 
 def first_for_last_worker(requests: Iterable[Request], pool: Pool, now: float) -> Request | None:
     """Choose the request for a pool's last usable worker. A request that has killed a worker could
     kill this one, too. So it comes after all others while another worker is starting, and else
     after those that were waiting at the time. Near its deadline it waits no more."""
-    waiting = [request for request in requests if not request.is_deferred]
-    since = min([one.arrived_at for one in waiting if not one.killed_at], default=float("inf"))
+    waiting = [request for request in requests if not request.waits.is_deferred]
+    since = min(
+        [one.arrived_at for one in waiting if not one.history.killed_at],
+        default=float("inf"),
+    )
     if since < float("inf") and any(member.is_ours for member in pool.unavailable().down):
         since = 0.0
     return next(
-        (one for one in waiting if one.killed_at <= since or one.last_chance_at <= now), None
+        (one for one in waiting if one.history.killed_at <= since or one.last_chance_at <= now),
+        None,
     )
 
 
@@ -61,9 +69,8 @@ class Troubles(NamedTuple):
 class Suspects:
     """Decides how long requests that may kill or hang workers must let others go first."""
 
-    def __init__(self, limits: Limits, deadlines: Deadlines) -> None:
-        self.limits = limits
-        self._deadlines = deadlines
+    def __init__(self, core: CoreState) -> None:
+        self._core = core
         self._open: set[RequestId] = set()
         self.waiting: dict[RequestId, Deferral] = {}
         """The deferred requests. The end of any attempt may be what they wait for."""
@@ -73,9 +80,9 @@ class Suspects:
     def add(self, request: Request, now: float) -> None:
         """Hold back a request that may kill or hang workers, if its deadline leaves time."""
         if request.last_chance_at > now:
-            deferral = Deferral(request, now + self.limits.hang_kill_after_s / 2)
+            deferral = Deferral(request, now + self._core.limits.hang_kill_after_s / 2)
             self.waiting[request.id] = deferral
-            request.is_deferred = True
+            request.waits.is_deferred = True
             self._begin_deferral(deferral, now)
 
     def record_failure(self, request: Request, now: float) -> list[Request]:
@@ -83,40 +90,43 @@ class Suspects:
         such requests. Return those that must move back in the queue."""
         self._open.add(request.id)
         self.clear_troubles()
-        overtaken = [one.request for one in self.waiting.values() if not one.request.waits_last]
+        overtaken = [one.request for one in self.waiting.values() if not one.request.waits.is_last]
         for deferral in self.waiting.values():
             self._begin_deferral(deferral, now)
         return overtaken
 
     def _begin_deferral(self, deferral: Deferral, now: float) -> None:
         request = deferral.request
-        deferral_s = self.limits.hang_kill_after_s + self.limits.grace_s
-        request.waits_last = True
+        deferral_s = self._core.limits.hang_kill_after_s + self._core.limits.grace_s
+        request.waits.is_last = True
         deferral.deferred_until = min(now + deferral_s, request.last_chance_at)
-        self._deadlines.cancel(deferral.alarm)
-        deferral.alarm = self._deadlines.set(deferral.deferred_until, DeferralEnded(request.id))
+        self._core.timers.cancel(deferral.alarm)
+        deferral.alarm = self._core.timers.set(deferral.deferred_until, DeferralEnded(request.id))
 
     def on_deferral_ended(self, request: Request, now: float) -> None:
         """Relax the wait of a request that may kill or hang workers: it stops waiting for failed
         workers to return, and near its deadline it stops waiting altogether."""
-        request.waits_last = False
+        request.waits.is_last = False
         if now < request.last_chance_at:
             deferral = self.waiting[request.id]
-            deferral.alarm = self._deadlines.set(request.last_chance_at, DeferralEnded(request.id))
+            deferral.alarm = self._core.timers.set(
+                request.last_chance_at, DeferralEnded(request.id)
+            )
         else:
             self.stop_deferring(request)
 
     def stop_deferring(self, request: Request) -> None:
         """Stop holding back a request that may kill or hang workers, until it fails again."""
-        request.is_deferred = request.waits_last = False
+        request.waits.is_deferred = False
+        request.waits.is_last = False
         self.clear_troubles()
         deferral = self.waiting.pop(request.id, None)
         if deferral is not None:
-            self._deadlines.cancel(deferral.alarm)
+            self._core.timers.cancel(deferral.alarm)
 
     def restart_deferral(self, request: Request, now: float) -> None:
         """Restart the wait of a held-back request, after a worker that it hung has ended."""
-        if request.is_deferred:
+        if request.waits.is_deferred:
             self.stop_deferring(request)
             self.add(request, now)
 
@@ -137,7 +147,7 @@ class Suspects:
         Until ``spares_last_worker_until`` the request also leaves the last idle worker of a busy
         pool to others, because a hang that has just begun cannot be detected yet.
         """
-        if not request.is_deferred:
+        if not request.waits.is_deferred:
             return False
         deferral = self.waiting[request.id]
         if now < deferral.spares_last_worker_until and len(pool.idle) == 1 < pool.serving:
@@ -159,16 +169,18 @@ class Suspects:
     def _troubles_of(self, pool: Pool, now: float) -> Troubles:
         troubles = self._troubles.get(pool.name)
         if troubles is None:
-            busy = [member.held for member in pool.members.values() if member.state in _BUSY]
-            suspects = unusual = 0
+            busy = [member.held for member in pool.members.values() if member.state in AT_WORK]
+            suspects = 0
+            unusual = 0
             for held in busy:
                 assert held is not None
-                is_suspect = held.requests[0] in self._open
-                suspects += is_suspect
                 unusual_s = pool.service.expected_busy_s(len(held.requests)) * UNUSUAL
-                is_unusual = 0 < unusual_s < now - held.started_at
-                unusual += is_unusual and not is_suspect
-            troubles = self._troubles[pool.name] = Troubles(suspects, unusual)
+                if held.requests[0] in self._open:
+                    suspects += 1
+                elif 0 < unusual_s < now - held.started_at:
+                    unusual += 1
+            troubles = Troubles(suspects, unusual)
+            self._troubles[pool.name] = troubles
         return troubles
 
 
@@ -177,15 +189,14 @@ def _overdue_with_others(request: Request, pool: Pool) -> int:
     so for as long as their clients wait."""
     members = [member for member in pool.members.values() if member.state is State.OVERDUE]
     held = [member.held for member in members if member.is_ours]  # others may hang for ever
-    return sum(
-        one is not None and one.has_overtime and request.id not in one.requests for one in held
-    )
+    overtime = [one for one in held if one is not None and one.has_overtime]
+    return len([one for one in overtime if request.id not in one.requests])
 
 
 def _own_victims_unavailable(request: Request, pool: Pool) -> int:
     """Return how many workers are unavailable after trying this request. Return 0 unless the
     request has killed or hung exactly one."""
-    if request.strikes + len(request.overdue) != 1:
+    if request.history.strikes + len(request.runs.overdue) != 1:
         return 0
-    members = (pool.members.get(slot) for slot in request.excluded)
-    return sum(member is not None and member.state not in _IN_ROTATION for member in members)
+    members = (pool.members.get(slot) for slot in request.placement.excluded)
+    return len([one for one in members if one is not None and one.state not in _RESPONSIVE])

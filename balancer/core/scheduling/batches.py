@@ -10,11 +10,14 @@ from math import inf
 from balancer.core.events import Batching
 from balancer.core.limits import Limits
 from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.worker_states import State
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 
 # Used for every batch. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_NONE, _EACH, _WHOLE = Batching.NONE, Batching.EACH, Batching.WHOLE
+_NONE = Batching.NONE
+_EACH = Batching.EACH
+_WHOLE = Batching.WHOLE
 _GROUP_MIN = 3
 """Only groups of this size share a worker while another is idle. Two requests are done sooner by
 two workers, with a processor each: measured, a fifth more requests."""
@@ -28,7 +31,7 @@ def may_share(requests: Sequence[Request], pool: Pool, limits: Limits) -> bool:
     """
     if limits.batch_max == 1 or limits.batch_wait_s:
         return False
-    count = [request.must_run_alone for request in requests].count(False)
+    count = [request.placement.must_run_alone for request in requests].count(False)
     return len(pool.idle) < count or (
         count >= _GROUP_MIN and pool.service.requests_per_dispatch() > 1
     )
@@ -42,35 +45,35 @@ def rest_of_batch(
     The queue is not searched. The batch ends before the first request that cannot join it, so no
     request overtakes another.
     """
-    if limits.batch_max == 1 or member.batching is _NONE or first.must_run_alone:
+    if limits.batch_max == 1 or member.batching is _NONE or first.placement.must_run_alone:
         return []
     if member.batching is _EACH and not member.pool.service.fits_two(limits.batch_budget_s):
         return []
     # The limit of a task is for each call, and the balancer cannot see the calls of a batch.
     has_tasks = member.batching is _EACH and member.task_timeouts_s is not None
-    if has_tasks and member.task_timeout_s(first.route) < inf:
+    if has_tasks and member.task_timeout_s(first.arrival.route) < inf:
         return []
-    try_start_min_s = limits.try_start_min_s
-    if first.deadline - now < try_start_min_s:
+    if first.is_too_late_to_try(now, limits):
         return []
     most = _requests_max(member, queue.count_in(member.pool), limits)
     if most == 1:
         return []
     found: list[Request] = []
-    size_bytes, try_timeout_s = first.size_bytes, first.try_timeout_s
+    size_bytes = first.arrival.size_bytes
+    try_timeout_s = first.runs.try_timeout_s
     line = queue.all_for(member)
     for other in line:
         if other is first:
             break
     for other in line:
-        size_bytes += other.size_bytes
+        size_bytes += other.arrival.size_bytes
         if (
             len(found) + 1 >= most
             or size_bytes > limits.max_body_bytes
-            or other.must_run_alone
-            or other.try_timeout_s != try_timeout_s
-            or other.deadline - now < try_start_min_s
-            or (has_tasks and member.task_timeout_s(other.route) < inf)
+            or other.placement.must_run_alone
+            or other.runs.try_timeout_s != try_timeout_s
+            or other.is_too_late_to_try(now, limits)
+            or (has_tasks and member.task_timeout_s(other.arrival.route) < inf)
         ):
             break
         found.append(other)
@@ -102,6 +105,14 @@ def _share(waiting: int, workers: int) -> int:
     return -(-waiting // workers)
 
 
+def may_wait_for_batch(request: Request, member: Member, limits: Limits) -> bool:
+    """Return True if the request is to be queued for a batch, although this worker is idle."""
+    if not limits.batch_wait_s or limits.batch_max == 1:
+        return False
+    is_whole = member.batching is _WHOLE and member.state is State.IDLE
+    return is_whole and not request.placement.must_run_alone
+
+
 def should_wait_for_batch(
     request: Request, member: Member, queue: Queue, limits: Limits, now: float
 ) -> bool:
@@ -109,7 +120,7 @@ def should_wait_for_batch(
     return (
         member.batching is Batching.WHOLE
         and now < batch_wait_deadline(request, limits)
-        and not request.must_run_alone
+        and not request.placement.must_run_alone
         and queue.count_in(member.pool) < limits.batch_max
     )
 

@@ -4,37 +4,36 @@ That costs work and no request may wait for it. So a request is hedged only if a
 is idle, no other request waits for one, and few were hedged lately.
 """
 
-from balancer.core.events import HedgeDue
-from balancer.core.limits import Limits
+from balancer.core.core_state import CoreState
+from balancer.core.events import HedgeDue, Why
 from balancer.core.pools.hedge_rules import HedgeRules
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Member, Pool
-from balancer.core.pools.worker_states import State
+from balancer.core.pools.worker_states import AT_WORK
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.scheduler import Scheduler
 
-_BUSY = {State.BUSY, State.LAST_RESORT}
-
 
 class Hedging:
     """Finds slow attempts in all pools, and sends their requests to a second worker."""
 
-    def __init__(self, requests: Requests, scheduler: Scheduler, attempts: Attempts) -> None:
-        self._pools = requests.pools
+    def __init__(
+        self, core: CoreState, requests: Requests, scheduler: Scheduler, attempts: Attempts
+    ) -> None:
+        self._core = core
         self._requests = requests
-        self._queue = requests.queue
         self._scheduler = scheduler
         self._attempts = attempts
-        self._deadlines = requests.deadlines
-        self.reconfigure(requests.limits, 0.0)
+        self.reconfigure(0.0)
 
-    def reconfigure(self, limits: Limits, now: float) -> None:
-        """Apply new limits for sending slow requests to a second worker, to running ones too."""
-        for pool in self._pools:
+    def reconfigure(self, now: float) -> None:
+        """Apply the limits for hedging to all pools, and to the requests that they run now."""
+        limits = self._core.limits
+        for pool in self._core.pools:
             if pool.hedge_rules is not None:
-                self._deadlines.cancel(pool.hedge_rules.alarm)
+                self._core.timers.cancel(pool.hedge_rules.alarm)
                 pool.hedge_rules = None
             if limits.hedge_after is not None:
                 pool.hedge_rules = HedgeRules(limits.hedge_after, limits.tries_per_hedge)
@@ -43,7 +42,7 @@ class Hedging:
     def on_due(self, event: HedgeDue, now: float) -> None:
         if self._scheduler.must_reschedule:
             self._scheduler.reschedule_all(now)  # what waits goes first
-        for pool in self._pools:
+        for pool in self._core.pools:
             if pool.name == event.pool and pool.hedge_rules is not None:
                 self._look(pool, pool.hedge_rules, now)
 
@@ -51,7 +50,7 @@ class Hedging:
         """Send each request that has run for too long to a second worker, the slowest first, and
         set the timer for the next check."""
         rules.alarm = None
-        busy = [member for member in pool.members.values() if member.state in _BUSY]
+        busy = [member for member in pool.members.values() if member.state in AT_WORK]
         for member in sorted(busy, key=_started_at):
             request = self._hedgeable(member)
             if request is None:
@@ -62,7 +61,7 @@ class Hedging:
                     due_at = now + rules.after_s  # its second worker may be the only one by then
                 else:
                     due_at = now + (now - _started_at(member))  # few timers for a long request
-            rules.watch(due_at, pool.name, self._deadlines)
+            rules.watch(due_at, pool.name, self._core.timers)
 
     def _hedgeable(self, member: Member) -> Request | None:
         """Return the request that this worker is busy with, if it may go to a second worker."""
@@ -70,21 +69,34 @@ class Hedging:
         if held is None or len(held.requests) > 1:
             return None
         request = self._requests.find(held.requests[0])
-        if request is None or request.worker != member.worker or not request.may_be_hedged:
+        if request is None or request.runs.worker != member.worker or not _may_be_hedged(request):
             return None
-        return request if member.pool.name not in request.excluded_pools else None
+        return request if member.pool.name not in request.placement.excluded_pools else None
 
     def _hedge(self, request: Request, slow: Member, rules: HedgeRules, now: float) -> bool:
         """Send a slow request to a second, idle worker. Return False if that is not possible."""
-        pool, left_s = slow.pool, request.deadline - now
-        if self._queue.count_in(pool) or left_s < self._attempts.limits.try_start_min_s:
+        pool = slow.pool
+        is_too_late = request.is_too_late_to_try(now, self._core.limits)
+        if self._requests.queue.count_in(pool) or is_too_late:
             return False
-        untried = (one for one in by_preference(pool) if one.slot not in request.excluded)
+        untried = (one for one in by_preference(pool) if one.slot not in request.placement.excluded)
         idle = next(untried, None)
         if idle is None or not rules.spend():
             return False
         self._attempts.hedge(request, slow, idle, now)
         return True
+
+
+def _may_be_hedged(request: Request) -> bool:
+    """Return True if this request may go to a second worker while the first still runs it. That is
+    allowed one time, and not with ``once``, ``exclusive``, a session key, an open stream or a
+    failed worker."""
+    history = request.history
+    arrival = request.arrival
+    placement = request.placement
+    is_first = not request.runs.overdue and all(one.why is not Why.HEDGED for one in history.tried)
+    is_harmless = not (history.strikes or history.has_hung or arrival.once or arrival.exclusive)
+    return is_first and is_harmless and placement.affinity is None and len(placement.pools) > 0
 
 
 def _started_at(member: Member) -> float:

@@ -5,8 +5,9 @@ it takes the request, one at a time and never in a batch. So requests for the ot
 served first.
 """
 
+from balancer.core.core_state import CoreState
 from balancer.core.pools.policies import by_preference
-from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import idle_by_key
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
@@ -17,14 +18,14 @@ from balancer.core.scheduling.worker_choice import choose, other_hosts_first
 class Overflow:
     """Sends the waiting requests of a busy pool to idle workers of its configured fallback pool."""
 
-    def __init__(self, pools: Pools, queue: Queue, attempts: Attempts) -> None:
-        self._pools = pools
+    def __init__(self, core: CoreState, queue: Queue, attempts: Attempts) -> None:
+        self._core = core
         self._queue = queue
         self._attempts = attempts
 
     def serve(self, now: float) -> None:
         """Give requests that wait for a busy pool to idle workers of its fallback pool."""
-        for full in self._pools.order:
+        for full in self._core.pools.order:
             if full.overflow is not None:
                 self._serve_full(full, full.overflow, now)
 
@@ -39,7 +40,7 @@ class Overflow:
         for request in self._queue.all_in(full):
             member = idle_elsewhere(request, full)
             # A request may also wait to share a batch, although a worker of its pool is idle.
-            if member is not None and choose(request, request.pools) is full:
+            if member is not None and choose(request) is full:
                 return request, member
         return None
 
@@ -50,13 +51,14 @@ def idle_elsewhere(request: Request, full: Pool) -> Member | None:
     A request with a key first waits for the worker of that key. A deferred suspect stays where it
     is, so that it does not take down the workers of two pools.
     """
-    pool, affinity = full.overflow, request.affinity
-    if pool is None or pool.name in request.excluded_pools or request.is_deferred:
+    pool = full.overflow
+    affinity = request.placement.affinity
+    if pool is None or pool.name in request.placement.excluded_pools or request.waits.is_deferred:
         return None
-    if affinity is None or request.attempts:
+    if affinity is None or request.runs.attempts:
         idle = other_hosts_first(by_preference(pool), request)
     elif affinity.may_wait:
         return None
     else:
         idle = idle_by_key(affinity, pool)
-    return next((member for member in idle if member.slot not in request.excluded), None)
+    return next((member for member in idle if member.slot not in request.placement.excluded), None)

@@ -10,7 +10,9 @@ leaves too little, the share is halved again.
 
 from collections.abc import Iterable
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import Reason
+from balancer.core.limits import Limits
 from balancer.core.pools.backlog import Backlog
 from balancer.core.pools.pool import Pool
 from balancer.core.requests.error_texts import OVERLOADED
@@ -19,30 +21,32 @@ from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 
 
-def record_missed_deadline(request: Request, requests: Requests, now: float) -> None:
+def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now: float) -> None:
     """Mark a pool as behind if its worker began this request too late to finish it."""
-    member = requests.pools.find(request.worker) if request.worker is not None else None
-    if member is None or request.may_have_run:
+    member = core.pools.find(request.runs.worker) if request.runs.worker is not None else None
+    if member is None or request.history.may_have_run:
         return
     backlog = member.pool.backlog or Backlog(now)
-    if backlog.record_miss(request.tried_at - request.arrived_at, request.timeout_s):
+    if backlog.record_miss(request.runs.started_at - request.arrived_at, request.timeout_s):
         member.pool.backlog = backlog
-    end_backlog_if_idle(member.pool, requests)
+    end_backlog_if_idle(member.pool, queue, core.limits)
 
 
-def end_backlog_if_idle(pool: Pool, requests: Requests) -> None:
+def end_backlog_if_idle(pool: Pool, queue: Queue, limits: Limits) -> None:
     """Note that the pool has caught up if a worker is idle, unless requests may wait for most of
     their time for the worker of their session."""
     if pool.backlog is not None and pool.idle:
-        wait_s = requests.limits.sticky_wait_s
+        wait_s = limits.sticky_wait_s
         is_brief = wait_s is not None and wait_s <= pool.backlog.missed_timeout_s / 2
-        if is_brief or not requests.queue.count_in(pool):
+        if is_brief or not queue.count_in(pool):
             pool.backlog = None
 
 
-def gives_way(request: Request, pool: Pool, waiting: Iterable[Request], now: float) -> bool:
-    """Return True if a free worker is to pass over this request for another of its priority.
-    ``waiting`` are the requests that the worker could take."""
+def has_waited_too_long(
+    request: Request, pool: Pool, waiting: Iterable[Request], now: float
+) -> bool:
+    """Return True if this request is to be shed, so that a free worker takes another of its
+    priority. ``waiting`` are the requests that the worker could take."""
     backlog = pool.backlog
     if backlog is None:
         return False
@@ -50,17 +54,20 @@ def gives_way(request: Request, pool: Pool, waiting: Iterable[Request], now: flo
         if not any(backlog.concerns(one.timeout_s) for one in waiting):
             pool.backlog = None
         return False
-    if request.may_have_run or now - request.arrived_at <= backlog.share * request.timeout_s:
+    waited_s = now - request.arrived_at
+    if request.history.may_have_run or waited_s <= backlog.share * request.timeout_s:
         return False
-    others = (one for one in waiting if one is not request and not one.is_deferred)
-    return any(one.priority == request.priority for one in others)
+    others = (one for one in waiting if one is not request and not one.waits.is_deferred)
+    return any(one.arrival.priority == request.arrival.priority for one in others)
 
 
 def is_too_far_back(request: Request, pool: Pool, queue: Queue, now: float) -> bool:
     """Return True if more requests wait ahead of this new one than the workers have lately begun in
     the time that it may wait."""
     backlog = pool.backlog
-    if backlog is None or pool.idle or request.attempts or not backlog.concerns(request.timeout_s):
+    if backlog is None or not backlog.concerns(request.timeout_s):
+        return False
+    if pool.idle or request.runs.attempts:
         return False
     since = now - backlog.share * request.timeout_s
     if backlog.has_begun_fewer(pool.serving, since):
@@ -69,5 +76,5 @@ def is_too_far_back(request: Request, pool: Pool, queue: Queue, now: float) -> b
 
 
 def shed(request: Request, requests: Requests, now: float) -> None:
-    """Refuse a request because of overload. The queue holds at most half a timeout of work."""
-    requests.refuse(request, Reason.QUEUE_FULL, now, OVERLOADED, request.timeout_s / 2)
+    """Refuse a request because of overload."""
+    requests.refuse(request, Reason.QUEUE_FULL, now, OVERLOADED, is_overload=True)

@@ -40,28 +40,28 @@ _GIVE_UP = GiveUp()
 _AWAITS_OVERDUE = AwaitWorker(is_alive=True)
 
 
-def choose(request: Request, pools: Iterable[Pool]) -> Choice:
+def choose(request: Request) -> Choice:
     """Return where the request should go now, regardless of other requests."""
-    if request.is_final or request.overdue:
-        if request.awaits_overdue:
-            return _AWAITS_OVERDUE
-        if request.is_final:
-            return _GIVE_UP
-    excluded = request.excluded
-    is_down = is_alive = is_starting = False
+    placement = request.placement
+    if request.awaits_overdue:
+        return _AWAITS_OVERDUE
+    if placement.is_final:
+        return _GIVE_UP
+    excluded = placement.excluded
+    is_down = False
+    is_alive = False
+    is_starting = False
     last_resort: Member | None = None
-    for pool in pools:
-        if pool.name in request.excluded_pools:
+    for pool in placement.pools:
+        if pool.name in placement.excluded_pools:
             continue
         if pool.idle:
             # After a failed attempt any worker will do: that of the key may die again and again.
-            if request.affinity is not None and not request.attempts:
-                idle: Iterable[Member] = idle_by_key(request.affinity, pool)
-            elif pool.has_default_policy and not pool.streaks:
-                idle = reversed(pool.idle.values())
+            if placement.affinity is not None and not request.runs.attempts:
+                idle: Iterable[Member] = idle_by_key(placement.affinity, pool)
             else:
                 idle = by_preference(pool)
-            if request.lost_hosts:
+            if placement.lost_hosts:
                 idle = other_hosts_first(idle, request)
             for member in idle:
                 if member.slot not in excluded:
@@ -82,7 +82,7 @@ def choose(request: Request, pools: Iterable[Pool]) -> Choice:
             last_resort = next(_untried(unavailable.ejected, excluded), None)
     if last_resort is not None:
         return last_resort
-    if request.overdue:
+    if request.runs.overdue:
         return _AWAITS_OVERDUE
     if is_down or is_alive:
         return AwaitWorker(is_alive, is_starting)
@@ -91,7 +91,7 @@ def choose(request: Request, pools: Iterable[Pool]) -> Choice:
 
 def other_hosts_first(members: Iterable[Member], request: Request) -> list[Member]:
     """Sort workers for a retry: those on hosts where the request already lost a worker go last."""
-    return sorted(members, key=lambda member: member.host in request.lost_hosts)
+    return sorted(members, key=lambda member: member.host in request.placement.lost_hosts)
 
 
 def _untried(members: Iterable[Member], excluded: Set[str]) -> Iterator[Member]:
@@ -106,12 +106,13 @@ def _has_untried_busy(pool: Pool, excluded: Set[str]) -> bool:
     return any(member.state is State.BUSY for member in _untried(pool.members.values(), excluded))
 
 
-def has_unasked_pool(request: Request, pools: Iterable[Pool]) -> bool:
+def has_unasked_pool(request: Request) -> bool:
     """Return True if the request has a pool left whose handler has not seen it yet."""
-    tried = {one.worker for one in request.tried}
+    tried = {one.worker for one in request.history.tried}
+    placement = request.placement
     return any(
-        pool.members and pool.name not in request.excluded_pools and not tried & {*pool.members}
-        for pool in pools
+        pool.members and pool.name not in placement.excluded_pools and not tried & {*pool.members}
+        for pool in placement.pools
     )
 
 

@@ -1,0 +1,191 @@
+"""The four parts of a ``Request``: its placement, waits, runs and history."""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from balancer.core.events import FailedTry, WorkerId
+from balancer.core.pools.pool import Pool
+from balancer.core.pools.session_affinity import Affinity
+from balancer.core.timers import Alarm
+
+RUNS_MAX = 2
+"""How many workers may be busy with one request at the same time, overdue ones included."""
+_NONE: frozenset[str] = frozenset()
+
+
+class Placement:
+    """Which workers may get a request. Each failed attempt can narrow this."""
+
+    __slots__ = (
+        "affinity",
+        "excluded",
+        "excluded_pools",
+        "is_final",
+        "lost_hosts",
+        "must_run_alone",
+        "pools",
+    )
+
+    def __init__(
+        self, pools: tuple[Pool, ...], affinity: Affinity | None, must_run_alone: bool
+    ) -> None:
+        self.pools = pools
+        """The pools that serve its route, in the order in which to ask them."""
+        self.affinity = affinity
+        """Set if the request has a session key, and so prefers a worker."""
+        self.must_run_alone = must_run_alone
+        """True if the request must not share a batch: it is marked ``once`` or ``exclusive``, it
+        begins a stream, or its next failure must certainly be its own."""
+        self.excluded = _NONE
+        """Slots that would only fail or decline again."""
+        self.excluded_pools = _NONE
+        self.lost_hosts = _NONE
+        """Where workers were lost with the request. The others there may be gone, too."""
+        self.is_final = False
+        """True if no other worker may get the request: it is marked ``once`` and may have run, or
+        it is exclusive and may still run."""
+
+    def may_go_to(self, slot: str) -> bool:
+        """Return True if the named worker may take the request: it has not failed or declined it,
+        and the request's session key does not reserve it for another worker."""
+        is_allowed = self.affinity is None or self.affinity.allows(slot)
+        return is_allowed and slot not in self.excluded
+
+
+class Waits:
+    """What a request waits for between attempts, and the timers that end these waits."""
+
+    __slots__ = ("grace_alarm", "is_deferred", "is_last", "queue_alarm")
+
+    def __init__(self) -> None:
+        self.queue_alarm: Alarm | None = None
+        """Ends the wait for a first worker, after ``queue_timeout_s``."""
+        self.grace_alarm: Alarm | None = None
+        """Ends the wait for a dead worker to come back, or the delay after a ``Retry``."""
+        self.is_deferred = False
+        """True while the request lets others go first, because it may kill or hang workers."""
+        self.is_last = False
+        """True while it is also queued behind all others. When this ends, the request is again
+        ahead of the untried ones of its priority, like any retry."""
+
+
+class Try(NamedTuple):
+    """The worker and start time of an attempt, for a request that two workers run at once."""
+
+    worker: WorkerId
+    started_at: float
+
+
+class Runs:
+    """A request's attempts: how long each may take, and which workers have the request now. There
+    are several after a hedge or a timeout."""
+
+    __slots__ = (
+        "attempts",
+        "beside",
+        "limit",
+        "overdue",
+        "own_try_timeout_s",
+        "started_at",
+        "try_timeout_s",
+        "was_batched",
+        "worker",
+    )
+
+    def __init__(self, usual_s: float, own_s: float | None) -> None:
+        """``usual_s`` is the cluster's timeout for an attempt, and ``own_s`` the client's."""
+        self.try_timeout_s = own_s or usual_s
+        self.own_try_timeout_s = own_s if own_s and own_s != usual_s else None
+        """Set if the client asked for another timeout than the cluster's."""
+        self.attempts = 0
+        """How many have begun."""
+        self.worker: WorkerId | None = None
+        """The worker of the current attempt."""
+        self.started_at = 0.0
+        """When the current or latest attempt began; 0.0 before the first."""
+        self.was_batched = False
+        """True if that attempt was part of a batch, so that its failure has no known cause."""
+        self.beside: Try | None = None
+        """The other one of two attempts at the same time, if the request was hedged."""
+        self.overdue: tuple[WorkerId, ...] = ()
+        """Workers that may still answer, although their attempts have timed out."""
+        self.limit = RUNS_MAX
+        """How many workers may be busy with the request at once. Another one is asked only when one
+        of them has ended."""
+
+    def is_tried_by(self, worker: WorkerId) -> bool:
+        """Return True if the worker has an attempt of the request that has not timed out."""
+        return worker == self.worker or (self.beside is not None and worker == self.beside.worker)
+
+    def is_second_run(self, worker: WorkerId) -> bool:
+        """Return True if this worker got the request while an earlier, timed-out worker still ran
+        it."""
+        return len(self.overdue) > 1 and self.overdue[-1] == worker
+
+    def select_try(self, worker: WorkerId) -> None:
+        """If two workers run the request at once, make this worker's attempt the current one."""
+        if self.beside is not None and self.beside.worker == worker and self.worker is not None:
+            other = Try(self.worker, self.started_at)
+            self.end_current()
+            self.beside = other
+
+    def end_current(self) -> None:
+        """End the current attempt. One that runs beside it becomes the current one."""
+        self.worker = None
+        if self.beside is not None:
+            self.worker = self.beside.worker
+            self.started_at = self.beside.started_at
+            self.beside = None
+
+
+class Done(NamedTuple):
+    """Records which worker ran a request, and when, if its handler never returns a value."""
+
+    worker: WorkerId
+    started_at: float
+
+
+class Overrun(NamedTuple):
+    """An attempt that took longer than the function's ``@task(try_timeout=…)`` allows."""
+
+    slot: str
+    task_timeout_s: float
+
+    def explain(self) -> str:
+        return (
+            f"it took {self.slot} longer than @task(try_timeout={self.task_timeout_s:g}): "
+            "raise that limit, or see in the log where the function was"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """The attempts of a request that brought no answer. ``failed_attempts.py`` has the rules."""
+
+    tried: tuple[FailedTry, ...] = ()
+    """The client gets this list."""
+    may_have_run: bool = False
+    strikes: int = 0
+    """How many workers the request has killed or hung while they had no other request."""
+    has_hung: bool = False
+    """True if an attempt has timed out at a worker that had no other request."""
+    killed_at: float = 0.0
+    """When a worker died that had no other request; 0.0 if none did."""
+    overrun: Overrun | None = None
+    """The latest attempt that the limit of a task has ended. Its process ends with it, so the
+    request then has the same retries as after a death."""
+    done: Done | None = None
+    """Set if the work is done by a handler that returns nothing. The answer is nil, unless a
+    handler that is asked later returns a value."""
+    returned_nothing: tuple[str, ...] = ()
+    """The slots that returned None, though their handlers return values for others."""
+
+    @property
+    def is_suspect(self) -> bool:
+        """Return True if the request may be the cause of its workers' failures. One timeout or two
+        deaths are enough for that."""
+        return self.strikes > 1 or self.has_hung
+
+
+NO_FAILURES = History()
+"""Most requests never fail, so they share this history."""

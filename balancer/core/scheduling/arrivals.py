@@ -1,0 +1,83 @@
+"""Accept new requests, and hand them to the scheduler.
+
+Requests that were read in the same loop turn are scheduled as a group, so that they can share a
+batch. Otherwise the first one would be sent alone and the others would wait.
+"""
+
+from itertools import groupby
+
+from balancer.core.core_state import CoreState
+from balancer.core.events import RequestArrived, RequestsArrived
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.worker_states import State
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.batches import may_share
+from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.scheduling.worker_choice import Choice, choose
+
+# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
+_IDLE = State.IDLE
+
+
+class Arrivals:
+    """Handles the events that bring new requests, one or several at once."""
+
+    def __init__(self, core: CoreState, requests: Requests, scheduler: Scheduler) -> None:
+        self._core = core
+        self._requests = requests
+        self._scheduler = scheduler
+
+    def on_request(self, event: RequestArrived, now: float) -> None:
+        """Accept and schedule a new request, or refuse it."""
+        request = self._requests.admit(event, now)
+        if request is not None:
+            self._scheduler.schedule(request, now, is_new_to_queue=True)
+
+    def on_requests(self, event: RequestsArrived, now: float) -> None:
+        """Accept and schedule requests that arrived together.
+
+        Unless some of them can share a batch, the result is the same as for one after the other.
+        """
+        requests: list[Request] = []
+        may_differ = not self._requests.routes.are_all_equal
+        for arrival in event.arrivals:
+            request = self._requests.admit(arrival, now)
+            if request is not None:
+                requests.append(request)
+                if request.placement.affinity is not None:
+                    may_differ = True
+        if not may_differ:
+            self._schedule_group(requests, now)
+            return
+        for _, group in groupby(requests, _destination):
+            self._schedule_group(list(group), now)
+
+    def _schedule_group(self, left: list[Request], now: float) -> None:
+        """Schedule new requests that the same pools serve."""
+        queue = self._requests.queue
+        while left:
+            choice = choose(left[0])  # the same for all new requests
+            pool = self._shared_queue_for(left, choice)
+            joining = queue.first_with_room(left, self._core.limits) if pool is not None else []
+            if pool is None or not joining:
+                self._scheduler.apply_choice(choice, left.pop(0), now, is_new_to_queue=True)
+                continue
+            self._scheduler.enqueue(pool, joining, now)
+            if pool is not choice:
+                self._scheduler.serve_all(pool, now)
+            left = left[len(joining) :]
+
+    def _shared_queue_for(self, requests: list[Request], choice: Choice) -> Pool | None:
+        """Return the pool in whose queue these new requests can all wait, or None if the first
+        request must be scheduled separately."""
+        if isinstance(choice, Pool):
+            return choice if choice.backlog is None else None
+        if isinstance(choice, Member) and choice.state is _IDLE:
+            return choice.pool if may_share(requests, choice.pool, self._core.limits) else None
+        return None
+
+
+def _destination(request: Request) -> tuple[object, ...]:
+    """Return what new requests must have in common to be scheduled as a group."""
+    return request.placement.pools, request.placement.affinity
