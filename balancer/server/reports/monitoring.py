@@ -41,7 +41,6 @@ from balancer.core.events import (
     WorkerId,
 )
 from balancer.core.pools.worker_states import State
-from balancer.core.requests.error_texts import OVERLOADED
 from balancer.net.log_throttle import LogThrottle
 from balancer.server.reports import log_messages
 from balancer.server.reports.app_statuses import AppReply, shown_status, with_app_status
@@ -210,7 +209,7 @@ class Monitoring:
                     took_s = now - action.arrived_at
                     message = log_messages.refused(name, action, took_s, is_logged=is_logged)
                     yield self._with_path(message, action.request)
-                if action.detail == OVERLOADED and self._once_a_minute.allows("overload", now):
+                if action.is_overload and self._once_a_minute.allows("overload", now):
                     yield log_messages.overloaded()
             case Replace(worker, requests):
                 yield log_messages.overtime(worker.slot, self.names(requests) or "")
