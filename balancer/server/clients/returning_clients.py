@@ -201,8 +201,7 @@ class ReturningClients:
 
 def kept_until(limits: Limits, arrived_at: float, timeout_s: float | None) -> float:
     """Return the deadline of a request, from its arrival and the timeout that it asked for."""
-    wanted_s = limits.deadline_s if timeout_s is None else timeout_s
-    return arrived_at + min(wanted_s, limits.deadline_max_s)
+    return limits.deadline(arrived_at, timeout_s)
 
 
 def _has_hung_up(connection: ClientConnection) -> bool:
