@@ -11,7 +11,7 @@ def test_before_the_first_reply_one_request_fits() -> None:
     assert service.fit(1.0) == 1
 
 
-def test_the_first_reply_is_the_mean_and_doubt_is_half_of_it() -> None:
+def test_the_first_reply_sets_the_mean_and_half_of_it_as_the_deviation() -> None:
     service = ServiceTime()
     service.record(0.001, 1, 0.001)
     assert service.mean_s == 0.001
@@ -19,7 +19,7 @@ def test_the_first_reply_is_the_mean_and_doubt_is_half_of_it() -> None:
     assert service.fit(0.0091) == 3
 
 
-def test_a_batch_counts_for_its_requests() -> None:
+def test_a_batch_weighs_in_the_mean_by_its_number_of_requests() -> None:
     service = ServiceTime()
     service.record(0.032, 32, 0.032)
     assert service.mean_s == pytest.approx(0.001)
@@ -31,7 +31,7 @@ def test_a_batch_counts_for_its_requests() -> None:
     assert service.mean_s == pytest.approx(0.0015)
 
 
-def test_two_may_show_that_there_is_room_for_more() -> None:
+def test_two_requests_fit_if_twice_the_mean_is_within_the_budget() -> None:
     """The deviation of a few requests is not known yet."""
     service = ServiceTime()
     service.record(0.0005, 1, 0.0005)
@@ -51,7 +51,7 @@ def test_work_that_always_takes_the_same_fills_the_budget() -> None:
     assert service.fit(0.00101) == 10
 
 
-def test_a_few_long_ones_among_many_short_ones_leave_no_room_for_a_second() -> None:
+def test_a_few_long_requests_among_many_short_ones_prevent_batches() -> None:
     service = ServiceTime()
     for number in range(2000):
         service.record(
@@ -60,7 +60,7 @@ def test_a_few_long_ones_among_many_short_ones_leave_no_room_for_a_second() -> N
         assert number < 20 or service.fit(0.001) == 1
 
 
-def test_while_none_is_worth_a_batch_but_the_latest_was_quick_each_is_to_be_told() -> None:
+def test_each_request_is_sampled_after_a_quick_one_until_batches_begin() -> None:
     service = ServiceTime()
     assert [service.should_sample(0.001) for _ in range(3)] == [True] * 3
     service.record(0.02, 1, 0.02)
@@ -70,7 +70,7 @@ def test_while_none_is_worth_a_batch_but_the_latest_was_quick_each_is_to_be_told
 
 
 @pytest.mark.parametrize("took_s", [0.00001, 0.003, 0.005])
-def test_else_one_in_some_is_to_be_told_and_not_in_step_with_anything(took_s: float) -> None:
+def test_with_steady_durations_samples_are_rare_and_have_no_short_period(took_s: float) -> None:
     service = ServiceTime()
     service.record(took_s, 1, took_s)
     asked = [number for number in range(800) if service.should_sample(0.001)]
@@ -79,7 +79,7 @@ def test_else_one_in_some_is_to_be_told_and_not_in_step_with_anything(took_s: fl
         assert {number % period for number in asked} == set(range(period))
 
 
-def test_what_is_done_sooner_than_handed_over_is_done_at_once() -> None:
+def test_requests_per_dispatch_is_how_many_fit_into_one_round_trip() -> None:
     service = ServiceTime()
     assert service.requests_per_dispatch() == 0
     service.record(0.00043, 10, 0.00043)
@@ -94,7 +94,7 @@ def test_what_is_done_sooner_than_handed_over_is_done_at_once() -> None:
     assert service.requests_per_dispatch() == 0
 
 
-def test_what_goes_on_top_of_every_batch_does_not_keep_batches_small() -> None:
+def test_the_fixed_cost_of_a_batch_does_not_keep_batches_small() -> None:
     """Three echoes of 3 us, and 13 for code that was not run lately, look like 7 us each."""
     service = ServiceTime()
     service.record(0.000022, 3, 0.000022)
@@ -110,7 +110,7 @@ def test_what_goes_on_top_of_every_batch_does_not_keep_batches_small() -> None:
     assert service.requests_per_dispatch() == 10
 
 
-def test_nothing_is_done_at_once_until_the_slow_ones_are_long_ago() -> None:
+def test_one_slow_request_keeps_requests_per_dispatch_at_0_for_long() -> None:
     service = ServiceTime()
     service.record(0.00001, 1, 0.00001)
     assert service.requests_per_dispatch() == 40
@@ -123,7 +123,7 @@ def test_nothing_is_done_at_once_until_the_slow_ones_are_long_ago() -> None:
     assert service.requests_per_dispatch() > 10
 
 
-def test_batches_of_quick_ones_make_the_slow_ones_forgotten_as_soon() -> None:
+def test_a_slow_request_is_forgotten_after_as_many_batched_requests() -> None:
     service = ServiceTime()
     service.record(0.02, 1, 0.02)
     for _ in range(16_000 // 32):
@@ -131,7 +131,7 @@ def test_batches_of_quick_ones_make_the_slow_ones_forgotten_as_soon() -> None:
     assert service.requests_per_dispatch() > 10
 
 
-def test_usual_is_how_long_they_stay_even_if_they_tell_of_less() -> None:
+def test_the_expected_busy_time_is_the_elapsed_time_if_workers_report_less() -> None:
     """On a loaded machine, or a distant one, the way there and back takes longer than the work."""
     service = ServiceTime()
     for _ in range(3):
@@ -144,7 +144,7 @@ def test_usual_is_how_long_they_stay_even_if_they_tell_of_less() -> None:
     assert service.expected_busy_s(1) == pytest.approx(0.00021)
 
 
-def test_the_way_there_and_back_is_usual_too() -> None:
+def test_the_expected_busy_time_includes_the_round_trip() -> None:
     service = ServiceTime()
     assert service.expected_busy_s(3) == 0.0
     service.record(0.00001, 1, 0.00001)

@@ -59,7 +59,7 @@ def test_a_worker_that_becomes_free_gets_those_that_wait_in_one_message(batching
     assert story.core.open_requests == 0
 
 
-def test_one_at_a_time_is_the_default() -> None:
+def test_with_batch_max_1_waiting_requests_are_sent_singly() -> None:
     story = busy("a", batch_max=1)
     follows(story, request(1), request(2))
     assert follows(story, answer("a")) == ["101 <- 200 from a", "1 -> a (attempt 1)"]
@@ -82,7 +82,7 @@ def asked(story: Story) -> list[bool]:
     return [action.wants_time for action in story.actions if isinstance(action, Forward)]
 
 
-def test_a_worker_far_away_tells_that_its_work_fits_into_batches() -> None:
+def test_a_distant_worker_that_reports_quick_work_gets_batches() -> None:
     """By our clock each takes two budgets. Only the worker's own measurement shows the truth."""
     story = Story("a", batching=Batching.EACH, batch_max=8, batch_budget_s=0.001)
     numbers = iter(range(1, 1000))
@@ -96,14 +96,14 @@ def test_a_worker_far_away_tells_that_its_work_fits_into_batches() -> None:
     assert len(batch.tries) > 2
 
 
-def test_no_worker_is_believed_that_it_took_longer_than_it_was_waited_for() -> None:
+def test_a_reported_duration_above_the_elapsed_time_does_not_stop_batches() -> None:
     """The clock of one of another hand may be wrong, and would keep its whole pool from batches."""
     story = busy("a")
     follows(story, answer("a", took_s=60.0), *(request(number) for number in (1, 2, 3, 4)))
     assert follows(story, answer("a"))[-1] == "2, 3, 4 -> a together"
 
 
-def test_a_worker_that_is_truly_slow_is_asked_now_and_then_and_gets_no_batch() -> None:
+def test_a_slow_worker_is_sampled_now_and_then_and_gets_no_batch() -> None:
     story = Story("a", batching=Batching.EACH, batch_max=8, batch_budget_s=0.001)
     story.at(story.now, *(request(number) for number in range(1, 102)))
     times_asked = 0
@@ -114,7 +114,7 @@ def test_a_worker_that_is_truly_slow_is_asked_now_and_then_and_gets_no_batch() -
     assert 3 <= times_asked <= 5
 
 
-def test_who_turns_quick_after_long_has_batches_soon() -> None:
+def test_a_pool_that_becomes_quick_soon_gets_batches() -> None:
     story = Story("a", batching=Batching.EACH, batch_max=8, batch_budget_s=0.001)
     for number in range(300):
         quick = number >= 100
@@ -124,7 +124,7 @@ def test_who_turns_quick_after_long_has_batches_soon() -> None:
     assert story.core.pools.order[0].service.fit(0.001) > 1
 
 
-def test_a_lone_reply_that_nobody_asked_for_its_time_says_nothing() -> None:
+def test_a_single_reply_that_is_no_sample_does_not_change_the_mean() -> None:
     """On a loaded machine the way there and back takes many times as long as the work."""
     story = Story("a", batching=Batching.EACH, batch_max=8)
     for number in range(100):
@@ -133,7 +133,7 @@ def test_a_lone_reply_that_nobody_asked_for_its_time_says_nothing() -> None:
     assert story.core.pools.order[0].service.mean_s == pytest.approx(0.00001)
 
 
-def test_who_was_asked_and_tells_nothing_took_all_that_time() -> None:
+def test_a_sample_without_a_reported_duration_counts_its_elapsed_time() -> None:
     """An error tells no time: a pool that turns slow and fails is slow for all that."""
     story = busy("a", "b")
     story.at(story.now + FAST_S, answer("a", took_s=0.00001), answer("b", took_s=0.00001))
@@ -147,7 +147,7 @@ def test_who_was_asked_and_tells_nothing_took_all_that_time() -> None:
     assert story.core.pools.order[0].service.fit(0.001) == 1
 
 
-def test_the_way_that_takes_longer_than_the_work_is_not_unusual() -> None:
+def test_a_suspect_does_not_wait_for_workers_with_a_long_round_trip() -> None:
     """A suspect's next try does not wait for workers that are as busy as ever."""
     story = Story(*"abcdefgh", batching=Batching.EACH, batch_max=8, try_timeout_s=1.0)
     numbers = iter(range(1000, 9000))
@@ -172,7 +172,9 @@ def test_the_way_that_takes_longer_than_the_work_is_not_unusual() -> None:
 @pytest.mark.parametrize(
     ("batching", "batch_max"), [(Batching.EACH, 1), (Batching.WHOLE, 8), (Batching.NONE, 8)]
 )
-def test_nobody_else_is_asked_for_its_time(batching: Batching, batch_max: int) -> None:
+def test_a_worker_is_not_sampled_if_its_batches_have_no_budget(
+    batching: Batching, batch_max: int
+) -> None:
     story = Story("a", batching=batching, batch_max=batch_max)
     story.at(story.now, request(1))
     assert asked(story) == [False]
@@ -184,26 +186,26 @@ def test_a_batch_is_no_longer_than_its_budget_says() -> None:
     assert follows(story, answer("a"))[1:] == ["1, 2, 3 -> a together"]
 
 
-def test_who_takes_a_batch_whole_has_no_budget() -> None:
+def test_a_worker_that_takes_whole_batches_has_no_budget() -> None:
     story = busy("a", batching=Batching.WHOLE, batch_budget_s=FAST_S)
     follows(story, *(request(number) for number in range(1, 9)))
     assert follows(story, answer("a"))[1:] == ["1, 2, 3, 4, 5, 6, 7, 8 -> a together"]
 
 
-def test_a_model_leaves_nothing_to_those_who_may_be_busy_for_long() -> None:
+def test_a_whole_batch_leaves_no_share_for_busy_workers() -> None:
     story = busy("a", "b", batching=Batching.WHOLE)
     follows(story, *(request(number) for number in (1, 2, 3, 4)))
     assert follows(story, answer("a"))[1:] == ["1, 2, 3, 4 -> a together"]
 
 
-def test_other_workers_get_their_share() -> None:
+def test_a_batch_leaves_a_share_of_the_queue_for_a_busy_worker() -> None:
     story = busy("a", "b")
     follows(story, *(request(number) for number in (1, 2, 3, 4, 5)))
     assert follows(story, answer("a"))[1:] == ["1, 2, 3 -> a together"]
     assert follows(story, answer("b"))[1:] == ["4 -> b (attempt 1)"]
 
 
-def test_who_has_no_time_left_for_a_try_does_not_go_along() -> None:
+def test_a_request_too_near_its_deadline_joins_no_batch() -> None:
     story = busy("a")
     in_time, late = request(2), request(3, timeout_s=0.00115)
     follows(story, request(1), in_time, late)
@@ -214,13 +216,13 @@ def test_who_has_no_time_left_for_a_try_does_not_go_along() -> None:
     assert follows(story, answer("a"))[1:] == ["1, 2 -> a together"]
 
 
-def test_a_batch_weighs_no_more_than_one_request_may() -> None:
+def test_a_batch_has_at_most_max_body_bytes() -> None:
     story = busy("a", max_body_bytes=100)
     follows(story, *(request(number, size_bytes=40) for number in (1, 2, 3)))
     assert follows(story, answer("a"))[1:] == ["1, 2 -> a together"]
 
 
-def test_once_goes_alone() -> None:
+def test_a_request_marked_once_shares_no_batch() -> None:
     story = busy("a")
     follows(story, request(1), request(2, once=True), request(3), request(4))
     assert follows(story, answer("a"))[1:] == ["1 -> a (attempt 1)"]
@@ -228,7 +230,7 @@ def test_once_goes_alone() -> None:
     assert follows(story, answer("a"))[1:] == ["3, 4 -> a together"]
 
 
-def test_only_those_of_the_same_patience_go_together() -> None:
+def test_requests_with_different_try_timeouts_share_no_batch() -> None:
     story = busy("a")
     follows(story, request(1), request(2), request(3, try_timeout_s=1.0))
     assert follows(story, answer("a"))[1:] == ["1, 2 -> a together"]
@@ -245,7 +247,7 @@ def test_only_those_of_the_same_patience_go_together() -> None:
         (replies("a", A), "garbled", ["3, 4 -> a together"]),
     ],
 )
-def test_after_a_batch_that_failed_each_goes_alone_and_is_to_blame_for_nothing(
+def test_the_requests_of_a_failed_batch_get_no_strike_and_are_retried_alone(
     end: Event, why: str, next_at_a: list[str]
 ) -> None:
     story = busy("a", "b", strikes=1, retry_budget=0.0, retry_budget_per_worker=0)
@@ -264,7 +266,7 @@ def test_after_a_batch_that_failed_each_goes_alone_and_is_to_blame_for_nothing(
     ]
 
 
-def test_undelivered_is_nobody_s_fault_and_they_may_go_together_again() -> None:
+def test_the_requests_of_an_undelivered_batch_may_share_a_batch_again() -> None:
     story = busy("a", "b")
     follows(story, *(request(number) for number in (1, 2, 3, 4)))
     follows(story, answer("a"))
@@ -285,7 +287,7 @@ def test_each_reply_of_a_batch_is_for_its_own_request() -> None:
     assert found == [(2, "empty"), (3, "undelivered")]
 
 
-def test_a_batch_that_hangs_is_left_and_its_worker_killed() -> None:
+def test_a_batch_that_hangs_times_out_and_its_worker_is_killed() -> None:
     story = busy("a", try_timeout_s=1.0, hang_kill_after_s=0.5)
     follows(story, request(1), request(2))
     follows(story, answer("a"))
@@ -310,7 +312,7 @@ def test_the_late_replies_of_a_batch_are_answers_and_its_worker_is_not_asked_aga
     ]
 
 
-def test_who_has_less_time_gets_its_own_answer_while_the_batch_goes_on() -> None:
+def test_a_request_of_a_batch_ends_at_its_deadline_and_the_others_go_on() -> None:
     story = busy("a", try_timeout_s=10.0)
     follows(story, request(1, timeout_s=1.0), request(2))
     follows(story, answer("a"))
@@ -320,7 +322,7 @@ def test_who_has_less_time_gets_its_own_answer_while_the_batch_goes_on() -> None
     assert follows(story, replies("a", A, A)) == ["reply of a to 1 dropped", "2 <- 200 from a"]
 
 
-def test_one_that_kills_every_worker_does_so_once_in_company_and_three_times_alone() -> None:
+def test_poison_kills_one_worker_in_a_batch_and_then_three_alone() -> None:
     story = busy("a", strikes=3, retry_budget=1.0)
     follows(story, request(1), request(2))
     follows(story, answer("a"))
@@ -350,7 +352,7 @@ def test_a_failed_batch_finds_room_in_a_full_queue() -> None:
 # --- filling -----------------------------------------------------------------------------------
 
 
-def test_a_request_waits_for_company_but_not_for_long() -> None:
+def test_a_request_waits_for_a_batch_to_fill_until_batch_wait_is_over() -> None:
     story = Story("a", batching=Batching.WHOLE, batch_max=3, batch_wait_s=0.5)
     assert story.at(START, request(1)) == []
     assert story.at(START + 0.25, request(2)) == []
@@ -365,7 +367,7 @@ def test_a_full_batch_waits_no_more_and_goes_to_one_worker() -> None:
     assert story.at(START + 0.5) == ["3 -> b (attempt 1)"]
 
 
-def test_who_must_go_alone_does_not_wait_for_those_who_wait_for_company() -> None:
+def test_a_request_marked_once_passes_those_that_wait_for_a_batch() -> None:
     story = Story("a", batching=Batching.WHOLE, batch_max=3, batch_wait_s=0.5)
     story.at(START, request(1))
     assert story.at(START, request(2, once=True)) == ["2 -> a (attempt 1)"]
@@ -374,12 +376,12 @@ def test_who_must_go_alone_does_not_wait_for_those_who_wait_for_company() -> Non
 
 
 @pytest.mark.parametrize("batching", [Batching.NONE, Batching.EACH])
-def test_only_for_a_batch_that_is_taken_whole_anybody_waits(batching: Batching) -> None:
+def test_no_request_waits_for_a_batch_unless_the_worker_takes_it_whole(batching: Batching) -> None:
     story = Story("a", batching=batching, batch_max=3, batch_wait_s=0.5)
     assert story.at(START, request(1)) == ["1 -> a (attempt 1)"]
 
 
-def test_who_waits_for_company_goes_elsewhere_if_its_worker_dies() -> None:
+def test_the_wait_for_a_batch_ends_if_the_new_process_takes_no_batches() -> None:
     story = Story("a", batching=Batching.WHOLE, batch_max=3, batch_wait_s=0.5)
     story.at(START, request(1))
     assert story.at(START + 0.1, dies("a"), connects("a#2"), ready("a#2")) == [
@@ -387,19 +389,19 @@ def test_who_waits_for_company_goes_elsewhere_if_its_worker_dies() -> None:
     ]
 
 
-def test_nobody_waits_for_company_until_no_time_is_left() -> None:
+def test_the_wait_for_a_batch_takes_at_most_half_of_the_timeout() -> None:
     story = Story("a", batching=Batching.WHOLE, batch_max=3, batch_wait_s=4.0)
     story.at(START, request(1, timeout_s=1.0))
     assert story.at(START + 0.5) == ["1 -> a (attempt 1)"]
 
 
-def test_nobody_who_waits_for_company_is_refused_for_want_of_a_worker() -> None:
+def test_the_wait_for_a_batch_takes_at_most_half_of_the_queue_timeout() -> None:
     story = Story("a", batching=Batching.WHOLE, batch_max=3, batch_wait_s=4.0, queue_timeout_s=1.0)
     story.at(START, request(1))
     assert story.at(START + 0.5) == ["1 -> a (attempt 1)"]
 
 
-def test_who_cannot_finish_makes_room_for_those_behind() -> None:
+def test_a_request_too_near_its_deadline_is_refused_and_the_next_form_a_batch() -> None:
     story = busy("a", try_start_min_s=0.5, batch_budget_s=9.0)
     story.at(story.now, request(1, timeout_s=0.6), request(2), request(3))
     assert story.at(story.now + 0.2, answer("a"))[1:] == [
@@ -408,7 +410,7 @@ def test_who_cannot_finish_makes_room_for_those_behind() -> None:
     ]
 
 
-def test_a_suspect_that_gives_way_does_not_hold_up_those_who_wait_for_company() -> None:
+def test_a_deferred_suspect_does_not_prolong_the_wait_for_a_batch() -> None:
     story = Story(
         *"abcde", batching=Batching.WHOLE, batch_max=3, batch_wait_s=0.5, try_timeout_s=2.0
     )
@@ -420,14 +422,14 @@ def test_a_suspect_that_gives_way_does_not_hold_up_those_who_wait_for_company() 
     assert story.at(START + 8.5) == ["3 -> e (attempt 1)"]
 
 
-def test_who_is_left_behind_by_a_batch_waits_no_longer_than_its_own_time() -> None:
+def test_a_request_that_could_not_join_a_batch_is_sent_when_its_own_wait_ends() -> None:
     story = Story("a", "b", batching=Batching.WHOLE, batch_max=2, batch_wait_s=1.0)
     story.at(START, request(1, try_timeout_s=5.0))
     assert story.at(START, request(2, timeout_s=1.0)) == ["1 -> a (attempt 1)"]
     assert story.at(START + 0.5) == ["2 -> b (attempt 1)"]
 
 
-def test_when_the_first_has_waited_long_enough_all_go_in_the_order_of_the_line() -> None:
+def test_the_end_of_the_oldest_wait_sends_the_batch_in_the_order_of_the_queue() -> None:
     story = Story("a", batching=Batching.WHOLE, batch_max=3, batch_wait_s=1.0)
     story.at(START, request(1))
     assert story.at(START + 0.5, request(2, priority=0)) == []

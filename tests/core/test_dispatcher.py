@@ -49,7 +49,7 @@ def test_a_core_is_not_drained_before_it_is_asked_to_drain() -> None:
     assert story.core.drained
 
 
-def test_newcomers_wait_where_nobody_is_free_and_nobody_is_refused() -> None:
+def test_reading_clients_can_wait_if_no_worker_is_idle_except_in_a_drain() -> None:
     """Then it is no matter when they are read; in a drain they are to be told before the end."""
     story = Story("a", "b")
     assert not story.core.has_no_idle_worker
@@ -87,7 +87,7 @@ def test_a_second_drain_sets_a_new_limit() -> None:
     assert story.at(1100.0) == ["kill a for 1"]
 
 
-def test_a_second_drain_may_be_more_patient_than_the_first() -> None:
+def test_a_second_drain_may_have_a_longer_timeout_than_the_first() -> None:
     story = Story("a")
     story.at(1000.0, request(1), DrainStarted(3.0))
     story.at(1001.0, DrainStarted(8.0))
@@ -145,7 +145,7 @@ def test_removing_a_slot_that_is_not_there_is_harmless() -> None:
         SlotAdded("a", "echo"),
     ],
 )
-def test_news_of_the_past_or_of_strangers_changes_nothing(event: Event) -> None:
+def test_events_of_former_or_unknown_workers_change_nothing(event: Event) -> None:
     story = Story("a", "b")
     story.at(1000.0, request(1))
     assert story.at(1000.1, event) == []
@@ -174,7 +174,7 @@ def test_the_reply_of_a_dead_incarnation_does_not_answer_for_the_new_one() -> No
     assert story.at(1000.3, answer("a#2")) == ["1 <- 200 from a#2 after 2 attempts; a died"]
 
 
-def test_a_new_incarnation_means_that_the_old_one_is_dead_told_or_not() -> None:
+def test_a_new_process_fails_the_attempt_of_the_old_one_without_a_reported_death() -> None:
     story = Story("a", "b")
     story.at(1000.0, request(1), request(2), request(3))
     assert story.at(1000.1, connects("a#2")) == []
@@ -186,7 +186,7 @@ def test_a_new_incarnation_means_that_the_old_one_is_dead_told_or_not() -> None:
     ]
 
 
-def test_an_incarnation_is_no_news_to_itself() -> None:
+def test_a_process_that_connects_a_second_time_is_ignored() -> None:
     story = Story("-a")
     assert story.at(1000.0, *comes_up("a#2"), request(1)) == ["1 -> a#2 (attempt 1)"]
     assert story.at(1000.1, connects("a#2"), connects("a")) == []

@@ -36,7 +36,7 @@ def test_of_pools_that_share_the_requests_only_one_does_the_work(once: bool) -> 
     assert story.at(1000.1, done("a")) == ["1 -> c (attempt 2)"]
 
 
-def test_a_pool_that_helps_out_does_the_work_in_place_of_the_full_one() -> None:
+def test_work_done_by_an_overflow_pool_is_not_repeated_by_the_full_pool() -> None:
     overflow = {"small": PoolSettings(overflow="big"), "big": PoolSettings()}
     story = with_settings(Story(pools={"small": "a", "big": "b"}), **overflow)
     assert len(story.at(1000.0, request(1), request(2))) == 2
@@ -44,7 +44,7 @@ def test_a_pool_that_helps_out_does_the_work_in_place_of_the_full_one() -> None:
     assert story.at(1000.2, done("a")) == ["1 <- 200 from a"]
 
 
-def test_a_pool_that_helps_out_does_the_work_of_all_that_share_it() -> None:
+def test_work_done_by_an_overflow_pool_is_not_repeated_by_pools_with_weights() -> None:
     weights = {"old": PoolSettings(weight=1, overflow="big"), "new": PoolSettings(weight=1)}
     pools = {"old": "a", "new": "b", "big": "c"}
     story = with_settings(Story(pools=pools), **weights, big=PoolSettings(routes=("big",)))

@@ -46,12 +46,12 @@ def test_every_reason_has_its_status() -> None:
 
 
 @pytest.mark.parametrize("fact", [*get_args(Event), *get_args(Action)])
-def test_what_happened_and_what_to_do_are_small_values(fact: Any) -> None:
+def test_events_and_actions_have_slots_and_are_hashable(fact: Any) -> None:
     assert "__slots__" in vars(fact)
     assert fact.__hash__ is not None
 
 
-def test_facts_are_the_same_if_what_they_say_is() -> None:
+def test_records_are_equal_if_their_types_and_compared_fields_are() -> None:
     answer = Answer(RequestId(1), A, WorkerReply(Outcome.ANSWER), 1, (), arrived_at=1.0)
     later = Answer(RequestId(1), A, WorkerReply(Outcome.ANSWER), 1, (), arrived_at=2.0)
     assert answer == later, "whoever watches alone needs the dates"

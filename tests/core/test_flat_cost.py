@@ -46,14 +46,16 @@ TOGETHER = RequestsArrived((request(1), request(2)))
 @needs_plain_python
 @pytest.mark.parametrize("batch_max", [1, 32])
 @pytest.mark.parametrize("arrival", [request(1), TOGETHER], ids=["alone", "together"])
-def test_it_does_not_grow_with_workers_that_are_idle(batch_max: int, arrival: Event) -> None:
+def test_the_cost_of_a_request_does_not_grow_with_idle_workers(
+    batch_max: int, arrival: Event
+) -> None:
     few, many = (calls(workers(n, batch_max=batch_max), arrival) for n in (FEW, MANY))
     assert 0 < many <= few
 
 
 @needs_plain_python
 @pytest.mark.parametrize("batch_max", [1, 32])
-def test_it_does_not_grow_with_those_that_wait(batch_max: int) -> None:
+def test_the_cost_of_a_request_does_not_grow_with_the_queue(batch_max: int) -> None:
     """As many go along as may; those behind them are not looked at."""
     costs = []
     for waiting in (100, 1000):
@@ -67,7 +69,7 @@ def test_it_does_not_grow_with_those_that_wait(batch_max: int) -> None:
 
 
 @needs_plain_python
-def test_where_nobody_is_free_is_found_out_once_for_all_that_come_together() -> None:
+def test_queueing_a_group_of_requests_costs_fewer_calls_than_one_by_one() -> None:
     story = workers(1)
     story.at(story.now, request(1))
     many = RequestsArrived(tuple(map(request, range(10, 42))))
@@ -99,7 +101,7 @@ print(play(300), play(2000))
 """
 
 
-def test_of_requests_that_are_over_nothing_is_kept() -> None:
+def test_memory_does_not_grow_with_requests_that_have_ended() -> None:
     """Nor by Python: a tuple that a generator fills leaves one of another length for others."""
     done = subprocess.run(
         [sys.executable, "-c", BATCHES], cwd=PROJECT, capture_output=True, check=True

@@ -33,7 +33,7 @@ def test_hedges_are_not_saved_up_without_end() -> None:
     assert hedges_left(rules) == BURST
 
 
-def test_a_duration_is_what_it_is_whatever_the_requests_take() -> None:
+def test_a_fixed_hedge_after_does_not_follow_the_durations_of_requests() -> None:
     rules = HedgeRules(0.01, 50)
     for _ in range(SAMPLES):
         rules.record(1.0)

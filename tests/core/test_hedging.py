@@ -118,7 +118,7 @@ def test_all_workers_are_busy_so_the_request_is_looked_at_again_when_it_is_twice
     assert story.at(1000.021) == ["1 -> b beside a (attempt 2)"]
 
 
-def test_what_waits_goes_first() -> None:
+def test_a_waiting_request_gets_an_idle_worker_before_a_hedge() -> None:
     """Both timers are due when the balancer looks at the clock. By the first one, request 3 need
     not wait for the worker ``a`` any more."""
     story = hedging_story(pools={"x": "a", "y": "b c"}, hedge_after=0.1)
@@ -145,7 +145,7 @@ def test_one_request_in_fifty_is_hedged() -> None:
 
 @pytest.mark.parametrize("how", [dies, garbled, empty])
 @pytest.mark.parametrize(("failed", "other"), [("a", "b"), ("b", "a")])
-def test_if_one_of_the_two_fails_the_other_goes_on(
+def test_if_one_attempt_of_a_hedged_request_fails_the_other_goes_on(
     failed: str, other: str, how: Callable[[str], Event]
 ) -> None:
     story = hedging_story("a", "b", "c")
@@ -171,7 +171,7 @@ def test_if_both_fail_the_next_worker_is_asked() -> None:
     assert story.at(1000.04, answer("c")) == ["1 <- 200 from c after 3 attempts; b garbled, a died"]
 
 
-def test_both_have_their_whole_timeout() -> None:
+def test_both_attempts_of_a_hedged_request_get_their_whole_timeout() -> None:
     story = hedging_story("a", "b", hang_kill_after_s=0.5)
     story.at(1000.0, request(1))
     story.at(1000.01)
@@ -211,7 +211,7 @@ def test_a_deadline_lists_both_attempts() -> None:
     ]
 
 
-def test_both_go_on_for_nobody_when_the_client_has_gone() -> None:
+def test_both_workers_of_a_hedged_request_go_on_after_its_client_has_left() -> None:
     story = hedging_story("a", "b")
     story.at(1000.0, request(1))
     story.at(1000.01)

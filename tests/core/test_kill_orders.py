@@ -38,7 +38,7 @@ ENDS = {
 
 
 @pytest.mark.parametrize("end", ENDS)
-def test_it_is_killed_when_its_request_has_ended(end):
+def test_an_overdue_remote_worker_is_killed_when_its_request_has_ended(end):
     events, second = ENDS[end]
     [(at, line)] = kills(story_with("a", "b"), events)
     assert second <= at <= second + 1
@@ -47,7 +47,7 @@ def test_it_is_killed_when_its_request_has_ended(end):
 
 
 @pytest.mark.parametrize("end", ENDS)
-def test_an_older_supervisor_gets_no_order(end):
+def test_an_older_supervisor_gets_no_kill_order(end):
     assert kills(story_with("a", "b", takes_kill_orders=False), ENDS[end][0]) == []
 
 

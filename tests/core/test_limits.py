@@ -46,7 +46,7 @@ def test_the_defaults_are_the_documented_ones() -> None:
 # --- the deadline ------------------------------------------------------------------------------
 
 
-def test_a_request_without_a_wish_gets_the_default_deadline() -> None:
+def test_a_request_without_a_timeout_gets_the_default_deadline() -> None:
     story = Story("a", deadline_s=5.0)
     story.at(1000.0, request(1))
     assert story.at(1004.999) == []
@@ -62,7 +62,7 @@ def test_a_client_may_ask_for_less_or_more_time() -> None:
     assert story.at(1007.0) == ["1 <- 504 deadline after 1 attempt; a timeout; may have run"]
 
 
-def test_a_wish_above_the_longest_deadline_is_cut() -> None:
+def test_a_timeout_above_deadline_max_is_cut_to_it() -> None:
     story = Story("a", deadline_max_s=300.0, try_timeout_s=999.0)
     story.at(1000.0, request(1, timeout_s=1e300))
     assert story.at(1299.999) == []

@@ -86,7 +86,7 @@ def test_a_worker_that_has_declined_the_request_is_not_asked_again() -> None:
     assert "3 -> a (attempt 2)" in story.at(START + 2, answer("a"))
 
 
-def test_a_pool_that_is_ruled_out_helps_no_more() -> None:
+def test_a_request_does_not_overflow_to_a_pool_that_it_has_excluded() -> None:
     story = overflowing("a", "x y", on_empty_next_pool=True)
     story.at(START, *small(1, 2))
     assert story.at(START + 1, empty("x")) == []
@@ -138,7 +138,7 @@ def test_requests_whose_pool_has_timed_out_come_before_those_that_overflow() -> 
     assert story.at(START + 1) == ["4 -> c1 (attempt 1)"]
 
 
-def test_it_holds_after_a_reload_that_renames_the_other_pool() -> None:
+def test_requests_overflow_after_a_reload_that_renames_the_other_pool() -> None:
     story = overflowing("a", "x")
     renamed = {"small": PoolSettings(routes=("small",), overflow="huge")}
     story.at(START, *small(1), Reconfigured(Limits(), ("small", "huge"), renamed))

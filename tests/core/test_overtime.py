@@ -88,7 +88,7 @@ def test_a_client_that_leaves_frees_the_worker_that_is_overdue() -> None:
     assert story.at(1021.0, leaves()) == ["1 forgotten", "kill a for 1"]
 
 
-def test_a_pause_of_ours_costs_an_overdue_worker_nothing_when_its_client_leaves() -> None:
+def test_a_balancer_pause_delays_the_kill_of_an_overdue_worker_whose_client_left() -> None:
     story = patient_story("a")
     story.at(1000.0, request(1))
     story.core.expire(1013.0)
@@ -113,7 +113,7 @@ def test_a_hang_gives_its_slot_back_at_once_though_others_were_seen_to_take_long
     assert story.at(1112.0) == ["replace a"]
 
 
-def test_what_took_long_is_forgotten_after_an_hour() -> None:
+def test_a_learned_timeout_is_forgotten_after_an_hour() -> None:
     story = patient_story("a", "b")
     story.at(1000.0, request(1))
     story.at(1020.0, answer("a"), answer("b"))
@@ -170,7 +170,7 @@ def test_a_worker_that_may_take_long_is_killed_if_no_client_waits_for_it() -> No
     assert story.at(1032.0) == ["kill b for 2 without need"]
 
 
-def test_a_worker_of_others_takes_no_place_beside_a_slot() -> None:
+def test_a_slow_worker_that_is_not_ours_does_not_count_as_replaced() -> None:
     story = patient_story("a", deadline_s=300.0)
     story.at(1000.0, SlotAdded("x", POOL, is_ours=False), *comes_up("x"))
     story.at(1000.0, request(1), request(2))

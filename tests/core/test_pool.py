@@ -31,7 +31,7 @@ def test_every_state_can_be_reached_from_down() -> None:
     assert reached == set(State)
 
 
-def test_every_signal_moves_something() -> None:
+def test_every_signal_has_a_row_in_the_table() -> None:
     assert {signal for _, signal in WORKER_TRANSITIONS} == set(Signal)
 
 
@@ -56,7 +56,7 @@ def up(pools: Pools, slot: str) -> Member:
     return member
 
 
-def test_an_illegal_move_crashes() -> None:
+def test_a_move_without_a_row_in_the_table_raises() -> None:
     pools = pools_of("a")
     member = up(pools, "a")
     for signal in (Signal.CONNECTED, Signal.READY, Signal.REPLIED, Signal.TIMED_OUT):
@@ -120,11 +120,11 @@ def test_adding_a_slot_twice_keeps_the_worker_in_it() -> None:
     assert pools.find(WorkerId("a", 1)) is member
 
 
-def test_pools_have_their_place_in_the_sweep() -> None:
+def test_pools_keep_their_configured_order() -> None:
     assert [pool.name for pool in Pools(iter(["y", "x"]))] == ["y", "x"]
 
 
-def test_the_pools_tell_who_does_what() -> None:
+def test_the_repr_of_the_pools_shows_each_worker_and_its_request() -> None:
     story = Story("a", "b", "-c")
     story.at(1000.0, request(1))
     assert repr(story.core.pools) == "a#1 busy on 1, b#1 idle, c#0 down"
@@ -250,7 +250,7 @@ def test_a_worker_that_died_meanwhile_is_not_killed() -> None:
     assert story.at(1100.0) == []
 
 
-def test_a_call_that_waits_for_less_than_a_try_costs_no_worker() -> None:
+def test_a_timeout_below_try_timeout_does_not_kill_the_worker_earlier() -> None:
     story = Story("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
     story.at(1000.0, request(1, timeout_s=0.1))
     story.at(1000.1)
@@ -258,7 +258,7 @@ def test_a_call_that_waits_for_less_than_a_try_costs_no_worker() -> None:
     assert story.at(1100.0) == []
 
 
-def test_a_call_that_names_its_try_timeout_frees_its_worker_by_that() -> None:
+def test_a_call_with_its_own_try_timeout_has_its_worker_killed_by_that_limit() -> None:
     story = Story("a", "b", try_timeout_s=10.0, hang_kill_after_s=2.0)
     story.at(1000.0, request(1, try_timeout_s=0.5))
     assert story.at(1000.5) == ["1 -> b (attempt 2)"]
@@ -267,7 +267,7 @@ def test_a_call_that_names_its_try_timeout_frees_its_worker_by_that() -> None:
     assert story.at(1002.5) == ["kill a for 1"]
 
 
-def test_a_patient_client_gets_its_longer_try() -> None:
+def test_a_call_may_set_a_longer_try_timeout() -> None:
     story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=2.0)
     story.at(1000.0, request(1, try_timeout_s=5.0))
     assert story.at(1004.999) == []
@@ -276,7 +276,7 @@ def test_a_patient_client_gets_its_longer_try() -> None:
     assert story.at(1007.0) == ["kill a for 1"]
 
 
-def test_a_wish_for_endless_tries_holds_a_worker_no_longer_than_the_request_lives() -> None:
+def test_a_huge_try_timeout_is_bounded_by_the_deadline() -> None:
     story = Story("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
     story.at(1000.0, request(1, try_timeout_s=1e9, timeout_s=20.0))
     assert story.at(1020.0) == ["1 <- 504 deadline after 1 attempt; a timeout; may have run"]

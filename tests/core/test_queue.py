@@ -12,7 +12,7 @@ def test_requests_are_served_in_the_order_of_their_arrival() -> None:
     assert story.at(1000.2, answer("a"))[-1] == "3 -> a (attempt 1)"
 
 
-def test_the_urgent_come_first_and_the_others_in_order() -> None:
+def test_requests_are_served_by_priority_and_then_by_arrival() -> None:
     story = Story("a")
     story.at(1000.0, request(1))
     story.at(1000.1, request(2, priority=2), request(3), request(4, priority=0), request(5))
@@ -22,7 +22,7 @@ def test_the_urgent_come_first_and_the_others_in_order() -> None:
     assert order == [f"{number} -> a (attempt 1)" for number in (4, 3, 5, 2)]
 
 
-def test_a_request_that_comes_back_waits_at_the_head() -> None:
+def test_a_retry_waits_ahead_of_untried_requests() -> None:
     story = Story("a", "b")
     story.at(1000.0, request(1), request(2), request(3))
     assert story.at(1000.1, empty("a")) == ["3 -> a (attempt 1)"]
@@ -30,7 +30,7 @@ def test_a_request_that_comes_back_waits_at_the_head() -> None:
     assert story.at(1000.2, answer("b")) == ["2 <- 200 from b", "1 -> b (attempt 2)"]
 
 
-def test_the_head_is_that_of_its_own_priority() -> None:
+def test_a_retry_waits_behind_requests_of_a_higher_priority() -> None:
     story = Story("a", "b")
     story.at(1000.0, request(1, priority=1), request(2), request(3, priority=0))
     story.at(1000.0, request(4, priority=0))
@@ -39,7 +39,7 @@ def test_the_head_is_that_of_its_own_priority() -> None:
     assert story.at(1000.3, answer("b"))[-1] == "1 -> b (attempt 2)"
 
 
-def test_a_worker_passes_over_those_that_have_tried_it() -> None:
+def test_a_worker_skips_waiting_requests_that_it_has_failed() -> None:
     story = Story("a", "b")
     story.at(1000.0, request(1), request(2))
     assert story.at(1000.1, empty("a")) == []
@@ -48,7 +48,7 @@ def test_a_worker_passes_over_those_that_have_tried_it() -> None:
     assert story.at(1000.4, answer("b")) == ["2 <- 200 from b", "1 -> b (attempt 2)"]
 
 
-def test_the_order_outlives_a_change_of_the_pool() -> None:
+def test_the_queue_keeps_its_order_when_workers_come_or_go() -> None:
     story = Story("a", "b", "c")
     story.at(1000.0, *(request(number) for number in range(1, 7)))
     assert story.at(1000.1, dies("b")) == []
@@ -57,7 +57,7 @@ def test_the_order_outlives_a_change_of_the_pool() -> None:
     assert story.at(1000.4, answer("a"))[-1] == "5 -> a (attempt 1)"
 
 
-def test_those_who_waited_for_a_pool_that_died_keep_their_place_among_the_others() -> None:
+def test_requests_of_a_dead_pool_keep_their_order_in_the_next_pool() -> None:
     story = Story(pools={"x": "a", "y": "b"})
     story.at(1000.0, request(1), empty("a"))
     assert story.at(1000.1, request(2), request(3), empty("a")) == [
@@ -100,13 +100,13 @@ def test_bytes_are_counted_right_through_a_change_of_the_pool() -> None:
     assert story.at(1000.2, request(5, size_bytes=40)) == []
 
 
-def test_an_idle_worker_makes_the_bound_meaningless() -> None:
+def test_a_request_for_an_idle_worker_needs_no_room_in_the_queue() -> None:
     story = Story("a", queue_limit=0)
     assert story.at(1000.0, request(1)) == ["1 -> a (attempt 1)"]
     assert story.at(1000.0, request(2)) == ["2 <- 503 queue_full"]
 
 
-def test_a_request_that_comes_back_is_let_in_above_the_limit() -> None:
+def test_a_retry_is_queued_above_the_queue_limit() -> None:
     story = Story("a", "b", queue_limit=1)
     story.at(1000.0, request(1), request(2), request(3))
     assert story.at(1000.1, undelivered("a")) == []
@@ -126,7 +126,7 @@ def test_a_worker_that_declines_all_it_gets_does_not_fill_the_queue_without_end(
     assert story.at(1000.4, answer("b"))[-1] == "1 -> b (attempt 2)"
 
 
-def test_nor_does_it_fill_the_memory() -> None:
+def test_a_worker_that_declines_all_it_gets_does_not_queue_bytes_without_end() -> None:
     story = Story("a", "b", queue_limit_bytes=0, max_body_bytes=10)
     story.at(1000.0, request(1, size_bytes=10), request(2))
     assert story.at(1000.1, empty("a")) == []
@@ -182,7 +182,7 @@ def test_a_change_of_the_pool_does_not_prolong_the_queue_timeout() -> None:
 # --- the queue itself --------------------------------------------------------------------------
 
 
-def test_the_queue_knows_who_is_in_it() -> None:
+def test_adding_and_removing_a_request_updates_length_and_bytes() -> None:
     queue, one = Queue(), Request(request(1, size_bytes=7), 1000.0, 1030.0, 10.0)
     assert (len(queue), one.id in queue, queue.size_bytes) == (0, False, 0)
     queue.add(one, None)
@@ -191,7 +191,7 @@ def test_the_queue_knows_who_is_in_it() -> None:
     assert (len(queue), one.id in queue, queue.size_bytes, queue.take_all()) == (0, False, 0, [])
 
 
-def test_taking_all_gives_them_in_order_and_leaves_nothing() -> None:
+def test_take_all_returns_the_requests_in_order_and_empties_the_queue() -> None:
     queue = Queue()
     waiting = [Request(request(n, priority=n % 3), 1000.0, 1030.0, 10.0) for n in range(6)]
     for one in waiting:

@@ -30,11 +30,11 @@ def test_every_phase_can_be_reached_from_the_queue() -> None:
     assert reached == set(Phase)
 
 
-def test_every_signal_moves_something() -> None:
+def test_every_signal_has_a_row_in_the_table() -> None:
     assert {signal for _, signal in TRANSITIONS} == set(Step)
 
 
-def test_nothing_leads_out_of_an_end() -> None:
+def test_no_transition_leaves_a_final_phase() -> None:
     ends = {Phase.ANSWERED, Phase.REFUSED, Phase.DROPPED}
     assert not ends & {start for start, _ in TRANSITIONS}
 
@@ -43,7 +43,7 @@ def new_request(*, once: bool = False) -> Request:
     return Request(request(1, once=once), now=1000.0, deadline=1030.0, try_timeout_s=10.0)
 
 
-def test_an_illegal_move_crashes() -> None:
+def test_a_move_without_a_row_in_the_table_raises() -> None:
     with pytest.raises(KeyError):
         new_request().move(Step.TRY_FAILED)
     over = new_request()
@@ -139,7 +139,7 @@ def test_a_worker_that_refused_as_too_late_is_not_asked_again() -> None:
     ]
 
 
-def test_what_one_request_excludes_is_open_to_the_next() -> None:
+def test_a_worker_that_declined_one_request_gets_the_next() -> None:
     story = Story("a", "b")
     story.at(1000.0, request(1))
     story.at(1000.1, empty("a"))

@@ -52,7 +52,7 @@ def test_a_worker_is_told_how_much_time_is_left_and_when_not_to_begin() -> None:
     assert story.actions[-1] == Forward(WorkerId("a", 1), RequestId(2), 1, 3.0, 1004.0)
 
 
-def test_whoever_watches_is_told_when_it_arrived_and_when_the_answering_try_began() -> None:
+def test_an_answer_has_the_times_of_its_arrival_and_of_its_attempt() -> None:
     story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=9.0)
     story.at(1000.0, request(1))
     story.at(1001.0)
@@ -72,7 +72,7 @@ def test_whoever_watches_is_told_when_it_arrived_and_when_the_answering_try_bega
         (RequestUnreadable(RequestId(2), ClientId(b"client"), "no good"), Refuse),
     ],
 )
-def test_whoever_watches_is_told_when_a_request_arrived_that_gets_no_answer(
+def test_a_request_that_ends_without_an_answer_reports_its_arrival_time(
     event: Event, kind: type[Refuse | Forget]
 ) -> None:
     story = Story("a")
@@ -82,7 +82,7 @@ def test_whoever_watches_is_told_when_a_request_arrived_that_gets_no_answer(
     assert end.arrived_at == (1000.5 if end.request == 2 else 1000.0)
 
 
-def test_whoever_watches_is_told_when_a_dropped_reply_was_begun() -> None:
+def test_a_dropped_reply_has_the_start_time_of_its_attempt() -> None:
     story = Story("a")
     story.at(1000.0, request(1))
     story.at(1000.5, leaves())
@@ -237,7 +237,7 @@ def test_a_failed_try_with_no_time_left_for_another_ends_at_the_deadline() -> No
     assert story.at(1000.875, empty("a")) == ["1 <- 504 deadline after 1 attempt; a empty"]
 
 
-def test_the_next_deadline_is_the_nearest_date_and_none_when_all_is_quiet() -> None:
+def test_next_deadline_is_the_earliest_timer_or_none() -> None:
     story = Story("a", deadline_s=30.0, try_timeout_s=10.0)
     assert story.core.next_deadline() is None
     story.at(1000.0, request(1))
@@ -248,7 +248,7 @@ def test_the_next_deadline_is_the_nearest_date_and_none_when_all_is_quiet() -> N
     assert story.core.next_deadline() is None
 
 
-def test_a_timer_of_an_earlier_try_is_none_of_the_next() -> None:
+def test_the_timer_of_an_earlier_attempt_does_not_end_the_next() -> None:
     story = Story("a", deadline_s=30.0, try_timeout_s=10.0)
     story.at(1000.0, request(1))
     story.at(1004.0, answer("a"), request(2))
@@ -290,7 +290,7 @@ def test_a_request_whose_client_left_is_not_tried_again() -> None:
     assert story.at(1100.0) == []
 
 
-def test_a_client_that_leaves_twice_or_was_never_here_is_no_news() -> None:
+def test_the_leaving_of_an_unknown_client_changes_nothing() -> None:
     story = Story("a")
     story.at(1000.0, request(1))
     assert story.at(1000.1, leaves("nobody")) == []
@@ -324,7 +324,7 @@ def test_an_oversized_request_is_told_so_even_while_draining() -> None:
     assert story.at(1000.0, request(1, size_bytes=11)) == ["1 <- 413 too_large"]
 
 
-def test_a_refused_newcomer_learns_when_a_worker_could_be_free() -> None:
+def test_a_refusal_for_lack_of_room_estimates_when_to_retry() -> None:
     story = Story("a", "b", queue_limit=1, client_limit=4)
     story.at(1000.0, request(1, "one"), request(2, "one"))
     story.at(1002.0, answer("a"), answer("b"))
@@ -333,7 +333,7 @@ def test_a_refused_newcomer_learns_when_a_worker_could_be_free() -> None:
     assert (story.refusal().reason, story.refusal().retry_after_s) == (Reason.QUEUE_FULL, 2.0)
 
 
-def test_the_estimate_follows_the_workers_slowly() -> None:
+def test_retry_after_follows_the_durations_of_requests_slowly() -> None:
     story = Story("a", client_limit=1)
     story.at(1000.0, request(1))
     story.at(1001.0, answer("a"))
@@ -344,20 +344,20 @@ def test_the_estimate_follows_the_workers_slowly() -> None:
     assert story.refusal().retry_after_s == pytest.approx(1.0 + (2.0 - 1.0) / 64)
 
 
-def test_before_the_first_reply_there_is_no_estimate() -> None:
+def test_before_the_first_reply_a_refusal_has_no_retry_after() -> None:
     story = Story("a", client_limit=1)
     story.at(1000.0, request(1), request(2))
     assert story.refusal().retry_after_s is None
 
 
-def test_with_nobody_up_the_grace_is_the_estimate() -> None:
+def test_with_no_worker_up_retry_after_is_the_grace() -> None:
     story = Story("-a", revive_grace_s=1.5)
     story.at(1000.0, request(1))
     story.at(1001.5)
     assert (story.refusal().reason, story.refusal().retry_after_s) == (Reason.NO_WORKERS, 1.5)
 
 
-def test_an_exhausted_request_need_not_come_back() -> None:
+def test_an_exhausted_request_gets_no_retry_after() -> None:
     story = Story("a")
     story.at(1000.0, request(1))
     story.at(1000.5, empty("a"))

@@ -53,7 +53,7 @@ def test_a_whole_route_is_closer_than_one_with_a_star():
     assert pools_for("thumb", any=("thumb*",), whole=("thumb",)) == "whole any"
 
 
-def test_a_star_does_not_stand_for_less_than_nothing():
+def test_the_parts_around_a_star_may_not_overlap_in_a_route():
     assert pools_for("aba", x=("ab*ba",)) == ""
     assert pools_for("abba", x=("ab*ba",)) == "x"
 
@@ -62,7 +62,7 @@ def test_without_patterns_a_route_is_ignored():
     assert pools_for("anything", a=(), b=()) == "a b"
 
 
-def test_each_match_is_a_real_one_and_none_is_missing():
+def test_a_route_gets_exactly_the_pools_whose_patterns_match():
     source = random.Random(7)
 
     def text(letters, most):

@@ -23,35 +23,35 @@ def idle(*workers: str, service_s: float = FAST_S, **limits: Any) -> Story:
     return story
 
 
-def test_what_is_done_sooner_than_handed_over_is_not_shared_out() -> None:
+def test_requests_quicker_than_a_dispatch_go_to_one_worker_together() -> None:
     story = idle("a", "b", service_s=0.00002)
     assert story.at(story.now, together(1, 2, 3, 4, 5, 6)) == [
         "1, 2, 3, 4, 5, 6 -> a together",
     ]
 
 
-def test_a_pair_is_shared_out_however_quick() -> None:
+def test_two_quick_requests_go_to_two_idle_workers() -> None:
     story = idle("a", "b", service_s=0.00002)
     assert story.at(story.now, together(1, 2)) == ["1 -> a (attempt 1)", "2 -> b (attempt 1)"]
 
 
-def test_three_are_a_group() -> None:
+def test_three_quick_requests_share_a_batch_although_workers_are_idle() -> None:
     story = idle("a", "b", "c", service_s=0.00002)
     assert story.at(story.now, together(1, 2, 3)) == ["1, 2, 3 -> a together"]
 
 
-def test_two_to_a_hand_over_are_worth_it() -> None:
+def test_requests_that_take_half_a_dispatch_go_in_pairs() -> None:
     story = idle("a", "b", "c")
     assert story.at(story.now, together(1, 2, 3)) == ["1, 2 -> a together", "3 -> b (attempt 1)"]
 
 
-def test_a_pair_is_shared_out_where_the_first_pool_is_down() -> None:
+def test_two_requests_go_to_two_workers_of_the_next_pool_if_the_first_is_down() -> None:
     story = Story(pools={"first": "-p", "second": "a b c"}, batching=Batching.EACH, batch_max=8)
     story.know(0.00002)
     assert story.at(story.now, together(1, 2)) == ["1 -> a (attempt 1)", "2 -> b (attempt 1)"]
 
 
-def test_who_is_turned_away_or_goes_alone_is_no_company() -> None:
+def test_refused_and_once_requests_do_not_count_for_a_group() -> None:
     story = idle("a", "b", "c", service_s=0.00002, max_body_bytes=10)
     arrivals = (request(1), request(2), request(3, size_bytes=11))
     assert story.at(story.now, RequestsArrived(arrivals)) == [
@@ -68,7 +68,7 @@ def test_who_is_turned_away_or_goes_alone_is_no_company() -> None:
     ]
 
 
-def test_a_group_has_the_last_resort_for_one_of_them() -> None:
+def test_an_ejected_worker_gets_only_one_request_of_a_group() -> None:
     story = idle("a", "b", service_s=0.00002, ejection_tries=1)
     story.at(story.now, request(91))
     story.at(story.now + 0.1, garbled("a"))
@@ -76,7 +76,7 @@ def test_a_group_has_the_last_resort_for_one_of_them() -> None:
     assert story.at(story.now + 0.1, together(1, 2, 3))[0] == "1 -> a (attempt 1)"
 
 
-def test_a_group_is_not_behind_a_suspect_that_waits_for_others() -> None:
+def test_a_deferred_suspect_does_not_keep_a_group_from_an_idle_worker() -> None:
     story = Story(*"abcde", batching=Batching.EACH, batch_max=8, try_timeout_s=2.0)
     story.know(0.00002)
     story.at(START, request(1), request(2))
@@ -86,13 +86,13 @@ def test_a_group_is_not_behind_a_suspect_that_waits_for_others() -> None:
     assert story.at(START + 10.6, together(11, 12, 13)) == ["11 -> e (attempt 1)"]
 
 
-def test_a_pair_goes_together_to_the_last_who_is_free() -> None:
+def test_two_requests_share_a_batch_if_only_one_worker_is_idle() -> None:
     story = idle("a", "b", service_s=0.00002)
     story.at(story.now, request(91))
     assert story.at(story.now, together(1, 2)) == ["1, 2 -> b together"]
 
 
-def test_those_that_find_everybody_free_are_shared_out() -> None:
+def test_slower_requests_are_divided_among_the_idle_workers() -> None:
     story = idle("a", "b", service_s=0.0003)
     assert story.at(story.now, together(1, 2, 3, 4, 5)) == [
         "1, 2, 3 -> a together",
@@ -100,7 +100,7 @@ def test_those_that_find_everybody_free_are_shared_out() -> None:
     ]
 
 
-def test_one_after_the_other_the_first_of_them_would_go_alone() -> None:
+def test_requests_that_arrive_singly_go_to_idle_workers_singly() -> None:
     story = idle("a", "b")
     assert story.at(story.now, *(request(number) for number in (1, 2, 3, 4))) == [
         "1 -> a (attempt 1)",
@@ -109,37 +109,39 @@ def test_one_after_the_other_the_first_of_them_would_go_alone() -> None:
 
 
 @pytest.mark.parametrize("limits", [{"batch_max": 1}, {"batch_wait_s": 1.0}])
-def test_where_there_is_no_sharing_they_come_one_after_the_other(limits: dict[str, Any]) -> None:
+def test_with_batch_max_1_or_batch_wait_a_group_is_scheduled_one_by_one(
+    limits: dict[str, Any],
+) -> None:
     story = idle("a", "b", **limits)
     assert story.at(story.now, together(1, 2, 3)) == ["1 -> a (attempt 1)", "2 -> b (attempt 1)"]
 
 
-def test_the_busy_have_a_share_of_what_is_worth_sharing() -> None:
+def test_the_last_idle_worker_leaves_a_share_of_a_group_for_busy_workers() -> None:
     """0.1 ms each: two are done sooner than dispatched, and three wait for the busy worker."""
     story = idle("a", "b", "c")
     story.at(story.now, request(91), request(92))
     assert story.at(story.now, together(1, 2, 3, 4, 5)) == ["1, 2 -> c together"]
 
 
-def test_the_idle_do_not_share_out_what_is_the_share_of_the_busy() -> None:
+def test_a_group_is_divided_by_the_number_of_idle_and_busy_workers() -> None:
     story = idle("a", "b", "c")
     story.at(story.now, request(91))
     assert story.at(story.now, together(1, 2, 3, 4, 5))[0] == "1, 2 -> b together"
 
 
-def test_what_is_done_sooner_than_handed_over_is_not_shared_with_the_busy() -> None:
+def test_requests_quicker_than_a_dispatch_do_not_wait_for_busy_workers() -> None:
     story = idle("a", "b", "c", service_s=0.00002)
     story.at(story.now, request(91), request(92))
     assert story.at(story.now, together(1, 2, 3, 4, 5)) == ["1, 2, 3, 4, 5 -> c together"]
 
 
-def test_the_most_urgent_of_them_goes_first() -> None:
+def test_the_highest_priority_of_a_group_goes_first() -> None:
     story = idle("a", batch_max=2)
     arrivals = (request(1, priority=2), request(2), request(3, priority=0))
     assert story.at(story.now, RequestsArrived(arrivals)) == ["3, 2 -> a together"]
 
 
-def test_nobody_overtakes_because_there_is_no_room_in_the_queue() -> None:
+def test_a_group_keeps_its_order_if_the_queue_is_too_small() -> None:
     story = idle("a", "b", queue_limit=1)
     assert story.at(story.now, together(1, 2, 3, 4)) == [
         "1 -> a (attempt 1)",
@@ -149,7 +151,7 @@ def test_nobody_overtakes_because_there_is_no_room_in_the_queue() -> None:
     assert story.at(story.now + 1, answer("a"))[1:] == ["3 -> a (attempt 1)"]
 
 
-def test_of_those_that_wait_together_each_needs_room_for_its_bytes() -> None:
+def test_only_the_request_of_a_group_whose_bytes_do_not_fit_is_refused() -> None:
     story = Story("a", queue_limit_bytes=100)
     story.at(START, request(1))
     sizes = {2: 60, 3: 50, 4: 40}
@@ -158,7 +160,7 @@ def test_of_those_that_wait_together_each_needs_room_for_its_bytes() -> None:
     assert story.core.queue.size_bytes == 100
 
 
-def test_where_there_is_no_room_for_all_those_with_room_go_first() -> None:
+def test_a_group_above_the_byte_limit_is_sent_in_parts() -> None:
     story = idle("a", "b", queue_limit_bytes=100)
     sizes = {1: 30, 2: 30, 3: 50, 4: 40}
     arrivals = tuple(request(number, size_bytes=size) for number, size in sizes.items())
@@ -169,7 +171,7 @@ def test_where_there_is_no_room_for_all_those_with_room_go_first() -> None:
     assert story.core.queue.size_bytes == 0
 
 
-def test_what_is_left_of_those_that_found_no_room_is_shared_out_anew() -> None:
+def test_the_rest_of_a_group_above_the_queue_limit_goes_to_other_idle_workers() -> None:
     story = idle("a", "b", "c", service_s=0.00002, queue_limit=3)
     assert story.at(story.now, together(1, 2, 3, 4, 5)) == [
         "1, 2, 3 -> a together",
@@ -178,7 +180,7 @@ def test_what_is_left_of_those_that_found_no_room_is_shared_out_anew() -> None:
     ]
 
 
-def test_each_is_turned_away_for_its_own_reason() -> None:
+def test_each_request_of_a_group_is_refused_for_its_own_reason() -> None:
     story = idle("a", client_limit=2, max_body_bytes=10)
     arrivals = [request(n, client="one") for n in (1, 2, 3)]
     arrivals.append(request(4, size_bytes=11))
@@ -189,13 +191,13 @@ def test_each_is_turned_away_for_its_own_reason() -> None:
     ]
 
 
-def test_who_waits_on_has_its_dates() -> None:
+def test_a_request_of_a_group_that_stays_queued_has_its_queue_timeout() -> None:
     story = idle("a", service_s=0.01, queue_timeout_s=1.0)
     assert story.at(story.now, together(1, 2)) == ["1 -> a (attempt 1)"]
     assert story.at(story.now + 1.0) == ["2 <- 503 queue_timeout"]
 
 
-def test_they_wait_for_a_busy_worker_as_ever() -> None:
+def test_a_group_waits_for_a_busy_worker_and_then_shares_a_batch() -> None:
     story = Story("a", batching=Batching.EACH, batch_max=4)
     story.at(START, request(9))
     assert story.at(START, together(1, 2)) == []

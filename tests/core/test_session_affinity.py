@@ -72,7 +72,7 @@ def test_requests_with_a_key_go_to_its_worker_one_after_another() -> None:
         assert story.answer().sticky is Sticky.HIT
 
 
-def test_a_request_without_a_key_has_no_home() -> None:
+def test_an_answer_without_a_key_is_neither_a_hit_nor_moved() -> None:
     story = Story("a")
     story.at(1000.0, request(1))
     story.at(1000.0, answer("a"))
@@ -89,7 +89,7 @@ def answered_with_key(story: Story, worker: str) -> Sticky | None:
     return story.answer().sticky
 
 
-def test_the_worker_of_a_key_in_a_later_pool_is_its_own_if_the_first_pool_has_declined() -> None:
+def test_an_answer_of_a_later_pool_is_a_hit_if_the_first_pool_has_declined() -> None:
     story = Story(pools=TWO_POOLS, on_empty_next_pool=True)
     story.at(1000.0, request(1, key="eve"))
     assert story.at(1000.0, empty("b")) == ["1 -> c (attempt 2)"]
@@ -97,18 +97,18 @@ def test_the_worker_of_a_key_in_a_later_pool_is_its_own_if_the_first_pool_has_de
     assert story.answer().sticky is Sticky.HIT
 
 
-def test_a_pool_without_slots_is_not_the_own_one() -> None:
+def test_an_answer_of_a_later_pool_is_a_hit_if_the_first_pool_has_no_slots() -> None:
     assert answered_with_key(Story(pools={"own": "", "other": "c d"}), "c") is Sticky.HIT
 
 
-def test_another_pool_does_not_know_the_session_while_the_own_one_is_down() -> None:
+def test_an_answer_of_a_later_pool_is_moved_if_the_first_pool_is_down() -> None:
     story = Story(pools=TWO_POOLS)
     assert answered_with_key(story, "b") is Sticky.HIT
     story.at(1001.0, dies("a"), dies("b"))
     assert answered_with_key(story, "c") is Sticky.MOVED
 
 
-def test_another_pool_does_not_know_the_session_while_the_own_one_is_full() -> None:
+def test_an_answer_of_an_overflow_pool_is_moved() -> None:
     story = Story(pools=TWO_POOLS, sticky_wait_s=0.0)
     overflow = {"own": PoolSettings(overflow="other")}
     story.at(1000.0, Reconfigured(Limits(sticky_wait_s=0.0), ("own", "other"), overflow))
@@ -143,7 +143,7 @@ def test_whoever_is_free_first_takes_a_request_whose_wait_is_over() -> None:
     assert story.at(1001.0, answer("a")) == ["2 <- 200 from a", "3 -> a (attempt 1)"]
 
 
-def test_a_wait_that_has_succeeded_has_no_end() -> None:
+def test_a_request_that_gets_its_preferred_worker_has_no_sticky_timer_left() -> None:
     story = Story("a", "b", sticky_wait_s=0.5)
     story.at(1000.0, request(1, key="eve"), request(2, key="eve"))
     assert story.at(1000.2, answer("b"))[-1] == "2 -> b (attempt 1)"
@@ -187,7 +187,7 @@ def test_an_ejected_worker_is_not_waited_for() -> None:
     assert story.at(1002.0, request(2, key="eve")) == ["2 -> c (attempt 1)"]
 
 
-def test_a_wait_leaves_half_of_the_time_to_others() -> None:
+def test_the_wait_for_a_preferred_worker_takes_at_most_half_of_the_timeout() -> None:
     story = Story("a", "b", sticky_wait_s=60.0)
     story.at(1000.0, request(1, key="eve"), request(2, key="eve", timeout_s=4.0))
     assert story.at(1002.0) == ["2 -> a (attempt 1)"]
@@ -214,7 +214,7 @@ def test_a_full_queue_refuses_nobody_whom_another_worker_can_serve() -> None:
     assert story.at(1000.0, request(3, key="eve")) == ["3 <- 503 queue_full"]
 
 
-def test_a_full_queue_moves_nobody_who_waits_for_ever() -> None:
+def test_a_full_queue_refuses_a_request_whose_sticky_wait_has_no_limit() -> None:
     story = Story("a", "b", queue_limit=0, sticky_wait_s=None)
     story.at(1000.0, request(1, key="eve"))
     assert story.at(1000.0, request(2, key="eve")) == ["2 <- 503 queue_full"]

@@ -116,7 +116,7 @@ def test_a_reload_does_not_give_the_stream_to_another_worker() -> None:
     ]
 
 
-def test_a_worker_that_dies_between_two_chunks_is_noticed_with_the_next_question() -> None:
+def test_after_a_death_between_two_chunks_the_next_chunk_is_refused() -> None:
     story = streaming("a")
     story.at(1002.0, dies("a"), *comes_up("a#2"))
     assert story.at(1003.0, asks(2)) == ["2 <- 503 stream_over; may have run"]
@@ -135,7 +135,7 @@ def test_the_stream_of_a_client_that_wants_no_more_ends(event: Event) -> None:
 
 
 @pytest.mark.parametrize("event", [closes(), leaves()])
-def test_a_chunk_that_is_being_made_is_the_last(event: Event) -> None:
+def test_a_stream_that_is_closed_during_a_chunk_ends_after_that_chunk(event: Event) -> None:
     story = streaming("a")
     story.at(1002.0, asks(2), request(9, "other"))
     assert story.at(1003.0, event) == ["2 forgotten"]
@@ -173,7 +173,7 @@ def test_only_its_own_client_can_continue_or_close_a_stream() -> None:
     assert story.at(1004.0, asks(3)) == ["3 -> a for its next chunk"]
 
 
-def test_a_second_question_before_the_chunk_is_refused() -> None:
+def test_a_second_request_for_a_chunk_is_refused_while_the_first_is_open() -> None:
     story = streaming("a")
     story.at(1002.0, asks(2))
     assert story.at(1003.0, asks(3)) == ["3 <- 503 stream_over; may have run"]
@@ -190,7 +190,7 @@ def test_a_new_stream_with_the_same_id_ends_the_earlier_one() -> None:
 # --- time -----------------------------------------------------------------------------------------
 
 
-def test_the_time_for_each_chunk_begins_with_its_question() -> None:
+def test_the_timeout_of_each_chunk_begins_when_it_is_requested() -> None:
     story = streaming("a", deadline_s=30.0, try_timeout_s=10.0)
     for second in range(1, 100):
         at = 1001.0 + 9 * second
@@ -304,7 +304,7 @@ def test_a_chunk_for_which_no_client_has_asked_is_an_invalid_reply() -> None:
     assert story.at(1001.0, chunk("a")) == ["1 -> b (attempt 2)"]
 
 
-def test_questions_are_read_at_once_although_no_worker_is_idle() -> None:
+def test_with_an_open_stream_clients_are_read_although_no_worker_is_idle() -> None:
     story = Story("a")
     story.at(1000.0, begins(1))
     assert story.core.has_no_idle_worker

@@ -24,7 +24,7 @@ def test_a_busy_worker_finishes_first_and_gets_nothing_more() -> None:
     ]
 
 
-def test_a_retired_worker_that_dies_costs_its_request_a_try_as_ever() -> None:
+def test_the_death_of_a_retired_worker_fails_its_attempt() -> None:
     story = Story("a")
     story.at(1000.0, request(1), connects("a#2", beside_older=True), ready("a#2"))
     assert story.at(1000.1, dies("a")) == ["1 -> a#2 (attempt 2)"]
@@ -44,7 +44,7 @@ def test_a_successor_that_never_gets_ready_is_killed_and_the_old_one_serves_on()
     assert story.at(1012.0, request(1)) == ["1 -> a (attempt 1)", "kill a#2"]
 
 
-def test_of_a_successor_that_was_killed_nothing_more_is_heard() -> None:
+def test_later_events_of_a_killed_successor_are_ignored() -> None:
     """Told once more that it has connected, it would be taken for the slot's newest process, and
     the one that serves for dead (the simulation, 2026-11-25)."""
     story = Story("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
@@ -62,13 +62,13 @@ def test_a_successor_whose_predecessor_dies_has_the_slot_to_itself() -> None:
     assert story.at(1000.5, ready("a#2")) == ["1 -> a#2 (attempt 2)"]
 
 
-def test_without_the_older_one_a_successor_is_just_the_next() -> None:
+def test_a_successor_of_a_dead_worker_fills_the_slot_at_once() -> None:
     story = Story("-a")
     story.at(1000.0, request(1), connects("a#1", beside_older=True))
     assert story.at(1000.1, ready("a#1")) == ["1 -> a (attempt 1)"]
 
 
-def test_a_process_that_takes_the_slot_outright_ends_all_that_stood_there() -> None:
+def test_a_process_that_is_no_successor_ends_the_older_one_and_its_successors() -> None:
     story = Story("a")
     story.at(1000.0, connects("a#2", beside_older=True), request(1))
     assert story.at(1000.1, connects("a#3"), ready("a#3")) == ["1 -> a#3 (attempt 2)"]
@@ -92,7 +92,7 @@ def test_a_retired_slot_lets_its_worker_finish_and_takes_no_more() -> None:
     assert story.core.next_deadline() is None
 
 
-def test_the_order_of_the_sweep_and_the_limits_can_change() -> None:
+def test_a_reload_changes_the_order_of_the_pools_and_the_limits() -> None:
     story = Story(pools={"x": "a", "y": "b"})
     order = ("y", "z", "x")
     story.at(1000.0, Reconfigured(Limits(deadline_s=5.0), order), SlotAdded("c", "z"))

@@ -11,7 +11,7 @@ def event(number: int) -> DeadlinePassed:
     return DeadlinePassed(RequestId(number))
 
 
-def test_dates_come_out_in_order_of_time() -> None:
+def test_timers_fire_in_order_of_time() -> None:
     deadlines = Timers(())
     for when in (1003.0, 1001.0, 1002.0):
         deadlines.set(when, event(int(when)))
@@ -23,21 +23,21 @@ def test_dates_come_out_in_order_of_time() -> None:
     ]
 
 
-def test_equal_dates_come_out_in_the_order_in_which_they_were_set() -> None:
+def test_timers_of_the_same_instant_fire_in_the_order_in_which_they_were_set() -> None:
     deadlines = Timers(())
     for number in range(50):
         deadlines.set(1001.0, event(number))
     assert [deadlines.pop_due(1001.0) for _ in range(50)] == [event(n) for n in range(50)]
 
 
-def test_a_date_is_due_at_its_very_instant_and_not_before() -> None:
+def test_a_timer_is_due_at_its_instant_and_not_before() -> None:
     deadlines = Timers(())
     deadlines.set(1001.0, event(1))
     assert deadlines.pop_due(1000.999) is None
     assert deadlines.pop_due(1001.0) == event(1)
 
 
-def test_the_next_date_skips_the_cancelled_ones() -> None:
+def test_next_skips_cancelled_timers() -> None:
     deadlines = Timers(())
     assert deadlines.next() is None
     first = deadlines.set(1001.0, event(1))
@@ -51,7 +51,7 @@ def test_the_next_date_skips_the_cancelled_ones() -> None:
     assert len(deadlines) == 0
 
 
-def test_cancelling_twice_or_after_the_fact_or_nothing_is_harmless() -> None:
+def test_cancelling_none_or_a_fired_or_cancelled_timer_changes_nothing() -> None:
     deadlines = Timers(())
     fired, cancelled = deadlines.set(1001.0, event(1)), deadlines.set(1002.0, event(2))
     deadlines.set(1003.0, event(3))
@@ -81,7 +81,7 @@ def alarms_alive() -> int:
     return sum(type(thing) is Alarm for thing in gc.get_objects())
 
 
-def test_tidying_keeps_every_live_date_in_order() -> None:
+def test_removing_cancelled_timers_keeps_the_others_in_order() -> None:
     deadlines = Timers(())
     alarms = [deadlines.set(1000.0 + number % 7, event(number)) for number in range(1000)]
     for number, alarm in enumerate(alarms):
@@ -117,7 +117,7 @@ def test_deadlines_and_alarms_come_out_in_one_order_and_deadlines_first() -> Non
     assert [deadlines.pop_due(1003.0) for _ in range(3)] == [event(3), tried_in_vain, None]
 
 
-def test_many_open_requests_are_not_looked_through_for_each() -> None:
+def test_next_does_not_search_all_open_requests_each_time() -> None:
     class Looks(set[RequestId]):
         count = 0
 

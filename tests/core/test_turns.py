@@ -32,7 +32,7 @@ def test_each_client_has_one_turn_a_round_and_keeps_its_order() -> None:
     assert served(story, 6) == [1, 4, 6, 2, 5, 3]
 
 
-def test_who_comes_again_and_again_does_not_go_first_each_time() -> None:
+def test_a_client_that_sends_again_waits_for_the_turns_of_others() -> None:
     story = Story("a")
     story.at(1000.0, request(0), *[request(number, "heavy") for number in range(1, 5)])
     order = []
@@ -50,7 +50,7 @@ def test_clients_behind_a_proxy_take_turns_among_themselves() -> None:
     assert served(story, 7) == [1, 5, 4, 6, 2, 7, 3]
 
 
-def test_nobody_gets_more_by_a_new_envelope_for_each_request() -> None:
+def test_a_client_gets_no_more_turns_by_using_many_senders() -> None:
     story = Story("a")
     many = [request(number, "many", sender=b"%d" % number) for number in range(1, 6)]
     story.at(1000.0, request(0), *many, request(10, "one"), request(11, "one"))
@@ -64,7 +64,7 @@ def test_a_request_that_runs_out_of_time_costs_its_client_no_turn() -> None:
     assert served(story, 3, now=1001.5) == [2, 3, 4]
 
 
-def test_of_a_client_that_left_nothing_remains_in_the_way() -> None:
+def test_a_client_that_left_has_no_request_or_turn_in_the_queue() -> None:
     story = Story("a")
     story.at(1000.0, request(0), request(1, "x"), request(2, "y"), request(3, "x"), request(4, "y"))
     story.at(1000.0, leaves("x"))
@@ -72,7 +72,7 @@ def test_of_a_client_that_left_nothing_remains_in_the_way() -> None:
     assert len(story.core.queue) == 0
 
 
-def test_turns_outlive_a_change_of_the_pool() -> None:
+def test_clients_keep_their_turns_when_workers_come_or_go() -> None:
     story = Story("a", "-b")
     story.at(1000.0, request(0))
     story.at(1000.0, *[request(number, "heavy") for number in (1, 2, 3)], request(4, "light"))
@@ -114,7 +114,7 @@ def test_a_lower_priority_has_a_small_share(low: int, first_at: int) -> None:
     assert [at for at, n in enumerate(order) if n >= 1000] == [*range(first_at, 160, SHARE)]
 
 
-def test_two_lower_priorities_have_one_each() -> None:
+def test_each_lower_priority_gets_one_turn_in_a_round() -> None:
     story = Story("a")
     story.at(1000.0, request(0), *[request(number, priority=0) for number in range(1, 200)])
     story.at(1000.0, *[request(n, priority=1 + n % 2) for n in range(1000, 1100)])
@@ -126,7 +126,7 @@ def test_two_lower_priorities_have_one_each() -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_nobody_is_served_twice_while_another_waits(seed: int) -> None:
+def test_no_client_is_served_twice_while_another_waits(seed: int) -> None:
     """Requests of several clients come in any order, alone or together, while others are served."""
     draw = random.Random(seed)
     story, waiting, number = Story("a"), dict[int, tuple[str, int]](), 0

@@ -59,7 +59,7 @@ def test_an_idle_worker_is_tried_and_a_busy_one_waited_for() -> None:
     assert choice_in(story, "a") == "give up"
 
 
-def test_who_is_down_or_connecting_or_overdue_may_come_back() -> None:
+def test_a_request_waits_for_a_worker_that_is_down_connecting_or_overdue() -> None:
     story = Story("-a", "-b", try_timeout_s=1.0)
     assert choice_in(story) == "wait for the dead"
     assert choice_in(story, "a", "b") == "give up"
@@ -71,7 +71,7 @@ def test_who_is_down_or_connecting_or_overdue_may_come_back() -> None:
     assert choice_in(story, "a") == "wait for the overdue"
 
 
-def test_who_is_away_is_worked_out_once_for_all_that_ask() -> None:
+def test_the_unavailable_workers_of_a_pool_are_cached() -> None:
     """With hundreds of workers down and a long queue, all would be looked at for each request."""
     story = Story("-a", "-b")
     (pool,) = story.core.pools
@@ -83,7 +83,7 @@ def test_who_is_away_is_worked_out_once_for_all_that_ask() -> None:
     assert [member.slot for member in pool.unavailable().unresponsive] == ["a"]
 
 
-def test_of_the_ejected_the_first_pool_s_is_the_last_resort() -> None:
+def test_the_last_resort_is_an_ejected_worker_of_the_first_pool() -> None:
     story = Story(pools={"x": "a b", "y": "c d"}, ejection_tries=1)
     for number, bad, other in ((1, "a", "b"), (2, "c", "d")):
         assert story.at(1000.0, request(number, once=True)) == [f"{number} -> {bad} (attempt 1)"]
@@ -98,7 +98,7 @@ def test_a_final_request_is_given_up_whoever_is_idle() -> None:
     assert choice_in(Story("a"), is_final=True) == "give up"
 
 
-def test_with_no_slot_at_all_there_is_nobody_to_wait_for() -> None:
+def test_a_request_is_given_up_if_there_is_no_slot() -> None:
     story = Story()
     assert choice_in(story) == "give up"
     assert story.at(1000.0, request(1)) == ["1 <- 503 no_workers"]
@@ -107,7 +107,7 @@ def test_with_no_slot_at_all_there_is_nobody_to_wait_for() -> None:
 # --- the sweep ---------------------------------------------------------------------------------
 
 
-def test_pools_are_swept_in_their_order() -> None:
+def test_pools_are_asked_in_their_order() -> None:
     story = Story(pools={"x": "a b", "y": "c", "z": "d"})
     assert story.at(1000.0, request(1)) == ["1 -> a (attempt 1)"]
     assert story.at(1000.1, empty("a")) == ["1 -> b (attempt 2)"]
@@ -118,7 +118,7 @@ def test_pools_are_swept_in_their_order() -> None:
     ]
 
 
-def test_within_a_pool_who_became_free_last_comes_first_and_who_is_new_comes_last() -> None:
+def test_the_latest_idle_worker_is_asked_first_and_a_new_one_last() -> None:
     story = Story("a", "b", "c", "-d")
     story.at(1000.0, request(1), request(2))
     story.at(1000.1, answer("a"))
@@ -217,14 +217,14 @@ def test_with_everybody_down_a_request_waits_for_the_grace_and_no_longer() -> No
     assert story.at(1001.0) == ["1 <- 503 no_workers"]
 
 
-def test_whoever_connects_ends_the_grace() -> None:
+def test_a_worker_that_connects_cancels_the_grace_timer() -> None:
     story = Story("-a", revive_grace_s=1.0)
     story.at(1000.0, request(1))
     assert story.at(1000.9, connects("a")) == []
     assert story.at(1005.0) == []
 
 
-def test_a_new_grace_starts_when_the_hope_dies() -> None:
+def test_a_new_grace_starts_when_the_connecting_worker_dies() -> None:
     story = Story("-a", revive_grace_s=1.0)
     story.at(1000.0, request(1))
     story.at(1000.9, connects("a"))
@@ -271,7 +271,7 @@ def test_the_budget_is_a_share_of_first_tries_plus_some_for_each_worker() -> Non
     assert [budget.spend(1000.5, 1) for _ in range(4)] == [True, True, True, False]
 
 
-def test_without_first_tries_each_worker_brings_its_own() -> None:
+def test_without_first_tries_the_budget_is_that_of_the_workers() -> None:
     budget = budget_of(0.2, 2, 10)
     assert [budget.spend(1000.0, 2) for _ in range(5)] == [True] * 4 + [False]
 
@@ -354,7 +354,7 @@ def test_only_first_tries_earn_budget() -> None:
     assert story.at(1003.4, dies("d"))[0].startswith("1 <- 503 retry_budget")
 
 
-def test_nobody_left_to_ask_is_not_called_a_lack_of_budget() -> None:
+def test_with_no_worker_and_no_budget_left_the_reason_is_exhausted() -> None:
     story = Story("a", try_timeout_s=1.0, retry_budget=0.0, retry_budget_per_worker=0)
     story.at(1000.0, request(1))
     assert story.at(1001.0) == ["1 <- 503 exhausted after 1 attempt; a timeout; may have run"]

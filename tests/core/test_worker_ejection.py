@@ -50,12 +50,12 @@ def test_a_good_reply_clears_the_record(good: Callable[[str], Event]) -> None:
     assert [fail(story, now) for now in (1000.4, 1000.5, 1000.6)] == [False, False, True]
 
 
-def test_after_it_one_more_bad_try_is_enough() -> None:
+def test_after_an_ejection_one_more_bad_try_ejects_the_worker_again() -> None:
     story = story_of_a()
     assert [fail(story, now) for now in (1000.1, 1000.2, 1000.3, 1006.0)][2:] == [True, True]
 
 
-def test_it_is_out_twice_as_long_each_time_and_at_most_ejection_max() -> None:
+def test_each_ejection_is_twice_as_long_up_to_ejection_max() -> None:
     story = story_of_a(ejection_tries=1, ejection_max_s=12.0)
     durations = []
     for now in (1000.1, 1020.0, 1040.0, 1060.0):
@@ -67,7 +67,7 @@ def test_it_is_out_twice_as_long_each_time_and_at_most_ejection_max() -> None:
     assert story.actions[0] == Ejected(worker_id("a"), 5.0)
 
 
-def test_timeouts_count_and_the_late_reply_brings_the_verdict() -> None:
+def test_a_worker_with_timeouts_in_a_row_is_ejected_at_its_late_reply() -> None:
     story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=9.0, ejection_tries=1)
     story.at(1000.0, request(1))
     assert story.at(1001.0) == ["1 -> b (attempt 2)"]
@@ -75,7 +75,7 @@ def test_timeouts_count_and_the_late_reply_brings_the_verdict() -> None:
     assert story.at(1001.5, answer("a")) == ["a ejected for 5 s", "reply of a to 1 dropped"]
 
 
-def test_a_clients_impatience_is_not_the_workers_fault() -> None:
+def test_a_short_timeout_of_the_client_does_not_count_against_the_worker() -> None:
     story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=9.0, ejection_tries=1)
     story.at(1000.0, request(1, try_timeout_s=0.25))
     assert story.at(1000.25) == ["1 -> b (attempt 2)"]
@@ -83,13 +83,13 @@ def test_a_clients_impatience_is_not_the_workers_fault() -> None:
     assert story.at(1000.4, answer("a")) == ["reply of a to 1 dropped"]
 
 
-def test_never_more_than_half_of_a_pool() -> None:
+def test_at_most_half_of_a_pool_is_ejected() -> None:
     story = Story("a", "b", "c", ejection_tries=1, strikes=9)
     assert story.at(1000.0, request(1), garbled("a"))[1] == "a ejected for 5 s"
     assert "ejected" not in "".join(story.at(1000.1, garbled("b")))
 
 
-def test_never_the_last_that_serves() -> None:
+def test_the_last_worker_in_rotation_is_not_ejected() -> None:
     story = Story("a", "b", ejection_tries=1)
     story.at(1000.0, dies("b"), request(1))
     assert "ejected" not in "".join(story.at(1000.1, garbled("a")))
@@ -119,7 +119,7 @@ def test_a_new_process_begins_with_a_clean_record() -> None:
     assert "ejected" not in "".join(story.at(1000.3, garbled("a#2")))
 
 
-def test_an_ejected_worker_that_dies_leaves_no_date_behind() -> None:
+def test_an_ejected_worker_that_dies_leaves_no_timer_behind() -> None:
     story = story_of_a(ejection_tries=1)
     assert fail(story, 1000.1)
     story.at(1000.3, dies("a"), answer("b"))
@@ -127,7 +127,7 @@ def test_an_ejected_worker_that_dies_leaves_no_date_behind() -> None:
     assert story.core.next_deadline() is None
 
 
-def test_the_pool_grows_and_more_may_be_ejected() -> None:
+def test_a_pool_that_has_grown_may_eject_more_workers() -> None:
     story = Story("a", "b", "c", ejection_tries=1, strikes=9, retry_budget_per_worker=99)
     story.at(1000.0, request(1), garbled("a"), answer("b"))
     story.at(1000.1, SlotAdded("d", "echo"), *comes_up("d"))
@@ -135,6 +135,6 @@ def test_the_pool_grows_and_more_may_be_ejected() -> None:
     assert story.at(1000.3, garbled("b"))[0] == "b ejected for 5 s"
 
 
-def test_it_can_be_switched_off() -> None:
+def test_without_ejection_s_no_worker_is_ejected() -> None:
     story = story_of_a(ejection_tries=1, ejection_s=None)
     assert not any(fail(story, now) for now in (1000.1, 1000.2, 1000.3))

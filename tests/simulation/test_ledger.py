@@ -10,7 +10,7 @@ pytestmark = pytest.mark.system
 
 # In the first four somebody's try runs out of time when its request is over: no action tells of it.
 @pytest.mark.parametrize("seed", [72, 138, 145, 421, *range(3000, 3006)])
-def test_what_the_queue_may_hope_for_is_as_if_worked_out_anew(
+def test_the_cached_view_of_the_queue_equals_a_fresh_one(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kept: list[dict[int, str]] = []

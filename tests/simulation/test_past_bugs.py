@@ -14,7 +14,7 @@ from tests.core.story import (
 )
 
 
-def test_a_successor_says_that_its_predecessor_is_dead() -> None:
+def test_a_new_process_counts_as_the_death_of_its_predecessor() -> None:
     story = Story("a")
     story.at(1000.0, request(1))
     assert story.at(1000.1, *comes_up("a#2")) == ["1 -> a#2 (attempt 2)"]
@@ -43,14 +43,14 @@ def test_the_workers_of_a_pool_that_declined_are_replicas_even_if_they_come_late
     assert story.at(1000.3, *comes_up("b#2")) == ["1 -> b#2 (attempt 3)"]
 
 
-def test_who_comes_back_from_a_failed_try_keeps_its_place_when_lines_are_joined() -> None:
+def test_a_retry_keeps_its_place_when_queues_are_merged() -> None:
     story = Story("a", "b", "c")
     story.at(1000.0, *[request(number) for number in range(1, 6)])
     story.at(1000.1, dies("a"))
     assert story.at(1000.2, *comes_up("a#2")) == ["1 -> a#2 (attempt 2)"]
 
 
-def test_a_name_that_another_request_bears_stays_known() -> None:
+def test_a_once_id_stays_known_when_another_request_with_it_ends() -> None:
     story = Story("a", queue_limit=0)
     assert story.at(1000.0, request(1, once=True, id="x")) == ["1 -> a (attempt 1)"]
     assert story.at(1000.1, request(2, id="x")) == ["2 <- 503 queue_full"]
@@ -77,7 +77,7 @@ def test_a_request_whose_client_went_while_it_was_tried_stays_known() -> None:
     assert story.at(1000.1, request(2, once=True, id="x")) == ["2 <- 409 duplicate; may have run"]
 
 
-def test_who_comes_back_from_a_last_resort_takes_what_waits_for_another_pool() -> None:
+def test_a_worker_free_after_a_last_resort_takes_requests_of_another_queue() -> None:
     story = Story(pools={"x": "a a2", "y": "b"}, ejection_tries=1, try_timeout_s=0.5)
     story.at(1000.0, request(1), request(2), request(3), garbled("a2"))
     assert story.at(1000.5) == ["1 -> b (attempt 2)"]

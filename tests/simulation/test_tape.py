@@ -24,7 +24,7 @@ class ForgetsAnswersOfSecondTries(Dispatcher):
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_what_was_recorded_plays_again_just_so(seed: int) -> None:
+def test_a_recorded_tape_replays_with_the_same_trace(seed: int) -> None:
     result = play(seed)
     again = replay(from_text(to_text(result.recording)))
     assert again.digest() == result.digest()
@@ -50,7 +50,7 @@ def test_a_lane_takes_what_it_is_given_within_bounds_and_then_zeros() -> None:
     assert tape.taken() == {"a": [2, 0, 2]}
 
 
-def test_what_belongs_to_one_time_can_be_left_out_alone() -> None:
+def test_one_round_of_a_lane_can_be_removed_without_changing_the_others() -> None:
     drawn = Tape(dice=Random(2))
     values = [drawn.lane("a").below(100) for _ in drawn.lane("a").repeat(0, 9)]
     (recording,) = drawn.taken().values()
@@ -60,7 +60,7 @@ def test_what_belongs_to_one_time_can_be_left_out_alone() -> None:
 
 
 @pytest.mark.parametrize("text", ["a", "a:1.x", "a:1/a:2", "a b:1", ":1"])
-def test_what_is_no_tape_is_refused(text: str) -> None:
+def test_an_invalid_tape_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"tape|invalid literal"):
         from_text(text)
 
