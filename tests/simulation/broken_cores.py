@@ -1,4 +1,7 @@
-"""Cores with one mistake each, and the promise that each of them breaks."""
+"""Cores with one mistake each, and the promise that each of them breaks.
+
+These are mistakes at the core's interface that no mutant (``tests/mutants``) repeats.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -7,21 +10,14 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     Action,
     Answer,
-    Batching,
     BatchReplied,
-    ClientGone,
-    DrainStarted,
     Event,
     Forward,
     ForwardBatch,
-    Kill,
     Outcome,
-    Reason,
     Refuse,
-    Replace,
     ReplyArrived,
     TryFailed,
-    Why,
     WorkerLost,
     WorkerReady,
 )
@@ -82,28 +78,6 @@ def with_value(action: Action) -> list[Action]:
     return [action]
 
 
-def says_no_workers(action: Action) -> list[Action]:
-    if isinstance(action, Refuse) and action.reason is Reason.QUEUE_FULL:
-        return [replace(action, reason=Reason.NO_WORKERS)]
-    return [action]
-
-
-def hides_what_ran(action: Action) -> list[Action]:
-    return [replace(action, may_have_run=False)] if isinstance(action, Refuse) else [action]
-
-
-def hides_tries(action: Action) -> list[Action]:
-    return [replace(action, tried=())] if isinstance(action, Refuse) else [action]
-
-
-def blames_death(action: Action) -> list[Action]:
-    return [replace(action, why=Why.DIED)] if isinstance(action, TryFailed) else [action]
-
-
-def kills_the_slow(action: Action) -> list[Action]:
-    return [Kill(action.worker, action.requests)] if isinstance(action, Replace) else [action]
-
-
 def gives_up_the_slow(action: Action) -> list[Action]:
     return [replace(action, is_overdue=False)] if isinstance(action, TryFailed) else [action]
 
@@ -112,21 +86,6 @@ def loses_the_last(action: Action) -> list[Action]:
     if isinstance(action, ForwardBatch) and len(action.tries) > 2:
         return [replace(action, tries=action.tries[:-1])]
     return [action]
-
-
-def turns_round(action: Action) -> list[Action]:
-    if isinstance(action, ForwardBatch):
-        return [replace(action, tries=action.tries[::-1])]
-    return [action]
-
-
-class TakesAllBatches(Dispatcher):
-    """Workers that know no batches get them all the same."""
-
-    def step(self, event: Event, now: float) -> list[Action]:
-        if isinstance(event, WorkerReady):
-            event = replace(event, batching=Batching.EACH)
-        return super().step(event, now)
 
 
 class TakesWorkForNone(Dispatcher):
@@ -148,7 +107,6 @@ class MixesReplies(Dispatcher):
 BROKEN: dict[str, tuple[str, type[Dispatcher]]] = {
     "no answer": ("P1 one answer", without(Answer)),
     "no refusal": ("P1 one answer", without(Refuse)),
-    "two answers": ("P1 one answer", twice(Answer)),
     "a reply is not heard": ("P1 one answer", deaf_to(ReplyArrived)),
     "no date is ever looked at": ("P1 deadline", Sleepy),
     "dates are seen too late": ("P1 deadline", SeesDatesLate),
@@ -156,23 +114,11 @@ BROKEN: dict[str, tuple[str, type[Dispatcher]]] = {
     "everything is sent twice": ("P4 failover", twice(Forward)),
     "batches are sent twice": ("P4 failover", twice(ForwardBatch)),
     "a batch loses its last request": ("P4 failover", distorted(loses_the_last)),
-    "a batch is turned round": ("turn", distorted(turns_round)),
-    "a batch goes to whoever is there": ("batch", TakesAllBatches),
     "the replies of a batch are mixed up": ("P2 its own answer", MixesReplies),
     "the replies to a batch are not heard": ("P1 one answer", deaf_to(BatchReplied)),
     "a death is not heard": ("P1 one answer", deaf_to(WorkerLost)),
     "a worker that is up is not used": ("P4 failover", deaf_to(WorkerReady)),
-    "a refusal that is not true": ("P5 honest", distorted(says_no_workers)),
-    "an execution is hidden": ("P5 honest", distorted(hides_what_ran)),
-    "tries are hidden": ("P5 list of tries", distorted(hides_tries)),
-    "a worker is called dead": ("P5 list of tries", distorted(blames_death)),
-    "a hanging worker is left alone": ("P1 deadline", without(Kill)),
-    "a slow worker keeps its slot": ("replace", without(Replace)),
-    "a slow worker is replaced twice": ("replace", twice(Replace)),
-    "a slow worker is killed": ("overtime", distorted(kills_the_slow)),
     "a slow worker is given up": ("overtime", distorted(gives_up_the_slow)),
     "work that is done is done again": ("P4 untried", TakesWorkForNone),
-    "a client's leaving is not heard": ("client gone", deaf_to(ClientGone)),
-    "a drain is not heard": ("drain", deaf_to(DrainStarted)),
     "a drain that does not end": ("drain", NeverDone),
 }

@@ -12,7 +12,6 @@ pytestmark = pytest.mark.system
 
 FIRST_SEEDS = {
     "work that is done is done again": 20,
-    "a drain is not heard": 44,
     "a drain that does not end": 20,
 }
 """For the mistakes that few seeds show."""
