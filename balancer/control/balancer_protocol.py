@@ -195,7 +195,7 @@ class Ready(AboutWorker):
     op: Literal["ready"]
 
 
-class Released(AboutWorker):
+class Disconnected(AboutWorker):
     """The balancer has disconnected from the worker, which has no request and may stop."""
 
     op: Literal["released"]
@@ -215,7 +215,7 @@ class _RestartRequest(AboutWorker):
     """The worker's endpoint, if the launcher did not start it. The process for Dask may have."""
 
 
-class Kill(_RestartRequest):
+class KillRequest(_RestartRequest):
     """Kill the worker. With ``hung``, log its stack first. With ``unneeded``, no client needs the
     result that it computes."""
 
@@ -225,14 +225,14 @@ class Kill(_RestartRequest):
     """The ``try_timeout`` of its ``@task``, if that was the limit."""
 
 
-class Replace(_RestartRequest):
+class ReplaceRequest(_RestartRequest):
     """Start a replacement for the worker, which may still finish its overdue request."""
 
     op: Literal["replace"]
     request: str | None
 
 
-class Recycle(_RestartRequest):
+class RecycleRequest(_RestartRequest):
     """Start a replacement for the worker, which serves until that is ready."""
 
     op: Literal["recycle"]
@@ -327,6 +327,6 @@ SlotCommand = AddSlot | RetireSlot | RemoveSlot | Dial | Exited
 Command = Reconfigure | Watch | Drain | SlotCommand | Query | InUseQuery
 
 Answer = Status | Traces
-RestartRequest = Kill | Replace | Recycle
-WorkerReport = Ready | Released | Lost | RestartRequest
+RestartRequest = KillRequest | ReplaceRequest | RecycleRequest
+WorkerReport = Ready | Disconnected | Lost | RestartRequest
 Report = Bound | BindFailed | KeepOnceId | LogLine | WorkerReport | Answer | InUse

@@ -8,7 +8,7 @@ from typing import Any, Literal, TypedDict
 from balancer.control.balancer_protocol import InUse, RestartRequest
 
 
-class Settings(TypedDict):
+class EngineSettings(TypedDict):
     """Use this configuration. ``start`` is the first message. ``scale`` changes only the numbers of
     workers. ``reload`` sends the project's code again, and replaces all workers."""
 
@@ -37,4 +37,4 @@ class Stop(TypedDict):
     op: Literal["stop"]
 
 
-DaskCommand = Settings | RestartWorker | KillWorker | Stop | InUse | RestartRequest
+DaskCommand = EngineSettings | RestartWorker | KillWorker | Stop | InUse | RestartRequest

@@ -17,7 +17,7 @@ from typing import cast
 from balancer.config.cluster import Config, from_json
 from balancer.control.balancer_protocol import RestartRequest
 from balancer.control.channel import LINE_BYTES_MAX, Message, read_first_message
-from balancer.control.dask_commands import DaskCommand, KillWorker, Settings
+from balancer.control.dask_commands import DaskCommand, EngineSettings, KillWorker
 from balancer.dask_engine.hosts import Host, SchedulerWatch
 from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.placement import PlacedWorker, Placement
@@ -73,7 +73,7 @@ class Restart:
 class Engine:
     """Keep the configured workers running on Dask, and tell the launcher their addresses."""
 
-    def __init__(self, launcher: LauncherLink, settings: Settings) -> None:
+    def __init__(self, launcher: LauncherLink, settings: EngineSettings) -> None:
         self._launcher = launcher
         self._settings = settings
         self._workers: dict[int, PlacedWorker] = {}
@@ -165,7 +165,7 @@ class Engine:
         """Return the pool and the number of the slot with this name. The list has one or none."""
         return [(pool, pool.slots[name]) for pool in self._pools.values() if name in pool.slots]
 
-    async def _load(self, settings: Settings) -> str:
+    async def _load(self, settings: EngineSettings) -> str:
         """Zip the project's code and have all pools use it. Return the error, or an empty text."""
         config = from_json(settings["config"])
         trouble = ""
@@ -215,7 +215,7 @@ def _change(worker: PlacedWorker, command: KillWorker | RestartRequest) -> None:
 
 
 async def _run(connection: socket.socket) -> None:
-    settings = cast(Settings, read_first_message(connection))
+    settings = cast(EngineSettings, read_first_message(connection))
     launcher = LauncherLink(*await open_unix_connection(sock=connection, limit=LINE_BYTES_MAX))
     await Engine(launcher, settings).run()
     await launcher.close()
