@@ -61,7 +61,7 @@ def answering(number):
     return lambda asked: Later(0.05, answered(asked.payload)) if next(numbers) < number else None
 
 
-def test_a_closed_loop_keeps_so_many_open_and_counts_them_when_it_is_stopped():
+def test_a_closed_loop_keeps_its_concurrency_and_counts_open_requests_as_interrupted():
     with balancing(answering(8)) as up, running_bench(up.address, concurrency=4) as bench:
         up.wait_for(12)
     stats = bench.stats
@@ -71,19 +71,19 @@ def test_a_closed_loop_keeps_so_many_open_and_counts_them_when_it_is_stopped():
     assert stats.ok.percentiles_s((0.001,))[0] >= 0.05
 
 
-def test_an_open_loop_sends_at_its_times_whatever_is_open():
+def test_an_open_loop_sends_at_its_rate_although_no_request_is_answered():
     with balancing(silence) as up, running_bench(up.address, rate_per_s=200.0) as bench:
         up.wait_for(21)
     assert up.asked[20].at - bench.started_at >= 20 / 200
 
 
-def test_a_sender_that_is_late_counts_from_the_schedule():
+def test_the_latency_of_a_request_that_is_sent_late_counts_from_its_due_time():
     with balancing() as up, running_bench(up.address, rate_per_s=0.1, late_s=100.0) as bench:
         wait_until(lambda: bench.stats.ok.count >= 11)
     assert bench.stats.ok.max_s >= 100.0
 
 
-def test_the_time_of_a_request_ends_and_is_counted_as_no_answer(hurry):
+def test_a_request_that_times_out_is_counted_as_unanswered(hurry):
     with balancing(silence) as up, running_bench(up.address, concurrency=3) as bench:
         up.wait_for(3)
         hurry()
@@ -93,13 +93,13 @@ def test_the_time_of_a_request_ends_and_is_counted_as_no_answer(hurry):
     assert not bench.load.is_unreachable
 
 
-def test_nobody_there_ends_it_with_the_time_of_the_first_request():
+def test_an_unreachable_address_ends_the_run_when_the_first_request_times_out():
     with running_bench(free_address(), timeout_s=0.05) as bench:
         bench.wait_for_end()
     assert bench.load.is_unreachable
 
 
-def test_a_balancer_that_ends_in_the_middle_fails_the_rest_and_does_not_end_the_run(hurry):
+def test_a_balancer_that_stops_during_the_run_fails_open_requests_but_is_not_unreachable(hurry):
     with balancing(answering(2)) as up, running_bench(up.address, concurrency=2) as bench:
         up.wait_for(4)
         up.stop()
@@ -109,7 +109,7 @@ def test_a_balancer_that_ends_in_the_middle_fails_the_rest_and_does_not_end_the_
     assert not bench.load.is_unreachable
 
 
-def test_a_balancer_that_comes_back_is_sent_again_what_it_owes():
+def test_open_requests_are_sent_again_to_a_restarted_balancer():
     with balancing(silence, free_port()) as up, running_bench(up.address, concurrency=4) as bench:
         up.wait_for(4)
         up.stop()
@@ -118,7 +118,7 @@ def test_a_balancer_that_comes_back_is_sent_again_what_it_owes():
     assert bench.stats.failed.count == 0
 
 
-def test_it_ticks_while_it_waits_for_answers():
+def test_progress_is_reported_while_answers_are_outstanding():
     with balancing(silence) as up, running_bench(up.address, concurrency=1) as bench:
         wait_until(lambda: len(bench.ticks) >= 4)
     assert all(later - earlier > 0.099 for earlier, later in pairwise(bench.ticks))

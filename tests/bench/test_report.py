@@ -51,7 +51,7 @@ def test_the_keys_are_stable_whatever_happened() -> None:
         assert list(shown) == KEYS.split()
 
 
-def test_the_figures_of_a_steady_run() -> None:
+def test_a_steady_run_reports_its_counts_rate_and_latencies() -> None:
     shown = result_of(stats_of(*STEADY))
     assert (shown["sent"], shown["answered"], shown["ok"], shown["failed"]) == (200, 200, 200, 0)
     assert shown["answered_per_s"] == 100.0
@@ -65,7 +65,7 @@ def test_the_figures_of_a_steady_run() -> None:
     assert sum(shown["timeline"]["ok"]) == 200
 
 
-def test_failures_are_told_apart() -> None:
+def test_failures_are_counted_by_status_and_reason() -> None:
     refused = Reply(503, error="Full.", reason="queue_full")
     shown = result_of(stats_of(*STEADY, (1.0, 0.001, refused), unanswered=2))
     assert (shown["sent"], shown["answered"], shown["unanswered"]) == (203, 201, 2)
@@ -78,15 +78,15 @@ def test_failures_are_told_apart() -> None:
     assert shown["latency_ms"]["failed"]["max"] == 5000.0
 
 
-def test_the_wait_for_who_never_answers_is_not_part_of_the_throughput() -> None:
+def test_the_wait_for_unanswered_requests_does_not_lower_the_throughput() -> None:
     assert result_of(stats_of(*STEADY, unanswered=1), took_s=7.0)["answered_per_s"] == 100.0
 
 
-def test_the_wait_for_late_answers_is() -> None:
+def test_the_wait_for_late_answers_lowers_the_throughput() -> None:
     assert result_of(stats_of((4.0, 4.0, OK)), took_s=4.0)["answered_per_s"] == 0.25
 
 
-def test_a_histogram_has_no_holes() -> None:
+def test_a_histogram_includes_its_empty_buckets() -> None:
     shown = result_of(stats_of((0.1, 0.001, OK), (0.1, 0.002, OK), (0.1, 500.0, OK)))["histogram"]
     assert [one["up_to_ms"] for one in shown][:4] == [1.0, 1.25, 1.6, 2.0]
     assert [one["count"] for one in shown][:4] == [1, 0, 0, 1]
@@ -104,7 +104,7 @@ def scheduled(loop: OpenLoop) -> tuple[dict[str, Any], str]:
     return found["schedule"], render(found)
 
 
-def test_a_schedule_that_was_kept() -> None:
+def test_a_sender_that_is_on_time_reports_the_schedule_as_kept() -> None:
     loop = OpenLoop(100.0, 1.0)
     for ordinal in range(100):
         loop.due(ordinal / 100 + 0.002, 0)
@@ -138,7 +138,7 @@ def test_requests_that_were_never_sent_break_the_schedule() -> None:
 # --- the report ---------------------------------------------------------------------------------
 
 
-def test_the_report_of_a_demonstration() -> None:
+def test_a_run_with_kills_reports_the_kills_and_failovers() -> None:
     stats = stats_of(*STEADY, (1.01, 0.0123, CAUGHT))
     for at_s in (0.5, 1.0, 1.5):
         stats.record_kill(at_s)
@@ -168,7 +168,7 @@ def test_failures_and_long_waits_have_a_row_in_the_timeline() -> None:
     assert "3 of 203 requests failed" in shown
 
 
-def test_an_interruption_is_said_and_is_no_failure() -> None:
+def test_an_interruption_is_reported_and_is_not_a_failure() -> None:
     stats = stats_of(*STEADY)
     stats.sent += 1
     stats.record_interrupted()
@@ -182,7 +182,7 @@ def test_a_run_without_any_request_has_a_report() -> None:
     assert "latency" not in shown
 
 
-def test_what_a_peer_wrote_cannot_move_the_cursor() -> None:
+def test_control_characters_in_a_reply_are_escaped_in_the_report() -> None:
     evil = Reply(500, error="\x1b[2J\nowned", reason="handler_error\x1b[2J")
     shown = render(result_of(stats_of((1.0, 0.1, evil))))
     assert "\x1b" not in shown
@@ -197,7 +197,7 @@ def test_a_refusal_for_too_many_open_requests_says_what_to_do() -> None:
     )
 
 
-def test_it_fits_into_80_columns_with_the_largest_figures() -> None:
+def test_the_report_fits_into_80_columns_with_the_largest_figures() -> None:
     reasons = ("queue_full", "queue_timeout", "exhausted", "client_limit", "retry_budget")
     stats = stats_of(*STEADY)
     tried = tuple(Try("a", why, 1.0) for why in ("died", "empty", "timeout", "undelivered"))
@@ -213,7 +213,7 @@ def test_it_fits_into_80_columns_with_the_largest_figures() -> None:
     assert max(map(len, shown.splitlines())) <= 80
 
 
-def test_a_histogram_keeps_its_shape_and_shows_the_rare_long_ones() -> None:
+def test_a_histogram_has_few_rows_and_still_shows_a_rare_long_latency() -> None:
     ends = [(1.0, 0.0008 + 0.0000004 * n, OK) for n in range(5000)]
     ends += [(1.0, 3.0, OK)]
     lines = render(result_of(stats_of(*ends))).splitlines()
@@ -264,7 +264,7 @@ def test_numbers_have_as_many_digits_as_a_person_reads() -> None:
     ]
 
 
-def test_bars_are_exact_to_an_eighth_and_never_hide_one() -> None:
+def test_bars_are_exact_to_an_eighth_and_a_count_of_one_is_visible() -> None:
     assert bar(10, 10, 4) == "████"
     assert bar(5, 10, 4) == "██"
     assert bar(9, 32, 4) == "█▏"
@@ -272,7 +272,7 @@ def test_bars_are_exact_to_an_eighth_and_never_hide_one() -> None:
     assert bar(0, 10, 4) == ""
 
 
-def test_heights_never_hide_one() -> None:
+def test_a_count_of_one_has_a_visible_height() -> None:
     assert heights([0, 1, 500, 1000], 1000) == " ▁▄█"
     assert heights([0, 0], 0) == "  "
 

@@ -31,7 +31,7 @@ def test_percentiles_are_those_of_the_sorted_list() -> None:
     assert latencies(*sample).percentiles_s(SHARES) == wanted
 
 
-def test_percentiles_of_few() -> None:
+def test_percentiles_work_with_two_one_or_no_latencies() -> None:
     assert latencies(0.003).percentiles_s(SHARES) == [0.003] * 4
     assert latencies(0.001, 0.002).percentiles_s(SHARES) == [0.001, 0.002, 0.002, 0.002]
     assert latencies().percentiles_s(SHARES) == []
@@ -49,7 +49,7 @@ def test_the_maximum_and_the_mean_are_exact() -> None:
     assert latencies().mean_s() == 0.0
 
 
-def test_four_digits_stay_of_long_latencies() -> None:
+def test_long_latencies_are_kept_to_four_digits() -> None:
     for latency_s in (0.1, 0.123456, 1.23456, 9.99999, 12.3456, 299.999):
         [found_s] = latencies(latency_s).percentiles_s((0.5,))
         assert found_s == pytest.approx(latency_s, rel=1e-3)
@@ -91,13 +91,13 @@ def test_every_request_is_counted_once() -> None:
     assert (stats.ok.count, stats.failed.count) == (1, 3)
 
 
-def test_nothing_is_cut_off_where_nothing_is_open() -> None:
+def test_an_interruption_without_open_requests_counts_none_as_unanswered() -> None:
     stats = stats_of(Reply(200))
     stats.record_interrupted()
     assert stats.unanswered == {}
 
 
-def test_a_reply_that_the_client_wrote_is_no_answer() -> None:
+def test_a_reply_made_by_the_client_counts_as_failed_and_not_as_answered() -> None:
     stats = stats_of(Reply(200), is_answer=False)
     assert (stats.answered, stats.ok.count, stats.failed.count) == (0, 0, 1)
 
@@ -133,12 +133,14 @@ def test_the_first_error_of_each_kind_is_kept_and_not_all_of_a_long_one() -> Non
 @pytest.mark.parametrize(
     ("duration_s", "slot_s"), [(2.0, 0.1), (5.0, 0.1), (10.0, 0.2), (60.0, 2.0), (86400.0, 1728.0)]
 )
-def test_a_run_has_at_most_as_many_slots_as_fit_on_a_line(duration_s: float, slot_s: float) -> None:
+def test_a_timeline_has_at_most_as_many_intervals_as_fit_on_a_line(
+    duration_s: float, slot_s: float
+) -> None:
     assert Timeline(duration_s).slot_s == slot_s
     assert duration_s / slot_s <= SLOTS_MAX
 
 
-def test_what_happens_is_put_into_its_slot() -> None:
+def test_the_timeline_counts_each_end_and_kill_in_its_interval() -> None:
     timeline = Timeline(2.0)
     timeline.record_end(0.05, 0.03, is_ok=True)
     timeline.record_end(0.07, 0.01, is_ok=True)
@@ -160,6 +162,6 @@ def test_answers_after_the_end_have_their_slots() -> None:
     assert lengths == {31}
 
 
-def test_slots_rise_in_preferred_steps() -> None:
+def test_a_longer_run_never_has_shorter_timeline_intervals() -> None:
     slots_s = [Timeline(duration_s).slot_s for duration_s in range(1, 30_000, 60)]
     assert all(one <= other for one, other in pairwise(slots_s))

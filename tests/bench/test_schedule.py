@@ -5,7 +5,7 @@ import math
 from balancer.cli.bench.schedule import BURST_MAX, BenchPlan, ClosedLoop, OpenLoop, schedule_of
 
 
-def test_a_closed_loop_fills_up_what_has_ended() -> None:
+def test_a_closed_loop_sends_one_request_for_each_that_has_ended() -> None:
     loop = ClosedLoop(concurrency=3, duration_s=10.0)
     assert loop.due(0.5, open_now=0) == (0.5, 0.5, 0.5)
     assert loop.due(0.6, open_now=2) == (0.6,)
@@ -24,7 +24,7 @@ def test_a_closed_loop_ends_on_time() -> None:
     assert loop.due(10.0, open_now=0) == ()
 
 
-def test_an_open_loop_sends_at_its_times_whatever_is_open() -> None:
+def test_an_open_loop_sends_at_its_rate_however_many_requests_are_open() -> None:
     loop = OpenLoop(rate_per_s=10.0, duration_s=0.4)
     assert list(loop.due(0.0, open_now=0)) == [0.0]
     assert loop.next_due_s() == 0.1
@@ -50,14 +50,14 @@ def test_requests_that_are_sent_late_keep_the_date_that_they_were_due_at() -> No
     assert loop.late == 50  # all but the last, which is only 5 ms late
 
 
-def test_what_is_due_is_sent_in_portions() -> None:
+def test_overdue_requests_are_sent_in_bursts_of_limited_size() -> None:
     loop = OpenLoop(rate_per_s=1000.0, duration_s=2.0)
     assert len(loop.due(1.0, open_now=0)) == BURST_MAX
     assert loop.next_due_s() < 1.0
     assert loop.due(1.0, open_now=0)[0] == BURST_MAX / 1000
 
 
-def test_who_is_far_behind_at_the_end_does_not_send_the_rest_and_says_so() -> None:
+def test_a_sender_that_is_far_behind_at_the_end_counts_the_rest_as_unsent() -> None:
     loop = OpenLoop(rate_per_s=1000.0, duration_s=1.0)
     loop.due(0.9, open_now=0)
     assert not loop.is_over(1.1)
@@ -67,7 +67,7 @@ def test_who_is_far_behind_at_the_end_does_not_send_the_rest_and_says_so() -> No
     assert loop.unsent_by(1.25) == 1000 - 2 * BURST_MAX
 
 
-def test_what_is_only_just_due_is_not_missing() -> None:
+def test_a_request_that_has_only_just_become_due_is_not_counted_as_unsent() -> None:
     loop = OpenLoop(rate_per_s=1000.0, duration_s=1.0)
     loop.due(0.0, open_now=0)
     assert loop.unsent_by(0.005) == 0

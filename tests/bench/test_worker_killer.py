@@ -22,20 +22,20 @@ def name_of_next(workers: list[dict[str, Any]], last: str) -> str | None:
     return victim["name"] if victim else None
 
 
-def test_everybody_has_a_turn() -> None:
+def test_workers_are_killed_in_turn() -> None:
     workers = [worker("a-1"), worker("a-2", "busy"), worker("a-3")]
     turns = ["", "a-1", "a-2", "a-3"]
     assert [name_of_next(workers, last) for last in turns] == ["a-1", "a-2", "a-3", "a-1"]
 
 
-def test_only_who_is_in_rotation_is_killed() -> None:
+def test_only_workers_in_rotation_are_killed() -> None:
     out = ("starting", "connecting", "overdue", "ejected", "draining", "drained", "down", "failed")
     workers = [worker(f"a-{state}", state) for state in out]
     assert next_victim(workers, "") is None
     assert name_of_next([*workers, worker("b-1")], "a-starting") == "b-1"
 
 
-def test_who_has_no_process_of_ours_is_left_alone() -> None:
+def test_a_worker_without_a_pid_is_not_killed() -> None:
     assert next_victim([worker("by-hand-1", pid=None)], "") is None
 
 
@@ -52,14 +52,14 @@ def test_a_cluster_without_workers_has_no_victim() -> None:
         ({"error": "there is no worker a-1"}, "there is no worker a-1"),
     ],
 )
-def test_what_the_cluster_says_to_an_order_to_kill(reply, error, monkeypatch):
+def test_the_reply_to_a_kill_command_gives_its_error_text(reply, error, monkeypatch):
     monkeypatch.setattr(worker_killer, "ANSWER_TIMEOUT_S", PATIENCE_S)
     with FakeCluster() as cluster:
         cluster.replies["kill"] = reply
         assert kill(cluster.name, "a-1") == error
 
 
-def test_a_time_at_which_nobody_could_be_killed_is_noted_and_the_end_is_none() -> None:
+def test_a_kill_that_fails_is_counted_as_missed_and_none_is_due_at_the_end() -> None:
     stats, started_at = RunStats(duration_s=0.3), monotonic() - 1.0
     killer = WorkerKiller("no-such-cluster", every_s=0.1, duration_s=0.3, started_at=started_at)
     others = set(threading.enumerate())

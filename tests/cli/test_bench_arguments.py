@@ -14,7 +14,7 @@ def payload(*arguments: str) -> Any:
     return msgpack.unpackb(parse_bench(arguments).plan.payload)
 
 
-def test_what_is_done_unless_asked_otherwise() -> None:
+def test_without_arguments_the_defaults_apply() -> None:
     asked = parse_bench([])
     plan = asked.plan
     assert (plan.concurrency, plan.rate_per_s, plan.kill_every_s) == (8, None, None)
@@ -23,7 +23,7 @@ def test_what_is_done_unless_asked_otherwise() -> None:
     assert payload() == "hello"
 
 
-def test_everything_can_be_asked_for() -> None:
+def test_every_option_is_parsed_into_the_plan() -> None:
     words = "--rate 0.5 --duration 1m --timeout 500ms --kill-every 1s --json --name blue"
     asked = parse_bench([*words.split(), "--connect", "tcp://127.0.0.1:6000"])
     plan = asked.plan
@@ -88,7 +88,7 @@ def test_bad_arguments_are_refused_in_one_line(
     assert reason in shown.err
 
 
-def test_a_json_file_that_is_none_is_refused(
+def test_a_payload_file_with_invalid_json_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "value.json"
@@ -97,7 +97,7 @@ def test_a_json_file_that_is_none_is_refused(
     assert "value.json is not JSON: " in capsys.readouterr().err
 
 
-def test_it_explains_itself(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_names_every_option(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["bench", "--help"]) == 0
     shown = capsys.readouterr().out
     options = "rate concurrency duration request payload timeout kill-every connect name json"

@@ -117,7 +117,7 @@ def test_the_last_of_two_switches_counts(capsys: pytest.CaptureFixture[str]) -> 
     assert "restart = true" in capsys.readouterr().out
 
 
-def test_a_reader_that_has_enough_is_no_error() -> None:
+def test_a_closed_stdout_gives_exit_code_1_and_no_traceback() -> None:
     reader, writer = os.pipe()
     os.close(reader)
     program = [sys.executable, "run_cluster.py", "--print-config"]
@@ -297,7 +297,7 @@ def test_the_cluster_of_another_user_is_named(
     assert "but one of" not in not_running("other")
 
 
-def test_a_name_without_its_option_is_seen(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_cluster_name_without_its_option_gets_a_hint(capsys: pytest.CaptureFixture[str]) -> None:
     complaint = f"unrecognized arguments: blue; did you mean --name blue? (see {TO_TYPE} --help)"
     assert refusal(capsys, "status", "blue") == complaint
 
@@ -318,7 +318,7 @@ def test_status_as_json_is_the_stable_format(capsys: pytest.CaptureFixture[str])
     assert asked == [("blue", "status")]
 
 
-def test_stop_reports_a_cluster_that_does_not_go(capsys: pytest.CaptureFixture[str]) -> None:
+def test_stop_reports_a_cluster_that_does_not_end(capsys: pytest.CaptureFixture[str]) -> None:
     waited_s = []
 
     def wait_until_gone(name: str, timeout_s: float) -> bool:

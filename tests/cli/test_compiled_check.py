@@ -46,12 +46,14 @@ def test_the_version_tells_whether_it_was_compiled(tmp_path: Path) -> None:
     assert version() == f"failover-cluster {VERSION}, compiled\n"
 
 
-def test_what_was_compiled_after_the_last_change_is_as_good_as_its_source(copy: Path) -> None:
+def test_a_module_compiled_after_its_last_change_is_accepted(copy: Path) -> None:
     assert compiled_check.complaint() is None
 
 
 @pytest.mark.parametrize("words", [("--name", "outdated"), ("check",)])
-def test_what_has_changed_since_is_not_started(copy: Path, words: tuple[str, ...]) -> None:
+def test_a_source_changed_after_compiling_refuses_the_start(
+    copy: Path, words: tuple[str, ...]
+) -> None:
     change(copy / SOURCE)
     done = command_here(*words, "no_such_module:f", "--bind", f"ipc://{copy}/socket")
     assert done.returncode == 2
@@ -62,14 +64,14 @@ def test_what_has_changed_since_is_not_started(copy: Path, words: tuple[str, ...
     )
 
 
-def test_what_has_no_source_any_more_is_not_started(copy: Path) -> None:
+def test_a_compiled_module_without_its_source_is_reported(copy: Path) -> None:
     (copy / SOURCE).unlink()
     assert compiled_check.complaint().startswith(
         f"{SOURCE} is gone, but not what was compiled from it: "
     )
 
 
-def test_what_another_python_compiled_or_all_have_in_common_is_nobodys_concern(copy: Path) -> None:
+def test_modules_of_another_python_and_the_shared_library_are_ignored(copy: Path) -> None:
     compiled = (copy / SOURCE).with_suffix(".so")
     compiled.rename(compiled.with_suffix(".cpython-27-any.so"))
     change(copy / SOURCE, compiled.with_suffix(".cpython-27-any.so"))
@@ -77,7 +79,7 @@ def test_what_another_python_compiled_or_all_have_in_common_is_nobodys_concern(c
     assert compiled_check.complaint() is None
 
 
-def test_a_changed_worker_is_found_out_too(copy: Path) -> None:
+def test_a_changed_source_of_the_worker_is_reported(copy: Path) -> None:
     source = copy / "balancer" / "worker" / "sockets" / "inbox.py"
     source.parent.mkdir(parents=True)
     source.touch()
@@ -86,14 +88,14 @@ def test_a_changed_worker_is_found_out_too(copy: Path) -> None:
     assert compiled_check.complaint().startswith("balancer/worker/sockets/inbox.py has changed")
 
 
-def test_where_it_was_installed_nobody_changes_anything(copy: Path) -> None:
+def test_an_installed_package_is_not_checked(copy: Path) -> None:
     """And the files lie there with the dates at which they were unpacked, in any order."""
     change(copy / SOURCE)
     (copy / "pyproject.toml").unlink()
     assert compiled_check.complaint() is None
 
 
-def test_all_that_is_to_be_compiled_is_there() -> None:
+def test_every_pattern_of_the_compiled_build_matches_a_file() -> None:
     project = tomllib.loads((PROJECT / "pyproject.toml").read_text())
     hook = project["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]["mypyc"]
     patterns = hook["include"] + hook["exclude"]

@@ -26,7 +26,7 @@ def test_the_lines_of_a_stack_are_indented() -> None:
     assert second == "      two\\u001b"
 
 
-def test_an_event_without_a_text_is_a_line_all_the_same() -> None:
+def test_an_event_without_a_text_still_gets_a_line() -> None:
     record = {"time": "2030-01-02T03:04:05+00:00", "source": "a-1", "text": ""}
     assert format_event(record).split(maxsplit=1)[1].strip() == "a-1"
 
@@ -69,7 +69,7 @@ def told(**fields: Any) -> list[str]:
         ),
     ],
 )
-def test_a_request_that_nobody_was_asked_for_is_one_line(fields: dict[str, Any], line: str) -> None:
+def test_a_request_without_attempts_is_one_line(fields: dict[str, Any], line: str) -> None:
     assert told(**fields) == [line]
 
 
@@ -86,7 +86,7 @@ def test_a_request_that_nobody_was_asked_for_is_one_line(fields: dict[str, Any],
         (Why.UNDELIVERED, "was not reached"),
     ],
 )
-def test_a_try_is_told_by_when_it_began_and_how_it_ended(ended: str, words: str) -> None:
+def test_an_attempt_is_shown_with_its_start_and_its_outcome(ended: str, words: str) -> None:
     one = {"worker": "a-1", "attempt": 1, "after_ms": 0.2, "took_ms": 312.0, "ended": ended}
     assert told(queued_ms=0.2, tries=[one])[1:] == [
         "         0.0 ms  queued for 0.2 ms",
@@ -94,7 +94,7 @@ def test_a_try_is_told_by_when_it_began_and_how_it_ended(ended: str, words: str)
     ]
 
 
-def test_a_story_is_told_with_each_of_its_tries() -> None:
+def test_a_trace_shows_each_attempt_and_escapes_control_characters() -> None:
     tried = {"worker": EVIL, "attempt": 1, "after_ms": 0.2, "took_ms": 312.0, "ended": "died"}
     story = {
         "request": EVIL,

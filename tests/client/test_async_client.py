@@ -101,7 +101,7 @@ def test_a_call_ends_with_its_timeout_beside_a_longer_one() -> None:
         run(main())
 
 
-def test_nobody_listening_is_said_when_the_time_is_over() -> None:
+def test_a_call_raises_unavailable_at_its_timeout_if_nothing_listens() -> None:
     async def main() -> None:
         async with AsyncClient(free_address()) as client:
             with pytest.raises(Unavailable, match=r"No balancer answers at tcp://127\.0\.0\.1"):
@@ -128,7 +128,7 @@ def test_a_cancelled_call_does_not_stop_the_work_and_its_late_answer_reaches_nob
         assert up.cancelled == []
 
 
-def test_what_a_dead_balancer_owes_is_asked_of_its_successor_but_for_once() -> None:
+def test_open_calls_except_once_calls_are_sent_again_after_a_balancer_restart() -> None:
     async def main() -> None:
         async with AsyncClient(first.address) as client:
             calls = [asyncio.create_task(client.call(number)) for number in range(5)]
@@ -146,7 +146,7 @@ def test_what_a_dead_balancer_owes_is_asked_of_its_successor_but_for_once() -> N
         run(main())
 
 
-def test_what_nobody_waits_for_any_more_is_not_sent_again() -> None:
+def test_cancelled_calls_are_not_sent_again_after_a_balancer_restart() -> None:
     async def main() -> None:
         async with AsyncClient(first.address) as client:
             asks = [client.call("dropped"), anext_of(client.map(["dropped", "dropped"]))]

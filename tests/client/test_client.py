@@ -110,7 +110,7 @@ def test_the_header_says_what_the_caller_wants() -> None:
 
 
 @pytest.mark.parametrize("payload", [object(), range(2), 2**64, "\ud800"])
-def test_what_msgpack_cannot_carry_is_refused_and_not_sent(payload: Any) -> None:
+def test_a_payload_that_msgpack_cannot_carry_is_refused_and_not_sent(payload: Any) -> None:
     with balancing() as up, Client(up.address) as client:
         with pytest.raises((TypeError, ValueError, OverflowError)):
             client.call(payload)
@@ -155,7 +155,7 @@ def test_the_error_names_the_place_of_what_msgpack_cannot_carry(
 
 
 @pytest.mark.parametrize("timeout", [0, -1, -math.inf, math.nan, "5s", True, [1]])
-def test_a_timeout_that_is_none_is_refused(timeout: Any) -> None:
+def test_an_invalid_timeout_is_refused(timeout: Any) -> None:
     complaint = r"timeout must be a (positive )?number of seconds, not "
     with Client(free_address()) as client:
         with pytest.raises((TypeError, ValueError), match=f"^{complaint}"):
@@ -167,13 +167,13 @@ def test_a_timeout_that_is_none_is_refused(timeout: Any) -> None:
 
 
 @pytest.mark.parametrize("priority", [-1, 3, "high", 0.5, 1.0, True])
-def test_a_priority_that_is_none_is_refused(priority: Any) -> None:
+def test_an_invalid_priority_is_refused(priority: Any) -> None:
     with Client(free_address()) as client, pytest.raises(ValueError, match="priority must be 0"):
         client.call(1, priority=priority)
 
 
 @pytest.mark.parametrize("address", ["nonsense", "tcp://127.0.0.1:port", [], ["tcp://[", "x"]])
-def test_an_address_that_is_none_is_refused(address: str | list[str]) -> None:
+def test_an_invalid_address_is_refused(address: str | list[str]) -> None:
     with pytest.raises(ValueError, match=r"connect to.*give an address such as 'tcp://127"):
         Client(address)
     with pytest.raises(ValueError, match=r"connect to.*give an address such as 'tcp://127"):
@@ -215,7 +215,7 @@ def test_the_balancers_own_504_is_waited_for(monkeypatch: pytest.MonkeyPatch) ->
         assert not caught.value.may_have_run
 
 
-def test_nobody_listening_is_said_with_the_address_when_the_time_is_over() -> None:
+def test_a_call_raises_unavailable_with_the_address_at_its_timeout_if_nothing_listens() -> None:
     port = free_port()
     with Client(f"tcp://127.0.0.1:{port}") as client:
         started = monotonic()
@@ -253,7 +253,7 @@ def test_the_time_that_a_request_waited_for_its_balancer_is_taken_off() -> None:
 # --- balancers that die -------------------------------------------------------------------------
 
 
-def test_what_a_dead_balancer_owes_is_asked_of_its_successor(pool: ThreadPoolExecutor) -> None:
+def test_open_calls_are_sent_again_after_a_balancer_restart(pool: ThreadPoolExecutor) -> None:
     with balancing(silence) as first, Client(first.address) as client:
         calls = [pool.submit(client.call, number) for number in range(8)]
         first.wait_for(8)
@@ -275,7 +275,9 @@ def test_once_is_not_sent_again_when_its_balancer_dies(pool: ThreadPoolExecutor)
     assert (reply.status, reply.reason, reply.may_have_run) == (503, "connection_lost", True)
 
 
-def test_once_is_sent_again_by_its_name_to_the_same_life(pool: ThreadPoolExecutor) -> None:
+def test_a_once_call_is_sent_again_with_its_id_to_the_same_run_of_the_cluster(
+    pool: ThreadPoolExecutor,
+) -> None:
     with balancing(silence, cluster_run_id="one") as first, Client(first.address) as client:
         calls = [pool.submit(client.call, number, once=True) for number in range(3)]
         first.wait_for(3)
@@ -288,7 +290,7 @@ def test_once_is_sent_again_by_its_name_to_the_same_life(pool: ThreadPoolExecuto
     assert {type(name) for name in names[0].values()} == {bytes}
 
 
-def test_once_that_may_have_run_ends_as_lost_and_not_as_a_duplicate(
+def test_a_resent_once_call_that_gets_a_409_ends_as_connection_lost(
     pool: ThreadPoolExecutor,
 ) -> None:
     with balancing(silence, cluster_run_id="one") as first, Client(first.address) as client:
@@ -303,7 +305,9 @@ def test_once_that_may_have_run_ends_as_lost_and_not_as_a_duplicate(
     assert (reply.status, reply.reason, reply.may_have_run) == (503, "connection_lost", True)
 
 
-def test_once_is_not_sent_again_to_whom_tells_of_no_life(pool: ThreadPoolExecutor) -> None:
+def test_a_once_call_is_not_sent_again_if_the_balancer_gave_no_run_id(
+    pool: ThreadPoolExecutor,
+) -> None:
     with balancing(silence, cluster_run_id="") as first, Client(first.address) as client:
         call = pool.submit(client.send, "pay", once=True)
         first.wait_for(1)
@@ -313,7 +317,9 @@ def test_once_is_not_sent_again_to_whom_tells_of_no_life(pool: ThreadPoolExecuto
     assert (reply.status, reply.reason, reply.may_have_run) == (503, "connection_lost", True)
 
 
-def test_once_is_given_up_after_as_many_losses_as_others(pool: ThreadPoolExecutor) -> None:
+def test_a_once_call_ends_as_connection_lost_after_the_usual_number_of_losses(
+    pool: ThreadPoolExecutor,
+) -> None:
     port = free_port()
     with Client(f"tcp://127.0.0.1:{port}") as client:
         call = pool.submit(client.send, "pay", once=True)
@@ -323,7 +329,7 @@ def test_once_is_given_up_after_as_many_losses_as_others(pool: ThreadPoolExecuto
         assert call.result(PATIENCE_S).reason == "connection_lost"
 
 
-def test_once_that_was_never_handed_over_is_sent_to_any_life(pool: ThreadPoolExecutor) -> None:
+def test_a_once_call_that_was_never_sent_goes_to_any_new_balancer(pool: ThreadPoolExecutor) -> None:
     with balancing(hello=False) as first, Client(first.address) as client:
         once = pool.submit(client.call, "once", once=True)
         assert client.call("others do not wait", timeout=PATIENCE_S) == "others do not wait"
@@ -335,12 +341,12 @@ def test_once_that_was_never_handed_over_is_sent_to_any_life(pool: ThreadPoolExe
 
 
 @pytest.mark.parametrize("id", [7, "x" * 256, b"x" * 256, "\ud800"])
-def test_an_id_that_is_none_is_refused(id: Any) -> None:
+def test_an_invalid_id_is_refused(id: Any) -> None:
     with Client(free_address()) as client, pytest.raises((TypeError, ValueError)):
         client.call(1, id=id)
 
 
-def test_what_was_lost_with_one_balancer_may_have_run_whatever_the_next_one_says(pool) -> None:
+def test_a_call_lost_with_a_balancer_may_have_run_even_if_the_next_one_refuses_it(pool) -> None:
     with balancing(silence) as first, Client(first.address) as client:
         call = pool.submit(client.send, 1)
         first.wait_for(1)
@@ -461,7 +467,9 @@ def test_the_client_has_no_thread_of_its_own() -> None:
 
 
 @pytest.mark.usefixtures("no_periodic_wakeup")
-def test_a_follower_with_the_shorter_time_is_told_in_time(pool: ThreadPoolExecutor) -> None:
+def test_a_short_timeout_ends_on_time_while_another_thread_reads_the_socket(
+    pool: ThreadPoolExecutor,
+) -> None:
     with balancing(silence) as up, Client(up.address, timeout=NEVER_S) as client:
         leader = pool.submit(client.send, "leader")
         up.wait_for(1)
@@ -470,7 +478,9 @@ def test_a_follower_with_the_shorter_time_is_told_in_time(pool: ThreadPoolExecut
 
 
 @pytest.mark.usefixtures("no_periodic_wakeup")
-def test_the_leader_that_leaves_appoints_another(pool: ThreadPoolExecutor) -> None:
+def test_another_thread_reads_the_socket_when_the_reading_thread_has_its_answer(
+    pool: ThreadPoolExecutor,
+) -> None:
     with balancing(held) as up, Client(up.address, timeout=NEVER_S) as client:
         calls = []
         for number in range(4):
@@ -557,7 +567,7 @@ def test_map_does_not_fail_because_it_sends_too_much(refusal: Answer, once: bool
         assert len(up.asked) == 102
 
 
-def test_map_raises_what_fails_alone() -> None:
+def test_map_raises_if_an_item_is_refused_even_when_sent_alone() -> None:
     with balancing(lambda asked: refused(Reason.QUEUE_FULL)) as up, Client(up.address) as client:
         with pytest.raises(Overloaded):
             list(client.map(range(100)))
@@ -623,7 +633,7 @@ def test_maps_of_several_threads_share_the_client(pool: ThreadPoolExecutor) -> N
         assert all(pool.map(run, range(4)))
 
 
-def test_map_refuses_a_window_that_is_none_and_items_that_cannot_be_sent() -> None:
+def test_map_refuses_an_invalid_window_and_items_that_cannot_be_sent() -> None:
     with balancing() as up, Client(up.address) as client:
         with pytest.raises(ValueError, match="window"):
             client.map([1], window=0)

@@ -68,7 +68,7 @@ def test_an_error_goes_to_the_standard_error_and_into_the_exit_status() -> None:
     )
 
 
-def test_that_nobody_listens_is_said_with_the_address() -> None:
+def test_an_unreachable_address_is_named_in_the_error() -> None:
     address = free_address()
     status, output, errors = run("--connect", address, "--timeout", "50ms", "hello")
     assert (status, output) == (1, "")
@@ -107,7 +107,7 @@ ANSWERS: list[tuple[Any, str, str | None]] = [
 """What comes, how it is printed, and how with ``--json``."""
 
 
-def test_answers_are_text_that_no_terminal_obeys() -> None:
+def test_control_characters_in_answers_are_escaped() -> None:
     with balancing(lambda asked: answered(ANSWERS[int(asked.payload)][0])) as up:
         plain = [text for _, text, _ in ANSWERS]
         shown = run("--connect", up.address, *map(str, range(len(ANSWERS))))

@@ -35,7 +35,7 @@ def test_ctrl_c_ends_a_waiting_request_quietly() -> None:
     assert (process.returncode, errors) == (130, b"")
 
 
-def test_a_reader_who_leaves_is_no_error() -> None:
+def test_a_closed_stdout_gives_exit_code_1_and_no_traceback() -> None:
     with balancing() as up:
         command = [*COMMAND, "--connect", up.address]
         with running(
@@ -133,7 +133,7 @@ def test_a_person_is_told_when_an_answer_takes_long_and_may_leave_with_ctrl_c() 
         assert terminal.leave("\x03") == 0
 
 
-def test_the_prompt_reads_json_and_explains_what_is_none() -> None:
+def test_the_prompt_reads_json_and_explains_invalid_json() -> None:
     with balancing() as up, prompt("--connect", up.address, "--json") as terminal:
         terminal.see("You: ")
         terminal.type("{\n")

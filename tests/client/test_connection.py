@@ -55,7 +55,7 @@ def test_once_that_waits_for_its_cluster_ends_with_its_time():
 
 
 @pytest.mark.parametrize("is_gone", [False, True])
-def test_no_successor_is_told_as_draining_when_the_time_is_over(is_gone):
+def test_a_refused_call_ends_as_draining_if_no_new_balancer_comes_in_time(is_gone):
     with balancing(drains) as up, closing(Connection(up.address, monotonic())) as connection:
         call = submit(connection)
         advance_until(connection, lambda: call.refusal and not call.is_sent)
@@ -68,7 +68,7 @@ def test_no_successor_is_told_as_draining_when_the_time_is_over(is_gone):
     assert is_gone or not reply.may_have_run  # it may have been on its way when the balancer ended
 
 
-def test_what_was_lost_with_one_balancer_may_have_run_although_the_next_one_drains():
+def test_a_call_lost_with_a_balancer_may_have_run_although_the_next_one_drains():
     with balancing(silence) as first, closing(Connection(first.address, monotonic())) as connection:
         call = submit(connection)
         advance_until(connection, lambda: first.asked)

@@ -50,7 +50,7 @@ def test_the_call_ends_after_the_longer_of_both_times(deadline_ms, timeout_s):
         assert f"No answer within {timeout_s:g} s" in call.reply().error
 
 
-def test_each_way_to_call_takes_it():
+def test_every_kind_of_call_uses_the_deadline_of_the_cluster_by_default():
     with with_deadline(7_200_000) as up, Client(up.address) as client:
         assert client.call(1) == 1
         assert client.call(2, once=True) == 2
@@ -60,7 +60,7 @@ def test_each_way_to_call_takes_it():
     assert hours_asked(up) == [2, 2, 2, 2, 8]
 
 
-def test_so_it_does_on_an_event_loop():
+def test_an_async_client_uses_the_deadline_of_the_cluster_by_default():
     async def main(address):
         async with AsyncClient(address) as client:
             assert await client.call(1) == 1
@@ -72,7 +72,7 @@ def test_so_it_does_on_an_event_loop():
     assert hours_asked(up) == [2, 2, 2]
 
 
-def test_a_chosen_timeout_stays_even_if_it_is_the_usual_one():
+def test_an_explicit_timeout_is_kept_even_if_it_equals_the_default():
     with with_deadline(7_200_000) as up:
         with Client(up.address, timeout=30) as client:
             client.call(1)

@@ -120,7 +120,7 @@ def test_an_interrupted_call_leaves_the_client_and_the_followers_at_work(pool) -
         assert client.call("quick") == "quick"
 
 
-def test_what_nobody_waits_for_any_more_is_not_sent_again(pool) -> None:
+def test_interrupted_calls_are_not_sent_again_after_a_balancer_restart(pool) -> None:
     def interrupt_after(asked: int) -> None:
         first.wait_for(asked)
         interrupt_main_thread()
@@ -166,7 +166,7 @@ def test_an_interrupt_just_after_a_lock_was_taken_does_not_keep_it(name: str) ->
 
 
 @pytest.mark.usefixtures("no_periodic_wakeup")
-def test_a_handler_may_use_the_client_that_it_interrupts() -> None:
+def test_a_signal_handler_may_use_the_client_that_it_interrupts() -> None:
     answers: list[Any] = []
 
     def ask(*_: object) -> None:
@@ -184,7 +184,7 @@ def test_a_handler_may_use_the_client_that_it_interrupts() -> None:
     assert answers == ["quick"]
 
 
-def test_the_lock_lets_in_one_at_a_time_and_no_handler_that_interrupts_it() -> None:
+def test_the_lock_excludes_other_threads_and_refuses_an_interrupting_signal_handler() -> None:
     lock = InterruptibleLock()
 
     def nested() -> None:

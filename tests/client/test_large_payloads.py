@@ -70,7 +70,7 @@ def test_the_limit_is_asked_for_once_and_only_for_large_payloads() -> None:
         assert up.hellos == 1
 
 
-def test_the_limit_is_that_of_todays_balancer() -> None:
+def test_the_size_limit_follows_a_restarted_balancer() -> None:
     with balancing(max_body=MAX_BODY) as first, Client(first.address) as client:
         with pytest.raises(TooLarge):
             client.call(bytes(MAX_BODY))

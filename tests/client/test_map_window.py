@@ -118,7 +118,7 @@ def sending(plan: MapPlan[int], now: float = START) -> list[int]:
 
 @pytest.mark.parametrize("once", [False, True])
 @pytest.mark.parametrize(("work_s", "ideal_s"), [(1.0, 250.0), (5.0, 1250.0)])
-def test_a_thousand_items_on_four_workers_take_just_their_time(
+def test_a_thousand_items_on_four_workers_take_nearly_the_ideal_time(
     work_s: float, ideal_s: float, once: bool
 ) -> None:
     cluster = Cluster([work_s] * 1000, workers=4)
@@ -217,7 +217,7 @@ def test_the_window_does_not_grow_while_answers_take_more_than_half_of_their_tim
         Reply(429, reason="client_limit"),
     ],
 )
-def test_what_the_others_crowded_out_halves_the_window_and_is_sent_again(reply: Reply) -> None:
+def test_an_overload_failure_halves_the_window_and_the_item_is_sent_again(reply: Reply) -> None:
     plan = plan_of(8)
     assert sending(plan) == list(range(8))
     plan.ended(3, reply, START)
@@ -249,7 +249,7 @@ def test_any_other_failure_is_final_and_the_last_answer(reply: Reply) -> None:
     assert list(plan.answers()) == [(0, DONE), (1, reply)]
 
 
-def test_after_a_final_failure_not_even_what_was_crowded_out_is_sent_again() -> None:
+def test_after_a_final_failure_no_item_is_sent_again() -> None:
     plan = plan_of(4)
     sending(plan)
     plan.ended(3, QUEUE_FULL, START)
@@ -259,14 +259,14 @@ def test_after_a_final_failure_not_even_what_was_crowded_out_is_sent_again() -> 
     assert sending(plan) == []
 
 
-def test_what_fails_alone_fails() -> None:
+def test_an_overload_failure_of_an_item_sent_alone_is_final() -> None:
     plan = plan_of(1)
     assert sending(plan) == [0]
     plan.ended(0, QUEUE_FULL, START)
     assert list(plan.answers()) == [(0, QUEUE_FULL)]
 
 
-def test_company_that_came_later_counts() -> None:
+def test_an_item_is_sent_again_if_a_later_item_was_in_flight_beside_it() -> None:
     plan = plan_of(2)
     plan.add(0)
     assert plan.next_to_send(START) == (0, 0)
@@ -277,7 +277,7 @@ def test_company_that_came_later_counts() -> None:
     assert sending(plan)[0] == 0
 
 
-def test_what_failed_three_times_is_sent_alone() -> None:
+def test_an_item_that_failed_three_times_is_sent_alone() -> None:
     def end(first: int, last: int) -> None:
         for number in range(first, last + 1):
             plan.ended(number, DONE, START + TIMEOUT_S)
@@ -307,7 +307,7 @@ def test_once_items_that_may_have_run_are_not_sent_again() -> None:
     assert list(plan.answers()) == [(0, BEGUN)]
 
 
-def test_once_items_get_more_time_except_where_they_are_alone_anyway() -> None:
+def test_once_items_get_a_longer_timeout_unless_the_window_is_one() -> None:
     assert plan_of(once=True).timeout_s > plan_of(once=False).timeout_s == TIMEOUT_S
     assert plan_of(1, once=True).timeout_s == TIMEOUT_S
 
@@ -315,7 +315,7 @@ def test_once_items_get_more_time_except_where_they_are_alone_anyway() -> None:
 @pytest.mark.parametrize(
     ("asked_ms", "pause_s"), [(200, 0.2), (10**9, PAUSE_MAX_S), (0, 0.0), (-5, 0.0)]
 )
-def test_nothing_is_sent_before_the_balancer_wants_it(asked_ms: int, pause_s: float) -> None:
+def test_nothing_is_sent_until_retry_after_has_passed(asked_ms: int, pause_s: float) -> None:
     plan = plan_of(4)
     sending(plan)
     reply = Reply(503, reason="queue_full", retry_after_ms=asked_ms)
@@ -352,12 +352,12 @@ def test_a_map_of_nothing_is_done() -> None:
     assert not plan.must_wait(START)
 
 
-def test_a_window_has_at_least_one_place() -> None:
+def test_a_window_of_zero_is_refused() -> None:
     with pytest.raises(ValueError, match="window"):
         plan_of(0)
 
 
-def test_a_map_that_goes_on_answers_everything_failures_in_their_place() -> None:
+def test_with_keep_going_failures_are_returned_in_their_place() -> None:
     plan: MapPlan[int] = MapPlan(window=4, timeout_s=30.0, once=False, keep_going=True)
     for payload in range(3):
         plan.add(payload)

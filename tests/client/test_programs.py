@@ -20,7 +20,7 @@ print(FakeBalancer().address, flush=True)
 """
 
 
-def test_a_balancer_that_freezes_is_left_for_the_next_address() -> None:
+def test_the_client_moves_to_the_next_address_if_its_balancer_freezes() -> None:
     with (
         running([sys.executable, "-c", BALANCER], stdout=subprocess.PIPE, text=True) as process,
         balancing() as up,
@@ -53,7 +53,7 @@ assert client.call(3) == 3
         subprocess.run([sys.executable, "-c", code], cwd=PROJECT, timeout=PATIENCE_S, check=True)
 
 
-def test_the_clients_are_there_on_demand() -> None:
+def test_the_clients_are_imported_only_on_first_use() -> None:
     code = """
 import sys, balancer
 assert "zmq" not in sys.modules

@@ -55,7 +55,7 @@ def test_streams_get_all_chunks_while_other_calls_are_refused(key):
 
 
 @pytest.mark.parametrize("key", ["libzmq", "key"], indirect=True)
-def test_the_stream_of_an_async_client_does_the_same(key):
+def test_an_async_stream_gets_all_chunks_while_other_calls_are_refused(key):
     async def read(cluster):
         async with AsyncClient(cluster.address, key=key) as client, asyncio.timeout(PATIENCE_S):
             chunks = client.stream(30)

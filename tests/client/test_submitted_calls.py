@@ -68,7 +68,7 @@ def test_a_callback_that_exits_costs_no_other_call() -> None:
         assert client.submit(3).result(PATIENCE_S) == 3
 
 
-def test_what_is_done_first_comes_first() -> None:
+def test_as_completed_yields_futures_in_the_order_of_their_answers() -> None:
     with balancing(held) as up, Client(up.address) as client:
         done = as_completed([client.submit(number) for number in range(3)], PATIENCE_S)
         up.wait_for(3)
@@ -126,7 +126,7 @@ def test_threads_share_the_client() -> None:
     assert sorted(results) == [[[t, n] for n in range(300)] for t in range(4)]
 
 
-def test_what_cannot_be_sent_raises_at_once() -> None:
+def test_an_invalid_submit_raises_at_once() -> None:
     with balancing() as up:
         with Client(up.address) as client:
             with pytest.raises(TypeError, match="object"):
@@ -237,7 +237,7 @@ def test_an_exception_leaves_the_with_block_without_waiting() -> None:
 
 
 @pytest.mark.filterwarnings("ignore:unclosed")
-def test_a_client_that_nobody_keeps_lives_until_its_last_result() -> None:
+def test_a_client_without_references_lives_until_its_last_result() -> None:
     with balancing(held) as up:
         future = Client(up.address).submit(1)
         gc.collect()

@@ -59,7 +59,9 @@ def test_a_refused_call_is_answered_by_the_successor(
 
 
 @pytest.mark.parametrize("once", [False, True])
-def test_the_next_address_is_asked_and_what_was_taken_is_waited_for(once: bool) -> None:
+def test_new_calls_go_to_the_next_address_while_a_draining_balancer_finishes_open_ones(
+    once: bool,
+) -> None:
     with (
         balancing(drains) as first,
         balancing() as second,
@@ -76,7 +78,7 @@ def test_the_next_address_is_asked_and_what_was_taken_is_waited_for(once: bool) 
         assert [asked.payload for asked in first.asked] == ["taken", "new"]
 
 
-def test_what_a_draining_balancer_had_taken_is_asked_of_the_next_if_it_dies() -> None:
+def test_open_calls_except_once_calls_go_to_the_next_address_if_a_draining_balancer_dies() -> None:
     with balancing(drains) as first, balancing() as second:
         addresses = [first.address, second.address]
         with Client(addresses) as client, ThreadPoolExecutor(2) as pool:
@@ -96,20 +98,20 @@ def test_the_second_refusal_is_followed_by_a_pause() -> None:
     assert up.asked[2].at - up.asked[1].at >= 0.05
 
 
-def test_an_answer_that_speaks_of_draining_is_an_answer() -> None:
+def test_a_result_that_looks_like_a_draining_refusal_is_returned() -> None:
     body = {"status": 503, "reason": "draining"}
     with balancing(lambda asked: answered(body)) as up, Client(up.address) as client:
         assert client.call(1) == body
 
 
-def test_a_refusal_of_what_may_have_run_is_final_for_once() -> None:
+def test_a_once_call_is_not_sent_again_after_a_refusal_with_may_have_run() -> None:
     refusal = refused(Reason.DRAINING, may_have_run=True)
     with balancing(lambda asked: refusal) as up, Client(up.address) as client:
         assert client.send(1, once=True).may_have_run
         assert len(up.asked) == 1
 
 
-def test_what_a_stopping_cluster_did_not_finish_is_sent_to_the_next_a_few_times() -> None:
+def test_a_call_that_a_stopping_cluster_did_not_finish_is_resent_up_to_a_limit() -> None:
     refusal = refused(Reason.DRAINING, may_have_run=True)
     with balancing(lambda asked: refusal) as up, Client(up.address) as client:
         reply = client.send(1)

@@ -27,7 +27,7 @@ def test_a_huge_timeout_is_forever(name: str, value: float) -> None:
 
 @pytest.mark.parametrize("name", ["timeout", "try_timeout"])
 @pytest.mark.parametrize("value", HUGE, ids=lambda value: f"{str(value)[:5]}")
-def test_so_it_is_on_an_event_loop(name: str, value: float) -> None:
+def test_an_async_client_accepts_a_huge_timeout(name: str, value: float) -> None:
     options: dict[str, Any] = {name: value}
 
     async def main(address: str) -> None:
@@ -41,6 +41,6 @@ def test_so_it_is_on_an_event_loop(name: str, value: float) -> None:
         asyncio.run(main(up.address))
 
 
-def test_it_may_be_the_timeout_of_the_client() -> None:
+def test_the_default_timeout_of_a_client_may_be_infinite() -> None:
     with balancing() as up, Client(up.address, timeout=math.inf) as client:
         assert client.call(1) == 1

@@ -47,7 +47,7 @@ def test_results_that_are_read_after_the_end_of_the_client_say_so(address: str, 
         next(results)
 
 
-def test_so_it_is_on_an_event_loop(address: str) -> None:
+def test_reading_async_results_after_the_client_is_closed_raises_with_the_fix(address: str) -> None:
     async def read_too_late() -> None:
         async with AsyncClient(address) as client:
             results = client.map([1])
@@ -77,7 +77,7 @@ class Calculator:
         return first + second
 
 
-def test_what_cannot_be_called_says_how_it_can(capsys):
+def test_a_handler_method_used_on_the_cluster_object_gets_a_hint(capsys):
     with Cluster(Calculator, workers=0) as cluster:
         assert "Calculator.add serves no route: write @task" in capsys.readouterr().err
         with pytest.raises(AttributeError, match=r"write cluster\.call\.double"):
@@ -89,6 +89,6 @@ def test_an_executor_names_its_arguments():
         Executor(workers=1)
 
 
-def test_a_task_without_call_is_told_its_spelling(address):
+def test_a_task_name_used_directly_on_the_client_gets_a_hint(address):
     with Client(address) as client, pytest.raises(AttributeError, match=r"client\.call\.predict"):
         client.predict(1)

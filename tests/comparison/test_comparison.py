@@ -31,7 +31,7 @@ def test_a_key_whose_process_died_has_to_move() -> None:
     assert percent_moved(answers, {11: 2.005}) == 0.0
 
 
-def test_other_keys_errors_and_requests_without_a_key_are_no_moves() -> None:
+def test_other_keys_errors_and_requests_without_a_key_do_not_count_as_moves() -> None:
     answers = [answer(1, 11, "a"), answer(2, 22, "b", "bob"), answer(3, 0, "", error="502")]
     answers += [answer(4, 33, "c", key=""), answer(5, 11, "a")]
     assert percent_moved(answers, {}) == 0.0
@@ -77,7 +77,9 @@ def test_each_proxy_knows_every_worker(tmp_path: Path) -> None:
         assert text.count(".sock weight") == 8
 
 
-def test_what_is_missing_is_named_with_its_installation(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_programs_are_named_with_their_install_command(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(programs, "_find", lambda name: None)
     monkeypatch.setattr(programs, "find_spec", lambda name: None)
     assert programs.missing().startswith("apt install haproxy nginx && ")

@@ -178,7 +178,7 @@ def test_the_command_line_wins_over_the_environment_and_that_over_the_file(tmp_p
     assert (limits.strikes, limits.client_limit, limits.queue_limit) == (4, 5, 6)
 
 
-def test_an_empty_variable_says_nothing() -> None:
+def test_an_empty_variable_is_ignored() -> None:
     assert load({}, (), {"CLUSTER_DEADLINE": "", "CLUSTER_HANDLERS": " "}) == configure()
 
 
@@ -191,7 +191,7 @@ def test_a_misspelt_variable_is_refused_with_the_right_one(variable: str, neares
         load({}, (), {variable: "5"})
 
 
-def test_a_variable_that_resembles_none_of_ours_is_somebody_elses() -> None:
+def test_a_variable_that_resembles_no_option_is_ignored() -> None:
     assert (
         load({}, (), {"CLUSTER_ID": "7", "CLUSTER_MODE": "ha", "CLUSTER_PORT": "tcp://10.0.0.1:80"})
         == configure()
@@ -429,7 +429,7 @@ def test_a_port_that_does_not_exist_is_refused(port: str) -> None:
 
 
 @pytest.mark.parametrize("address", ["", "5555", "127.0.0.1:5555", "udp://127.0.0.1:1", "tcp://\n"])
-def test_what_is_no_address_is_refused(address: str) -> None:
+def test_an_invalid_address_is_refused(address: str) -> None:
     assert "is not an address; write tcp://127.0.0.1:5555" in refusal(bind=address)
 
 
@@ -447,7 +447,7 @@ def test_an_ipc_path_may_be_107_bytes_long_and_no_longer() -> None:
 @pytest.mark.parametrize(
     "word", ["jobs", "jobs:", ":run", "a b:c", "jobs:run()", "jobs.:run", "a:b:c"]
 )
-def test_what_is_no_handler_is_refused(word: str) -> None:
+def test_an_invalid_handler_name_is_refused(word: str) -> None:
     assert refusal(word) == (
         f"HANDLER: {word!r} is not a handler; "
         "write module:attribute, for example 'workers.demo:server1'"

@@ -30,7 +30,7 @@ def test_the_smallest_quota_of_nested_groups_counts(tmp_path, outer, inner, cpus
 
 @pytest.mark.parametrize(("top", "folder"), [("/", "pod/one"), ("/pod", "one"), ("/pod/one", ".")])
 @pytest.mark.parametrize(("quota_us", "cpus"), [(250, 3), (-1, None)])
-def test_version_1_is_read_wherever_it_is_mounted(tmp_path, top, folder, quota_us, cpus):
+def test_a_cgroup_v1_quota_is_read_wherever_it_is_mounted(tmp_path, top, folder, quota_us, cpus):
     files = {f"c g/{folder}/cpu.cfs_quota_us": quota_us, f"c g/{folder}/cpu.cfs_period_us": 100}
     mounts = rf"3 2 0:9 {top} /c\040g rw - cgroup cgroup rw,cpu,cpuacct"
     assert quota_in(tmp_path, files, "4:cpu,cpuacct:/pod/one\n3:cpuset:/\n0::/", mounts) == cpus

@@ -43,13 +43,13 @@ def test_weights_of_pools_with_other_routes_do_not_matter(tmp_path: Path) -> Non
     assert weights == [0, None, 5]
 
 
-def test_a_key_of_a_pool_above_all_pools_is_refused(tmp_path: Path) -> None:
+def test_a_pool_option_at_the_top_level_is_refused(tmp_path: Path) -> None:
     assert refusal(tmp_path, "policy = 'fastest'\n" + pools("")) == (
         "cluster.toml: policy belongs to one pool; write it below a line [[pool]]"
     )
 
 
-def test_a_key_that_resembles_none_is_refused_with_all_that_a_pool_has(tmp_path: Path) -> None:
+def test_an_unknown_pool_option_is_refused_with_the_list_of_options(tmp_path: Path) -> None:
     assert refusal(tmp_path, pools("backup = true")) == (
         "cluster.toml: [[pool]] 1: unknown option 'backup'; write one of "
         "name, handler, workers, endpoints, probe, routes, weight, policy, overflow, on_empty, "

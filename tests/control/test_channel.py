@@ -99,7 +99,7 @@ def test_a_large_message_gets_through_a_slow_reader(ends: tuple[End, End]) -> No
     assert other.messages == [{"op": "a", "text": text}]
 
 
-def test_what_was_sent_before_the_end_is_read_before_the_end(ends: tuple[End, End]) -> None:
+def test_messages_sent_before_a_close_are_delivered(ends: tuple[End, End]) -> None:
     one, other = ends
     one.channel.send({"op": "last words"})
     one.channel.close()
@@ -107,7 +107,7 @@ def test_what_was_sent_before_the_end_is_read_before_the_end(ends: tuple[End, En
     assert other.messages == [{"op": "last words"}]
 
 
-def test_the_end_is_told_once(ends: tuple[End, End]) -> None:
+def test_the_close_callback_runs_once(ends: tuple[End, End]) -> None:
     one, other = ends
     one.channel.close()
     one.channel.close()
@@ -131,9 +131,7 @@ def test_the_end_is_told_once(ends: tuple[End, End]) -> None:
     ],
     ids=["nothing", "no JSON", "a list", "no op", "a number as op", "no UTF-8", "nested"],
 )
-def test_a_peer_that_talks_nonsense_is_hung_up_on(
-    pair: tuple[End, socket.socket], line: bytes
-) -> None:
+def test_an_invalid_line_closes_the_channel(pair: tuple[End, socket.socket], line: bytes) -> None:
     end, peer = pair
     peer.sendall(b'{"op": "good"}\n' + line + b'{"op": "too late"}\n')
     wait_until(lambda: end.closed, step=end.turn)
@@ -141,7 +139,7 @@ def test_a_peer_that_talks_nonsense_is_hung_up_on(
     assert peer.recv(10) == b""
 
 
-def test_a_line_without_an_end_is_hung_up_on() -> None:
+def test_a_line_above_the_size_limit_closes_the_channel() -> None:
     ours, peer = socket.socketpair()
     with peer, contextlib.closing(End(ours, line_bytes_max=1000)) as end:
         peer.sendall(b"x" * 1000)
@@ -152,7 +150,9 @@ def test_a_line_without_an_end_is_hung_up_on() -> None:
         assert end.closed == 1
 
 
-def test_a_peer_that_never_reads_is_given_up(pair: tuple[End, socket.socket]) -> None:
+def test_a_peer_that_never_reads_is_disconnected_at_the_backlog_limit(
+    pair: tuple[End, socket.socket],
+) -> None:
     end, _ = pair
     message = {"op": "a", "text": "x" * (1 << 20)}
     for _ in range(BACKLOG_BYTES_MAX // (1 << 20) - 1):
@@ -226,7 +226,7 @@ def answering(listener: socket.socket, reply: bytes) -> threading.Thread:
     return thread
 
 
-def test_a_question_has_its_answer(directory: RuntimeDirectory) -> None:
+def test_ask_returns_the_reply_of_the_cluster(directory: RuntimeDirectory) -> None:
     with listen(directory.path.name) as listener:
         thread = answering(listener, b'{"op": "status", "workers": []}\n')
         assert ask(directory.path.name, "status", PATIENCE_S) == {"op": "status", "workers": []}
@@ -234,7 +234,9 @@ def test_a_question_has_its_answer(directory: RuntimeDirectory) -> None:
 
 
 @pytest.mark.parametrize("reply", [b"", b"nonsense\n", b'{"op": "sta'])
-def test_no_answer_is_no_cluster(directory: RuntimeDirectory, reply: bytes) -> None:
+def test_a_missing_or_invalid_reply_raises_not_running(
+    directory: RuntimeDirectory, reply: bytes
+) -> None:
     with listen(directory.path.name) as listener:
         thread = answering(listener, reply)
         with pytest.raises(NotRunning):
@@ -248,7 +250,7 @@ def test_a_cluster_that_is_silent_is_not_waited_for_for_ever(directory: RuntimeD
     assert isinstance(silent.value.__cause__, TimeoutError)
 
 
-def test_without_a_cluster_nobody_answers_and_it_is_gone_already() -> None:
+def test_without_a_cluster_ask_raises_and_wait_until_gone_returns_true() -> None:
     with pytest.raises(NotRunning):
         ask("nobody-is-called-so", "status")
     assert wait_until_gone("nobody-is-called-so", timeout_s=5.0)
@@ -279,7 +281,9 @@ def test_the_socket_is_for_its_owner_alone(directory: RuntimeDirectory) -> None:
 # --- who is told before anything else happens -----------------------------------------------------
 
 
-def test_a_channel_knows_whether_all_is_with_the_peer(pair: tuple[End, socket.socket]) -> None:
+def test_flush_returns_true_only_when_nothing_is_left_to_send(
+    pair: tuple[End, socket.socket],
+) -> None:
     end, other = pair
     end.channel.send({"op": "x"})
     assert end.channel.flush(0.0)
@@ -300,7 +304,7 @@ def read_to_the_end(connection: socket.socket) -> None:
         pass
 
 
-def test_what_a_peer_said_before_its_end_is_heard_even_if_we_speak_first(
+def test_messages_of_a_closed_peer_are_still_read_after_a_failed_send(
     pair: tuple[End, socket.socket],
 ) -> None:
     end, other = pair

@@ -23,7 +23,7 @@ def name() -> str:
     return f"test-directory-{os.getpid()}-{next(_numbers)}"
 
 
-def test_it_is_for_its_owner_alone_and_gone_in_the_end(name: str) -> None:
+def test_the_directory_is_private_and_removed_on_close(name: str) -> None:
     directory = RuntimeDirectory(name)
     assert directory.path == path_of(name)
     assert stat.S_IMODE(directory.path.stat().st_mode) == 0o700
@@ -40,7 +40,7 @@ def test_paths_are_short_enough_for_sockets() -> None:
     assert len(f"{path_of(longest)}/w{place}.{incarnation}") < 107
 
 
-def test_every_incarnation_has_an_address_of_its_own(name: str) -> None:
+def test_every_worker_process_gets_its_own_address(name: str) -> None:
     directory = RuntimeDirectory(name)
     addresses = {directory.worker_endpoint(p, i) for p in range(3) for i in range(1, 4)}
     assert len(addresses) == 9
@@ -67,7 +67,7 @@ def test_a_name_has_one_owner_at_a_time(name: str) -> None:
     RuntimeDirectory(name).close()
 
 
-def test_a_name_stays_taken_when_somebody_cleans_up(name: str) -> None:
+def test_a_name_stays_taken_when_the_files_in_its_directory_are_removed(name: str) -> None:
     """As the jobs do that remove old files from /tmp."""
     first = RuntimeDirectory(name)
     for entry in first.path.iterdir():
@@ -77,7 +77,7 @@ def test_a_name_stays_taken_when_somebody_cleans_up(name: str) -> None:
     first.close()
 
 
-def test_what_a_dead_owner_left_is_swept(name: str) -> None:
+def test_the_socket_of_a_dead_owner_is_removed(name: str) -> None:
     code = f"from balancer.control.runtime_directory import RuntimeDirectory as D; D({name!r})"
     subprocess.run([sys.executable, "-c", code], check=True)
     with socket.socket(socket.AF_UNIX) as stale:
@@ -105,7 +105,7 @@ def test_a_child_of_a_dead_owner_does_not_keep_the_name(name: str) -> None:
         os.kill(child, 9)
 
 
-def test_a_directory_that_is_removed_between_two_steps_is_made_again(name: str) -> None:
+def test_a_name_has_one_owner_while_threads_take_and_release_it(name: str) -> None:
     """One cluster ends while the next one begins, over and over: each owner is alone."""
     owners: list[int] = []
     refusals: list[NameTaken] = []
@@ -142,7 +142,9 @@ def test_a_directory_that_is_removed_between_two_steps_is_made_again(name: str) 
 
 
 @pytest.mark.parametrize("kind", ["a link", "a file"])
-def test_what_somebody_else_has_put_there_is_not_used(name: str, tmp_path: Path, kind: str) -> None:
+def test_a_link_or_file_in_place_of_the_directory_is_refused(
+    name: str, tmp_path: Path, kind: str
+) -> None:
     RuntimeDirectory(name).close()
     path = path_of(name)
     if kind == "a link":

@@ -44,7 +44,7 @@ def status(*workers: dict[str, Any], **totals: Any) -> dict[str, Any]:
     }
 
 
-def test_the_whole_table() -> None:
+def test_a_running_cluster_is_rendered_as_the_expected_table() -> None:
     shown = render(
         status(
             worker("server1-1", served=120, empty=7, busy_ms=61_234.0, request_age_ms=1_249.0),
@@ -112,7 +112,7 @@ def test_batches_are_shown_where_there_are_any() -> None:
     assert "batches" not in render(status())
 
 
-def test_what_came_before_the_balancer_that_counts_is_not_in_its_figures() -> None:
+def test_after_a_balancer_restart_the_status_says_that_figures_count_from_then() -> None:
     snapshot = status()
     snapshot["cluster"]["balancer_restarts"] = 1
     assert "  balancer 4712 (1 restart: figures since then)  started" in render(snapshot)
@@ -133,7 +133,7 @@ def test_a_fresh_cluster_without_workers() -> None:
     assert "reasons" not in shown
 
 
-def test_a_balancer_that_does_not_answer_is_no_reason_to_show_nothing() -> None:
+def test_workers_are_shown_even_if_the_balancer_does_not_answer() -> None:
     shown = render(status(worker("server1-1")) | {"totals": {}})
     assert "server1-1  idle" in shown
     assert shown.endswith("\n\nno figures: the balancer does not answer\n")
@@ -168,7 +168,7 @@ def test_the_uptime_is_told_in_its_two_largest_units(uptime_s: float, shown: str
         (5 << 40, "5120 GiB"),
     ],
 )
-def test_what_waits_is_told_in_the_unit_that_fits(size_bytes: int, shown: str) -> None:
+def test_queued_bytes_are_shown_in_the_unit_that_fits(size_bytes: int, shown: str) -> None:
     snapshot = status()
     snapshot["queue"]["bytes"] = size_bytes
     assert f" requests, {shown} of 64 MiB\n" in render(snapshot)
@@ -194,7 +194,7 @@ def test_control_characters_of_workers_never_reach_the_terminal() -> None:
     assert all(character.isprintable() for character in shown.replace("\n", ""))
 
 
-def test_a_long_why_is_cut() -> None:
+def test_a_long_reason_is_truncated() -> None:
     lines = render(status(worker("a-1", why="x" * 500))).splitlines()
     assert lines[4].endswith("  " + "x" * 77 + "...")
     lines = render(status(worker("a-1", why="x" * 80))).splitlines()

@@ -8,7 +8,7 @@ from balancer.net.byte_stream import ByteStream
 from tests.support.waiting import PATIENCE_S
 
 
-def test_what_a_full_socket_does_not_take_is_sent_later():
+def test_data_that_a_full_socket_does_not_take_is_sent_later():
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
     theirs.settimeout(PATIENCE_S)

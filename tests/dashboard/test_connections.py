@@ -107,7 +107,7 @@ def has_open(pid, client):
     return any([row[1][-4:], row[2][-4:]] == ports and row[9] != "0" for row in rows)
 
 
-def test_who_does_not_read_is_dropped():
+def test_a_client_that_does_not_read_the_stream_is_disconnected():
     """And while it is not, nobody else waits for it."""
     with (
         FakeCluster() as cluster,

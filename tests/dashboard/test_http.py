@@ -38,7 +38,9 @@ def without_token(cluster: FakeCluster) -> Iterator[Dashboard]:
         ("/metrics", "text/plain; version=0.0.4; charset=utf-8"),
     ],
 )
-def test_pages(dashboard: Dashboard, path: str, kind: str) -> None:
+def test_each_page_answers_get_and_head_with_its_content_type(
+    dashboard: Dashboard, path: str, kind: str
+) -> None:
     answer = dashboard.get(path)
     assert (answer.status, answer.headers["content-type"]) == (200, kind)
     head = dashboard.request("HEAD", path)
@@ -46,7 +48,7 @@ def test_pages(dashboard: Dashboard, path: str, kind: str) -> None:
     assert head.headers["content-type"] == kind
 
 
-def test_head_of_the_stream_ends(dashboard: Dashboard) -> None:
+def test_a_head_request_for_the_stream_leaves_the_connection_usable(dashboard: Dashboard) -> None:
     """So that the connection is free for what comes next."""
     head = f"HEAD /stream HTTP/1.1\r\nHost: {dashboard.host}\r\n\r\n".encode()
     with dashboard.connect() as connection, connection.makefile("rb") as lines:
@@ -64,7 +66,7 @@ def test_every_file_of_the_page_is_served_and_no_other(dashboard: Dashboard) -> 
         assert dashboard.get(path).status == 404
 
 
-def test_status_is_that_of_the_cluster_without_what_is_nobodys_business(
+def test_status_json_matches_the_cluster_and_omits_private_fields(
     cluster: FakeCluster, dashboard: Dashboard
 ) -> None:
     secrets = {"body": "secret", "argv": ["secret"], "environment": {"KEY": "secret"}}
@@ -138,18 +140,18 @@ def test_ready_means_that_somebody_is_in_rotation(
 
 
 @pytest.mark.parametrize("host", ["evil.example", "127.0.0.1", "localhost:1", "127.0.0.1.nip.io"])
-def test_a_host_that_we_are_not_known_by(dashboard: Dashboard, host: str) -> None:
+def test_an_unknown_host_name_gets_a_421(dashboard: Dashboard, host: str) -> None:
     for path in ALL:
         assert dashboard.request("GET", path, {"Host": host}).status == 421, path
 
 
-def test_hosts_that_we_are_known_by(dashboard: Dashboard) -> None:
+def test_loopback_and_allowed_host_names_are_served(dashboard: Dashboard) -> None:
     port = dashboard.port
     for host in (f"LOCALHOST:{port}", f"[::1]:{port}", f"127.0.0.1:{port}", "dash.example.org"):
         assert dashboard.request("GET", "/", {"Host": host}).status == 200
 
 
-def test_no_host_at_all(dashboard: Dashboard) -> None:
+def test_a_request_without_a_host_header_gets_a_421(dashboard: Dashboard) -> None:
     with dashboard.connect() as connection:
         connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
         assert connection.recv(100).startswith(b"HTTP/1.1 421")
@@ -178,7 +180,7 @@ def test_the_head_of_a_request_may_have_64_kib(
     ],
     ids=lambda headers: " ".join(headers.values()),
 )
-def test_another_page_is_refused_everything(
+def test_a_request_from_another_origin_gets_a_403(
     cluster: FakeCluster, dashboard: Dashboard, method: str, headers: dict[str, str]
 ) -> None:
     for path in (*ALL, "/admin/kill"):
@@ -204,7 +206,9 @@ def test_our_own_page_behind_a_proxy_that_adds_tls_may_read_and_act(dashboard: D
 @pytest.mark.parametrize(
     "method", ["PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "CONNECT", "PROPFIND"]
 )
-def test_other_methods(cluster: FakeCluster, dashboard: Dashboard, method: str) -> None:
+def test_an_unsupported_method_gets_a_405(
+    cluster: FakeCluster, dashboard: Dashboard, method: str
+) -> None:
     for path in ("/", "/status.json", "/admin/kill", "/nowhere"):
         answer = dashboard.request(method, path, {"Authorization": f"Bearer {TOKEN}"})
         assert answer.status == 405
@@ -212,13 +216,13 @@ def test_other_methods(cluster: FakeCluster, dashboard: Dashboard, method: str) 
     assert cluster.asked_for("kill") == []
 
 
-def test_pages_are_not_posted_to_and_actions_not_fetched(dashboard: Dashboard) -> None:
+def test_a_post_to_a_page_and_a_get_of_an_action_get_a_405(dashboard: Dashboard) -> None:
     assert dashboard.request("POST", "/status.json").status == 405
     assert dashboard.get("/admin/drain").status == 405
 
 
 @pytest.mark.parametrize("path", [*PAGES, "/readyz", "/nowhere", "/admin/drain"])
-def test_the_headers_that_every_answer_has(dashboard: Dashboard, path: str) -> None:
+def test_every_response_has_the_security_headers(dashboard: Dashboard, path: str) -> None:
     for headers in ({}, {"Host": "evil.example"}, {"Origin": "null"}):
         answer = dashboard.request("GET", path, headers)
         policy = answer.headers["content-security-policy"]
@@ -265,7 +269,7 @@ def test_a_read_from_another_origin_needs_the_confirmation_of_the_browser(dashbo
 
 
 @pytest.mark.parametrize("action", ["drain", "ready", "restart", "kill"])
-def test_an_action_is_passed_on_with_who_asks(
+def test_an_action_is_forwarded_with_the_dashboard_as_its_sender(
     cluster: FakeCluster, dashboard: Dashboard, action: str
 ) -> None:
     before = len(cluster.asked_for(action))
@@ -279,7 +283,7 @@ def test_an_action_is_passed_on_with_who_asks(
 
 
 @pytest.mark.parametrize(("name", "shown"), [("nobody", "nobody"), ("\ud800", r"\ud800")])
-def test_what_the_cluster_says_against_it_is_told(
+def test_an_action_that_the_cluster_refuses_gets_a_409_with_the_error(
     dashboard: Dashboard, name: str, shown: str
 ) -> None:
     answer = dashboard.act("drain", {"worker": name}, TOKEN)
@@ -306,7 +310,7 @@ def test_what_the_cluster_says_against_it_is_told(
     ],
     ids=str,
 )
-def test_who_may_not_act(
+def test_an_unauthorized_action_is_refused_and_not_forwarded(
     cluster: FakeCluster, dashboard: Dashboard, headers: dict[str, str], status: int
 ) -> None:
     before = len(cluster.asked)
@@ -330,11 +334,13 @@ def test_who_may_not_act(
     ],
     ids=lambda body: str(body)[:30],
 )
-def test_bodies_that_make_no_sense(dashboard: Dashboard, body: object, status: int) -> None:
+def test_an_action_with_an_invalid_body_is_refused(
+    dashboard: Dashboard, body: object, status: int
+) -> None:
     assert dashboard.act("drain", body, TOKEN).status == status
 
 
-def test_without_a_token_there_is_nothing_to_act_with(
+def test_without_a_configured_token_every_action_gets_a_404(
     cluster: FakeCluster, without_token: Dashboard
 ) -> None:
     for action in ("drain", "ready", "restart", "kill", "stop", "scale"):
@@ -343,6 +349,6 @@ def test_without_a_token_there_is_nothing_to_act_with(
     assert without_token.get("/status.json").status == 200
 
 
-def test_only_these_actions(cluster: FakeCluster, dashboard: Dashboard) -> None:
+def test_an_unsupported_action_gets_a_404(cluster: FakeCluster, dashboard: Dashboard) -> None:
     for action in ("stop", "scale", "status", "events", ""):
         assert dashboard.act(action, {"worker": "slow-2"}, TOKEN).status == 404

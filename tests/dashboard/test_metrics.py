@@ -177,7 +177,7 @@ def test_whatever_was_answered_the_sum_is_exact(seed: int) -> None:
     assert sum(counted) == by_status.total()
 
 
-def test_a_bucket_holds_what_took_no_longer() -> None:
+def test_a_bucket_counts_the_durations_up_to_its_limit() -> None:
     dice = random.Random(1)
     durations = [10 ** dice.uniform(-5, 3) for _ in range(2000)] + [0.001, 0.25, 5.0]
     histogram = Histogram()
@@ -206,7 +206,7 @@ def test_every_state_and_every_ending_of_a_worker_is_counted() -> None:
     assert causes == {cause.value: 1 for cause in RestartCause}
 
 
-def test_good_answers_have_their_number_before_there_are_any() -> None:
+def test_request_counters_are_exported_as_zero_before_the_first_request() -> None:
     """Else the first ones would be no rise of anything."""
     values = values_of(status("metrics", worker("a-1")))
     assert values["failover_requests_total", "none", "200"] == 0
@@ -214,7 +214,7 @@ def test_good_answers_have_their_number_before_there_are_any() -> None:
     assert ("failover_requests_total", "none", "503") not in values
 
 
-def test_without_a_balancer_there_are_no_figures_but_the_launchers() -> None:
+def test_without_a_balancer_only_the_metrics_of_the_launcher_are_exported() -> None:
     found = busy_status()
     found.update(totals={}, pools=[])
     found["cluster"]["balancer_pulse_ms"] = None
@@ -234,7 +234,7 @@ def test_without_a_balancer_there_are_no_figures_but_the_launchers() -> None:
     }
 
 
-def test_of_a_silent_cluster_nothing_is_said_but_that() -> None:
+def test_a_cluster_that_does_not_answer_exports_only_up_0() -> None:
     assert values_of(None) == {("failover_up",): 0}
 
 
@@ -245,7 +245,7 @@ def test_a_pool_may_be_called_none() -> None:
 
 
 @pytest.mark.parametrize("found", [busy_status(), None], ids=["busy", "silent"])
-def test_lint(found: dict[str, Any] | None) -> None:
+def test_metrics_follow_the_conventions_of_prometheus(found: dict[str, Any] | None) -> None:
     """What promtool would say, and a little more."""
     for family in families_of(found).values():
         assert family.name.startswith("failover_")
@@ -278,7 +278,7 @@ def _lint_histogram(family: Metric) -> None:
         assert buckets[-1] == (math.inf, counts[name])
 
 
-def test_no_metric_is_there_that_the_table_lacks() -> None:
+def test_the_exported_metrics_match_the_table_of_metrics() -> None:
     families = families_of(busy_status())
     rows = {row.name.removesuffix("_total"): row for row in METRICS}
     assert families.keys() == rows.keys()

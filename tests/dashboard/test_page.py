@@ -115,7 +115,7 @@ def test_a_change_of_state_is_seen(page: Browser, set_state: Callable[..., None]
         page.wait_for_text(tile("slow-3"), state)
 
 
-def test_what_a_worker_holds_and_for_how_long(
+def test_a_busy_tile_shows_its_request_and_a_growing_age(
     page: Browser, set_state: Callable[..., None]
 ) -> None:
     set_state("slow-2", "busy", request="7f3a-12", request_age_ms=12_000.0)
@@ -199,7 +199,7 @@ def test_an_operator_with_a_token_drains_and_kills(
     page.wait_for_text("#worker-result", "slow-1 is in rotation again")
 
 
-def test_a_wrong_token_is_told_and_forgotten(page: Browser) -> None:
+def test_a_wrong_token_is_reported_and_asked_for_again(page: Browser) -> None:
     page.click(tile("slow-1"))
     page.find("#token").send_keys("wrong", ENTER)
     page.click('[data-action="restart"]')
@@ -219,7 +219,7 @@ def test_without_a_token_there_are_no_buttons(browser: Browser, cluster: FakeClu
         browser.open("about:blank")
 
 
-def test_a_cluster_that_does_not_answer_is_said_and_comes_back(
+def test_the_page_reports_a_cluster_that_does_not_answer_and_recovers_with_it(
     page: Browser, cluster: FakeCluster
 ) -> None:
     cluster.stop()
@@ -230,7 +230,9 @@ def test_a_cluster_that_does_not_answer_is_said_and_comes_back(
     page.wait_for_text("#cluster-state", "running")
 
 
-def test_a_long_name_is_shown_whole_and_one_death_is_one(page: Browser, cluster: FakeCluster):
+def test_a_long_name_is_shown_whole_and_a_death_with_a_batch_counts_once(
+    page: Browser, cluster: FakeCluster
+):
     name, before = "sentence_embeddings_multilingual-12", deepcopy(cluster.status)
 
     def add_one_that_died_with_a_batch(status: dict) -> None:
@@ -246,7 +248,7 @@ def test_a_long_name_is_shown_whole_and_one_death_is_one(page: Browser, cluster:
     wait_until(lambda: page.count(".tile") == 4, what="four tiles")
 
 
-def test_a_phone_scrolls_one_way_only(page: Browser, cluster: FakeCluster) -> None:
+def test_the_page_does_not_scroll_sideways_on_a_phone(page: Browser, cluster: FakeCluster) -> None:
     name = "a-name-without-any-place-to-break-it-which-is-longer-than-the-screen" * 2
     before = cluster.status["workers"]
     cluster.change(lambda status: status["workers"].append({**before[0], "name": name}))

@@ -14,7 +14,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 pytestmark = pytest.mark.system
 
 
-def test_it_speaks_ipv6() -> None:
+def test_the_dashboard_serves_on_an_ipv6_address() -> None:
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:
@@ -27,7 +27,7 @@ def test_it_speaks_ipv6() -> None:
         connection.close()
 
 
-def test_what_is_not_installed_is_told(tmp_path: Path) -> None:
+def test_a_missing_package_is_reported_with_its_install_command(tmp_path: Path) -> None:
     missing = "raise ModuleNotFoundError(\"No module named 'httptools'\", name='httptools')"
     (tmp_path / "httptools.py").write_text(missing)
     dashboard = Dashboard("nobody", constants=None)
@@ -39,13 +39,13 @@ def test_what_is_not_installed_is_told(tmp_path: Path) -> None:
     dashboard.close()
 
 
-def test_it_dies_with_the_socket_of_its_launcher() -> None:
+def test_the_dashboard_ends_when_the_socket_of_its_launcher_closes() -> None:
     with Dashboard("nobody") as dashboard:
         dashboard.connection.close()
         wait_until(lambda: dashboard.process.poll() is not None, what="the end of the dashboard")
 
 
-def test_ctrl_c_is_the_launchers_and_a_sigterm_ends_it_at_once() -> None:
+def test_the_dashboard_ignores_sigint_and_ends_at_once_on_sigterm() -> None:
     with Dashboard("nobody") as dashboard:
         reader = dashboard.connect()
         reader.sendall(f"GET /stream HTTP/1.1\r\nHost: {dashboard.host}\r\n\r\n".encode())

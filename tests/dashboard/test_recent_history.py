@@ -46,7 +46,9 @@ def test_points_are_a_second_apart_however_often_it_is_asked(
     assert all(point["answers_per_s"] == pytest.approx(10) for point in memory.points)
 
 
-def test_a_point_is_told_once(memory: RecentHistory, clock: Clock) -> None:
+def test_a_status_yields_a_new_point_at_most_once_a_second(
+    memory: RecentHistory, clock: Clock
+) -> None:
     assert memory.record_status(answered(0)) is None
     clock.now += 0.2
     assert memory.record_status(answered(1)) is None
@@ -70,7 +72,9 @@ def test_a_balancer_that_does_not_answer_is_a_gap(memory: RecentHistory, clock: 
     assert [point["answers_per_s"] for point in memory.points] == [10.0, 20.0]
 
 
-def test_an_old_status_is_none(memory: RecentHistory, clock: Clock) -> None:
+def test_a_status_expires_after_three_seconds_or_a_failed_poll(
+    memory: RecentHistory, clock: Clock
+) -> None:
     memory.record_status(answered(0))
     clock.now += 2.9
     assert memory.status is not None
@@ -91,7 +95,7 @@ def test_the_feed_has_a_limit(memory: RecentHistory) -> None:
     assert len(told["events"]) == 50
 
 
-def test_what_is_told_again_is_no_news(memory: RecentHistory) -> None:
+def test_a_replayed_event_is_not_recorded_twice(memory: RecentHistory) -> None:
     for number in range(3):
         assert memory.record_event(event(number)) is not None
     assert memory.record_event(event(2)) is not None, "two lines may be alike"
@@ -114,7 +118,7 @@ def test_stacks_come_with_the_status_and_with_events_and_stay(memory: RecentHist
 
 
 @pytest.mark.parametrize("field", ["time", "source", "text"])
-def test_a_line_is_news_if_its_time_its_source_or_its_text_is(
+def test_a_replayed_event_is_new_if_its_time_source_or_text_differs(
     memory: RecentHistory, field: str
 ) -> None:
     memory.record_event(event(1))
@@ -122,7 +126,7 @@ def test_a_line_is_news_if_its_time_its_source_or_its_text_is(
     assert memory.record_event(event(1) | {field: "another"}) is not None
 
 
-def test_empty_replies_do_not_wash_away_what_happened_to_a_worker(memory: RecentHistory) -> None:
+def test_empty_replies_do_not_displace_the_other_events_of_a_worker(memory: RecentHistory) -> None:
     memory.record_event(event(0, worker="w-1", event="died"))
     for number in range(1, 100):
         memory.record_event(event(number, worker="w-1", event="try_failed", why="empty"))
@@ -132,7 +136,7 @@ def test_empty_replies_do_not_wash_away_what_happened_to_a_worker(memory: Recent
     assert memory.feed[-2]["text"] == "line 99"
 
 
-def test_a_worker_to_which_nothing_happened_is_told_of_and_one_that_is_gone(
+def test_details_exist_for_a_worker_without_events_and_for_one_that_is_gone(
     memory: RecentHistory,
 ) -> None:
     memory.record_status(answered(0))
@@ -143,7 +147,7 @@ def test_a_worker_to_which_nothing_happened_is_told_of_and_one_that_is_gone(
     assert (gone["worker"], len(gone["events"]), gone["stack"]) == (None, 1, "")
 
 
-def test_a_stack_is_harmless_that_is_the_text_of_an_event_or_in_the_status(
+def test_control_characters_in_a_stack_are_escaped(
     memory: RecentHistory,
 ) -> None:
     memory.record_event(event(1, worker="w-1", event="stack") | {"text": "hangs\x1b[2J\n  line 3"})
@@ -152,7 +156,7 @@ def test_a_stack_is_harmless_that_is_the_text_of_an_event_or_in_the_status(
     assert (memory.worker("w-1") or {})["stack"] == "still\\u001b[2J"
 
 
-def test_all_that_a_status_says_is_shown_but_stacks_and_what_nobody_decided_to_show(
+def test_a_status_is_kept_without_stacks_and_unknown_fields(
     memory: RecentHistory,
 ) -> None:
     found = status("memory", worker("slow-1", stack="a stack"), worker("quick-1"))
@@ -166,14 +170,14 @@ def test_all_that_a_status_says_is_shown_but_stacks_and_what_nobody_decided_to_s
     assert memory.status == expected
 
 
-def test_of_an_event_all_is_shown_that_was_decided_to_be(memory: RecentHistory) -> None:
+def test_an_event_is_kept_without_unknown_fields(memory: RecentHistory) -> None:
     words = dict.fromkeys(("level", "event", "worker", "request", "why", "reason", "by"), "word")
     told = event(1, **words, **dict.fromkeys(("status", "ms", "attempts", "pid"), 1))
     del told["op"]
     assert memory.record_event({**told, "body": "secret", "op": "event"}) == told
 
 
-def test_of_a_text_without_end_16_kib_are_kept(memory: RecentHistory) -> None:
+def test_a_long_text_is_truncated_to_16_kib(memory: RecentHistory) -> None:
     shown = memory.record_event(
         event(1, worker="w-1", stack="x" * 100_000) | {"text": "y" * 100_000}
     )
@@ -182,7 +186,7 @@ def test_of_a_text_without_end_16_kib_are_kept(memory: RecentHistory) -> None:
     assert (memory.worker("w-1") or {})["stack"] == "x" * 16 * 1024
 
 
-def test_workers_of_the_past_are_forgotten_in_the_end(memory: RecentHistory) -> None:
+def test_the_oldest_of_very_many_workers_are_forgotten(memory: RecentHistory) -> None:
     for number in range(6000):
         memory.record_event(event(number, worker=f"w-{number}"))
     assert memory.worker("w-0") is None

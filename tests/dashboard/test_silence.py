@@ -10,7 +10,7 @@ pytestmark = pytest.mark.system
 
 
 @pytest.mark.parametrize("how", ["gone", "silent"])
-def test_a_cluster_that_is_gone_or_silent_comes_back(how):
+def test_the_dashboard_recovers_when_a_stopped_or_silent_cluster_returns(how):
     constants = {REPLY_TIMEOUT: 0.5} if how == "silent" else {}
     with (
         FakeCluster(worker("slow-1")) as cluster,

@@ -12,7 +12,7 @@ from tests.dashboard.running import POLL_INTERVAL, Dashboard, Reader
 from tests.support.waiting import NEVER_S, wait_until
 
 
-def test_it_begins_with_the_past_and_goes_on_with_the_state(dashboard):
+def test_the_stream_begins_with_the_history_and_continues_with_the_state(dashboard):
     with Reader(dashboard) as reader:
         name, past = reader.next()
         assert (name, past.keys()) == ("past", {"points", "events"})
@@ -24,7 +24,7 @@ def test_it_begins_with_the_past_and_goes_on_with_the_state(dashboard):
     assert point["answers_per_s"] == 0.0
 
 
-def test_so_many_may_look_and_no_more(dashboard):
+def test_viewers_above_the_limit_are_refused_until_places_are_free(dashboard):
     def admitted():
         with ExitStack() as stack:
             readers = [stack.enter_context(Reader(dashboard)) for _ in range(VIEWERS_MAX + 3)]
@@ -45,7 +45,7 @@ def unpolled():
         yield cluster, dashboard
 
 
-def test_events_reach_all_who_look_without_a_poll_and_without_hidden_fields(unpolled):
+def test_events_reach_all_viewers_without_a_poll_and_without_hidden_fields(unpolled):
     cluster, dashboard = unpolled
     with ExitStack() as stack:
         readers = [stack.enter_context(Reader(dashboard)) for _ in range(6)]
@@ -57,7 +57,7 @@ def test_events_reach_all_who_look_without_a_poll_and_without_hidden_fields(unpo
     assert len(cluster.asked_for("status")) == 1
 
 
-def test_the_state_follows_an_event_of_a_worker_but_not_each(unpolled):
+def test_worker_events_cause_status_polls_at_a_limited_rate(unpolled):
     cluster, dashboard = unpolled
 
     def polls_after_an_event():

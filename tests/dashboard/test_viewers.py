@@ -5,7 +5,7 @@ import asyncio
 from balancer.web.dashboard.event_stream import BACKLOG_MAX, Viewers, encode
 
 
-def test_whoever_reads_too_slowly_is_dropped_alone():
+def test_a_slow_viewer_is_dropped_and_the_others_are_not():
     async def publish():
         viewers = Viewers()
         slow, quick = viewers.read(viewers.add([])), viewers.read(viewers.add([]))

@@ -79,7 +79,7 @@ def test_a_worker_can_have_a_cluster_of_its_own() -> None:
         ("tests.embedded.jobs:dubble", {}, ClusterFailed, "did you mean 'double'"),
     ],
 )
-def test_what_cannot_start_says_why(
+def test_a_cluster_that_cannot_start_raises_with_the_cause(
     handler: object, options: dict[str, object], error: type[Exception], text: str
 ) -> None:
     with pytest.raises(error, match=text):
@@ -106,7 +106,7 @@ def test_a_script_without_a_guard_is_told_so() -> None:
     wait_until(lambda: not path_of(f"py-{script.pid}-1").exists(), what="its end")
 
 
-def test_a_function_below_the_guard_is_told_to_stand_above_it() -> None:
+def test_a_function_defined_below_the_main_guard_gets_a_hint() -> None:
     with program("tests/embedded/late_function.py") as script:
         _, errors = script.communicate(timeout=PATIENCE_S)
     assert errors.rstrip().endswith("so define functions and classes above that line")

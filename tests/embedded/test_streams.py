@@ -48,7 +48,7 @@ def test_a_handler_that_returns_its_result_gives_one_chunk(cluster: Cluster) -> 
     assert list(cluster.stream.double(21)) == [42]
 
 
-def test_an_async_client_gets_the_same(cluster: Cluster) -> None:
+def test_an_async_client_gets_all_chunks_in_order(cluster: Cluster) -> None:
     async def read() -> list[Any]:
         async with AsyncClient(cluster.address) as client:
             return [chunk async for chunk in client.stream.count(100)]
@@ -56,7 +56,7 @@ def test_an_async_client_gets_the_same(cluster: Cluster) -> None:
     assert asyncio.run(read()) == list(range(100))
 
 
-def test_without_processes_the_chunks_are_the_same() -> None:
+def test_without_workers_streams_give_the_same_chunks() -> None:
     with Cluster(Jobs, workers=0) as local:
         assert [*local.stream.count(3), *local.stream.count_async(2)] == [0, 1, 2, 0, 1]
         assert list(local.stream.double(21)) == [42]
@@ -170,7 +170,7 @@ def test_a_chunk_that_takes_too_long_ends_the_stream() -> None:
         assert isinstance(end_of(cluster.stream.pause, timeout=0.2), DeadlineExceeded)
 
 
-def test_a_stream_with_a_chunk_may_have_run_whatever_is_said_of_the_next_chunk() -> None:
+def test_a_stream_that_is_refused_after_a_chunk_may_have_run() -> None:
     steps = ClientStreamSteps(PackedRequest(b"", 1.0))
     assert steps.read(Reply(206, body=1, worker="jobs-1"))
     with pytest.raises(Unavailable, match="The stream ended after 1 chunk") as raised:
@@ -260,7 +260,7 @@ def test_the_death_of_a_client_closes_the_generator(cluster: Cluster, tmp_path: 
     assert end.read_text() in ("closed after 2", "closed after 3")
 
 
-def test_a_client_that_does_not_read_on_loses_the_worker(tmp_path: Path) -> None:
+def test_a_client_that_stops_reading_loses_its_stream_after_stream_idle(tmp_path: Path) -> None:
     with Cluster(Jobs, workers=1, timeout=PATIENCE_S, stream_idle="200ms") as cluster:
         end = tmp_path / "end"
         chunks = cluster.stream.write_end(str(end))

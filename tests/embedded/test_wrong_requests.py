@@ -10,7 +10,9 @@ pytestmark = pytest.mark.system
 
 
 @pytest.mark.parametrize("workers", [0, 2])
-def test_a_wrong_request_is_answered_at_once_with_the_text(workers: int) -> None:
+def test_a_handler_that_raises_bad_request_gives_a_400_with_its_text_after_one_attempt(
+    workers: int,
+) -> None:
     with Cluster(jobs.check_size, workers=workers) as cluster:
         for kind in (errors.BadRequest, balancer.BadRequest):
             with pytest.raises(kind, match=r"^size is missing$") as caught:

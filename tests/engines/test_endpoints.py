@@ -90,7 +90,9 @@ def test_a_removed_worker_finishes_and_the_others_keep_their_slots(cluster, addr
     assert "already" in set_endpoints(cluster, second, third).stdout
 
 
-def test_the_list_lasts_until_the_file_has_another(cluster, addresses, tmp_path):
+def test_endpoints_set_by_command_last_until_the_file_changes_its_list(
+    cluster, addresses, tmp_path
+):
     set_endpoints(cluster, *addresses[:2])
     set_endpoints(cluster, addresses[1])
     cluster.launcher.send_signal(signal.SIGHUP)

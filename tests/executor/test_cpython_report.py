@@ -18,5 +18,7 @@ KNOWN = "ExecutorTest.test_killed_child"
         ({KNOWN: "passed"}, 0, 1),
     ],
 )
-def test_the_exit_code(outcomes, passed_min, exit_code):
+def test_the_exit_code_follows_from_the_outcomes_and_the_minimum_of_passes(
+    outcomes, passed_min, exit_code
+):
     assert report(outcomes, passed_min) == exit_code

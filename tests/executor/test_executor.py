@@ -32,7 +32,7 @@ def executor() -> Iterator[Executor]:
         yield executor
 
 
-def test_it_runs_functions_and_returns_their_results(executor: Executor) -> None:
+def test_submit_and_map_return_the_results_of_their_calls(executor: Executor) -> None:
     assert executor.submit(calls.double, 3).result() == 6
     assert list(executor.map(calls.double, range(10))) == [*range(0, 20, 2)]
     assert list(executor.map(calls.double, range(10), chunksize=4)) == [*range(0, 20, 2)]
@@ -169,7 +169,7 @@ def test_a_worker_runs_no_more_calls_than_it_may() -> None:
     assert sorted(Counter(pids).values()) == [1, 2, 2]
 
 
-def test_a_call_that_ends_its_worker_like_a_planned_end_is_not_repeated() -> None:
+def test_a_call_that_exits_its_worker_with_code_0_fails_as_worker_died() -> None:
     with Executor(1, max_tasks_per_child=2) as executor:
         failed = executor.submit(calls.leave, 0)
         assert isinstance(failed.exception(PATIENCE_S), WorkerDied)
@@ -202,7 +202,7 @@ def test_one_call_can_have_its_own_timeout(executor: Executor) -> None:
         executor.schedule(int, timeout=0)
 
 
-def test_a_loop_that_takes_a_timeout_for_not_done_yet_ends(executor: Executor) -> None:
+def test_a_call_that_timed_out_raises_worker_died_and_not_timeout_error(executor: Executor) -> None:
     future = executor.schedule(calls.hang, timeout=0.05)
     future.exception(PATIENCE_S)
 

@@ -93,11 +93,11 @@ def output_of(folder, files, *arguments, **options):
 
 @pytest.mark.parametrize("method", ["spawn", "forkserver", "fork"])
 @pytest.mark.parametrize("script", [GUARDED, TOP + BODY], ids=["guarded", "unguarded"])
-def test_a_script(tmp_path, script, method):
+def test_functions_of_a_script_run_with_and_without_a_main_guard(tmp_path, script, method):
     assert output_of(tmp_path, {"job.py": script}, "job.py", method) == "checked\n"
 
 
-def test_a_prompt(tmp_path):
+def test_functions_of_a_program_read_from_stdin_run(tmp_path):
     assert output_of(tmp_path, {}, "-", "spawn", input=TOP + BODY) == "checked\n"
 
 
@@ -110,7 +110,7 @@ def test_a_prompt(tmp_path):
     ],
     ids=["package", "guarded", "unguarded"],
 )
-def test_a_module_that_runs_as_a_program(tmp_path, path, module, script):
+def test_functions_of_a_module_started_with_dash_m_run(tmp_path, path, module, script):
     assert output_of(tmp_path, {path: script}, "-m", module, "spawn") == "checked\n"
 
 

@@ -49,7 +49,7 @@ def workers() -> Iterator[None]:
         yield
 
 
-def test_it_returns_results_in_order() -> None:
+def test_parallel_returns_results_in_order() -> None:
     assert Parallel()(delayed(calls.double)(number) for number in range(1000)) == [
         *range(0, 2000, 2)
     ]
@@ -60,7 +60,7 @@ def test_lambdas_are_sent_by_value() -> None:
     assert Parallel()(delayed(lambda number: number + offset)(n) for n in range(3)) == [3, 4, 5]
 
 
-def test_a_script_may_forget_to_ask_whether_it_is_the_main_program(tmp_path: Path) -> None:
+def test_a_script_without_a_main_guard_works(tmp_path: Path) -> None:
     """Its functions and classes are then sent by value, as in joblib's own backends."""
     (tmp_path / "script.py").write_text(SCRIPT)
     shown = subprocess.run(
@@ -158,7 +158,7 @@ def test_a_large_array_is_written_once_for_each_use_and_is_then_removed(tmp_path
     assert list(tmp_path.iterdir()) == []
 
 
-def test_the_options_of_loky() -> None:
+def test_the_thread_limit_and_idle_timeout_options_of_loky_apply() -> None:
     with joblib.parallel_config("balancer", n_jobs=2, inner_max_num_threads=5):
         assert Parallel()([delayed(os.getenv)("MKL_NUM_THREADS")]) == ["5"]
     with joblib.parallel_config("balancer", n_jobs=2, idle_worker_timeout=0.5):

@@ -31,7 +31,7 @@ def kill_worker(pid_file):
     return pid
 
 
-def test_zeromq(pid_file):
+def test_a_zeromq_request_fails_over_when_its_worker_is_killed(pid_file):
     with (
         Cluster(WORK, "-w", "2", *LONG_TIMEOUTS) as cluster,
         plain_client(cluster.address) as client,
@@ -45,7 +45,7 @@ def test_zeromq(pid_file):
     assert [attempt["why"] for attempt in reply["tried"]] == ["died"]
 
 
-def test_http(pid_file):
+def test_an_http_request_fails_over_when_its_worker_is_killed(pid_file):
     with ThreadPoolExecutor() as threads, gateway(WORK, "-w", "2", *LONG_TIMEOUTS) as http:
         posted = threads.submit(http.post, "/work", str(pid_file))
         killed = kill_worker(pid_file)
@@ -55,7 +55,9 @@ def test_http(pid_file):
     assert answer.headers["x-tried"].endswith(" died")
 
 
-def test_a_key_at_the_client_and_at_the_workers(pid_file, tmp_path_factory):
+def test_a_request_with_a_key_fails_over_when_its_remote_worker_is_killed(
+    pid_file, tmp_path_factory
+):
     with (
         Worker(folder := tmp_path_factory.mktemp("first"), WORK) as first,
         Worker(tmp_path_factory.mktemp("second"), WORK) as second,
@@ -77,7 +79,7 @@ def test_a_key_at_the_client_and_at_the_workers(pid_file, tmp_path_factory):
     assert [attempt.why for attempt in reply.tried] == ["died"]
 
 
-def test_executor(pid_file):
+def test_an_executor_call_is_retried_when_its_worker_is_killed(pid_file):
     with Executor(1, retries=1, timeout=NEVER_S) as executor:
         future = executor.submit(work, str(pid_file))
         killed = kill_worker(pid_file)

@@ -80,7 +80,7 @@ def test_folders_import_at_most_what_the_contracts_allow():
 
 
 @pytest.mark.parametrize("module", LOADS_NEITHER)
-def test_a_process_starts_without(module):
+def test_a_process_does_not_import_the_modules_forbidden_to_it(module):
     assert module in SOURCES
     assert loaded_by(module) & set(LOADS_NEITHER[module].split()) == set()
 
@@ -100,7 +100,7 @@ def test_nothing_is_imported_in_the_middle_of_a_request(folder):
         assert imported_by(ast.walk(tree_of(module))) == imported_at_load(module), module
 
 
-def test_no_name_that_runs_what_a_peer_sends():
+def test_no_module_uses_a_name_that_could_run_code_from_a_peer():
     for module in SOURCES.keys() - {"balancer.executor.pickling"}:
         nodes = ast.walk(tree_of(module))
         names = {getattr(node, "id", None) or getattr(node, "attr", None) for node in nodes}

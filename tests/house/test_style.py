@@ -19,7 +19,7 @@ pytestmark = pytest.mark.system
     ],
     ids=" ".join,
 )
-def test_the_code_is_clean(command: list[str]) -> None:
+def test_ruff_and_mypy_report_nothing(command: list[str]) -> None:
     done = subprocess.run(
         [sys.executable, "-m", *command], cwd=PROJECT, capture_output=True, text=True
     )

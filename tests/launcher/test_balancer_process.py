@@ -50,7 +50,7 @@ def balancer(loop: Loop, config: Config) -> Iterator[BalancerProcess]:
     context.fail.assert_not_called()
 
 
-def test_the_next_balancer_has_the_same_life_and_knows_a_name_that_nobody_had_read(
+def test_a_restarted_balancer_keeps_the_run_id_and_refuses_a_once_id_that_was_unread(
     balancer: BalancerProcess, loop: Loop, worker: Peer, config: Config
 ) -> None:
     with asker(config.bind) as client:

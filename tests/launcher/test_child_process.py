@@ -79,7 +79,7 @@ open(sys.argv[2], "w").write(outcome)
 """
 
 
-def test_who_prints_after_its_launcher_was_killed_does_not_fail_for_it(tmp_path: Path) -> None:
+def test_a_child_can_print_after_its_launcher_was_killed(tmp_path: Path) -> None:
     """Else its client would be told of an error of the handler, which lives a moment longer."""
     (tmp_path / "orphan.py").write_text(ORPHAN)
     has_begun, outcome = tmp_path / "begun", tmp_path / "outcome"
@@ -94,7 +94,7 @@ def test_who_prints_after_its_launcher_was_killed_does_not_fail_for_it(tmp_path:
 # --- how it starts --------------------------------------------------------------------------------
 
 
-def test_it_gets_its_arguments_and_a_socket_to_us(parent: Parent) -> None:
+def test_a_child_gets_its_arguments_and_a_socket_to_the_launcher(parent: Parent) -> None:
     process = parent.start("import sys; print(*sys.argv[1:])", "one", "two")
     parent.wait_until(lambda: parent.lines)
     words = parent.lines[0].split()
@@ -108,13 +108,13 @@ def test_it_gets_its_arguments_and_a_socket_to_us(parent: Parent) -> None:
     assert process.connection.recv(10) == b"", "nobody else holds the other end"
 
 
-def test_it_leads_a_session_of_its_own(parent: Parent) -> None:
+def test_a_child_leads_a_session_of_its_own(parent: Parent) -> None:
     process = parent.start("import os; print(os.getsid(0), os.getpgrp())")
     parent.wait_until(lambda: parent.lines)
     assert parent.lines == [f"{process.pid} {process.pid}"]
 
 
-def test_it_reads_nothing_and_inherits_no_descriptor_but_two(parent: Parent) -> None:
+def test_a_child_has_an_empty_stdin_and_inherits_only_two_more_descriptors(parent: Parent) -> None:
     code = "import os, sys\nprint(repr(sys.stdin.read()), len(os.listdir('/proc/self/fd')))"
     parent.start(code)
     parent.wait_until(lambda: parent.lines)
@@ -136,7 +136,7 @@ def test_the_current_directory_is_not_searched_for_our_modules(
 # --- what it says ---------------------------------------------------------------------------------
 
 
-def test_its_output_comes_line_by_line_in_order(parent: Parent) -> None:
+def test_stdout_and_stderr_of_a_child_come_line_by_line_in_order(parent: Parent) -> None:
     parent.start(
         "import sys\nfor n in range(3):\n    print('out', n)\n    print('err', n, file=sys.stderr)"
     )
@@ -144,7 +144,7 @@ def test_its_output_comes_line_by_line_in_order(parent: Parent) -> None:
     assert parent.lines == [f"{word} {n}" for n in range(3) for word in ("out", "err")]
 
 
-def test_of_a_progress_bar_only_the_last_step_is_a_line(parent: Parent) -> None:
+def test_only_the_last_step_of_a_progress_bar_becomes_a_line(parent: Parent) -> None:
     parent.start(r"print('10 %\r20 %\r30 %\r'); print('Windows\r')")
     parent.wait_until(lambda: len(parent.lines) == 2)
     assert parent.lines == ["30 %", "Windows"]
@@ -168,7 +168,7 @@ def test_bytes_that_are_no_text_are_shown_as_such(parent: Parent) -> None:
     assert parent.lines == ["\ufffd\ufffd"]
 
 
-def test_the_last_words_are_heard_with_the_death(parent: Parent) -> None:
+def test_the_remaining_output_is_read_when_a_child_is_reaped(parent: Parent) -> None:
     """Up to what a pipe holds, and a broken last line as well."""
     process = parent.start("print('\\n'.join(map(str, range(1000))), end='')")
     os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
@@ -176,7 +176,7 @@ def test_the_last_words_are_heard_with_the_death(parent: Parent) -> None:
     assert parent.lines == [str(n) for n in range(1000)]
 
 
-def test_one_that_never_stops_talking_leaves_time_for_others(parent: Parent) -> None:
+def test_endless_output_is_read_in_limited_portions(parent: Parent) -> None:
     parent.start("while True: print('x' * 1000)")
     parent.wait_until(lambda: len(parent.lines) > 100)
     for _ in range(10):
@@ -197,7 +197,9 @@ def test_one_that_never_stops_talking_leaves_time_for_others(parent: Parent) -> 
         ("import os, signal; os.kill(os.getpid(), 40)", -40, "killed by signal 40"),
     ],
 )
-def test_its_end_has_a_cause(parent: Parent, code: str, exit_code: int, cause: str) -> None:
+def test_a_reaped_child_has_its_exit_code_and_cause(
+    parent: Parent, code: str, exit_code: int, cause: str
+) -> None:
     process = parent.start(code)
     parent.wait_until(process.reap)
     assert (process.exit_cause, process.exit_code) == (cause, exit_code)
@@ -206,7 +208,7 @@ def test_its_end_has_a_cause(parent: Parent, code: str, exit_code: int, cause: s
     process.kill_group()
 
 
-def test_one_that_lives_is_not_reaped(parent: Parent) -> None:
+def test_a_running_child_is_not_reaped(parent: Parent) -> None:
     process = parent.start("import time; time.sleep(1000)")
     assert not process.reap()
     assert process.exit_cause is None
@@ -215,7 +217,7 @@ def test_one_that_lives_is_not_reaped(parent: Parent) -> None:
     assert process.exit_cause == "killed by SIGTERM"
 
 
-def test_one_that_is_to_outlive_sigterm_outlives_it_from_its_first_moment(parent: Parent) -> None:
+def test_a_child_that_must_survive_sigterm_does_so_from_its_start(parent: Parent) -> None:
     code = "import signal; print(signal.sigtimedwait([signal.SIGTERM], 1000).si_signo)"
     process = parent.start(code, outlives_sigterm=True)
     process.signal(signal.SIGTERM)
@@ -236,7 +238,7 @@ print(resource.getrlimit(resource.RLIMIT_CORE)[0])
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux sets limits of other processes")
-def test_one_that_is_aborted_leaves_no_core_file(parent: Parent) -> None:
+def test_an_aborted_child_leaves_no_core_file(parent: Parent) -> None:
     process = parent.start(WAIT_FOR_ABORT)
     parent.wait_until(lambda: parent.lines)
     process.abort()
@@ -250,7 +252,7 @@ print(subprocess.Popen(["sleep", "1000"]).pid, flush=True)
 """
 
 
-def test_killing_it_kills_what_it_started(parent: Parent) -> None:
+def test_killing_a_child_kills_its_children(parent: Parent) -> None:
     process = parent.start(f"{START_A_CHILD}\nimport time; time.sleep(1000)")
     parent.wait_until(lambda: parent.lines)
     process.kill_group()
@@ -258,7 +260,7 @@ def test_killing_it_kills_what_it_started(parent: Parent) -> None:
     parent.wait_until(process.reap)
 
 
-def test_what_it_leaves_behind_is_killed_when_it_is_reaped(parent: Parent) -> None:
+def test_the_children_of_a_child_are_killed_when_it_is_reaped(parent: Parent) -> None:
     process = parent.start(START_A_CHILD)
     parent.wait_until(lambda: parent.lines)
     child = int(parent.lines[0])
@@ -267,7 +269,7 @@ def test_what_it_leaves_behind_is_killed_when_it_is_reaped(parent: Parent) -> No
     wait_until_gone(child)
 
 
-def test_an_heir_that_holds_the_output_is_not_waited_for(parent: Parent) -> None:
+def test_a_daemon_that_holds_the_output_pipe_is_not_waited_for(parent: Parent) -> None:
     """A daemon in a session of its own survives, and keeps the pipe open."""
     process = parent.start(START_A_CHILD.replace("])", "], start_new_session=True)"))
     try:

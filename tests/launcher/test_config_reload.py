@@ -52,7 +52,9 @@ def test_pools_and_limits_may_change(new: Config) -> None:
         ),
     ],
 )
-def test_what_cannot_change_is_refused_with_the_fix(new: Config, complaint: str) -> None:
+def test_an_option_that_cannot_be_reloaded_is_refused_with_the_fix(
+    new: Config, complaint: str
+) -> None:
     with pytest.raises(ConfigError) as raised:
         refuse_what_cannot_change(OLD, new)
     assert complaint in str(raised.value)

@@ -25,30 +25,30 @@ def ended(record: DeathRecord, **fields: Any) -> float:
     return record.delay_s()
 
 
-def test_a_slot_in_which_nobody_died_has_nothing_to_tell() -> None:
+def test_a_new_record_has_no_restarts_cause_or_stack() -> None:
     fresh = DeathRecord()
     assert (fresh.restarts, fresh.last_death, fresh.stack) == (0, "", "")
 
 
-def test_one_that_has_served_for_long_is_started_again_at_once() -> None:
+def test_a_worker_that_served_for_long_is_restarted_at_once() -> None:
     record = DeathRecord()
     assert [ended(record) for _ in range(3)] == [0.0] * 3
     assert record.restarts == 3
 
 
-def test_one_that_dies_soon_waits_unless_a_request_is_to_blame() -> None:
+def test_an_early_death_delays_the_restart_unless_the_worker_held_a_request() -> None:
     record = DeathRecord()
     assert ended(record, booted_at=NOW - 0.1, held_request="7f-1") == 0.0
     assert ended(record, booted_at=NOW - 0.1) == OF_A_QUICK_DEATH_S
 
 
-def test_one_that_is_killed_by_hand_comes_back_at_once_however_young_it_was() -> None:
+def test_a_worker_killed_by_command_is_restarted_at_once_however_young() -> None:
     record = DeathRecord()
     for _ in range(2 * FAILED_STARTS_MAX):
         assert ended(record, restart_cause=RestartCause.BY_HAND, booted_at=None) == 0.0
 
 
-def test_one_that_had_asked_for_its_successor_waits_for_nothing() -> None:
+def test_a_worker_that_was_due_for_recycling_is_restarted_at_once() -> None:
     record = DeathRecord()
     assert ended(record, recycle_reason="served 1 requests", booted_at=NOW - 0.1) == 0.0
 
@@ -60,7 +60,7 @@ def test_a_slot_is_down_since_the_death_of_its_last_ready_process() -> None:
     assert (record.down_since, record.restarts) == (NOW, 2)
 
 
-def test_a_system_that_has_no_process_is_a_failed_start_whoever_died_before() -> None:
+def test_a_failure_to_spawn_counts_as_a_failed_start() -> None:
     record = DeathRecord()
     assert ended(record, held_request="7f-1") == 0.0
     delays_s = []
@@ -73,12 +73,12 @@ def test_a_system_that_has_no_process_is_a_failed_start_whoever_died_before() ->
     assert record.restart_cause is RestartCause.STARTUP
 
 
-def test_slots_that_died_together_do_not_come_back_together() -> None:
+def test_the_restart_delays_of_slots_that_died_together_differ() -> None:
     delays_s = [ended(DeathRecord(), booted_at=None) for _ in range(20)]
     assert min(delays_s) < 0.1 < max(delays_s)
 
 
-def test_whoever_takes_over_has_no_bad_past() -> None:
+def test_forgetting_failures_resets_the_backoff() -> None:
     record = DeathRecord()
     for _ in range(FAILED_STARTS_MAX - 1):
         ended(record, booted_at=None)
@@ -86,7 +86,7 @@ def test_whoever_takes_over_has_no_bad_past() -> None:
     assert ended(record, booted_at=None) == OF_A_QUICK_DEATH_S
 
 
-def test_a_death_is_told_by_why_it_was_killed_else_by_how_it_ended() -> None:
+def test_the_cause_of_a_death_is_the_kill_reason_or_else_the_exit_cause() -> None:
     record = DeathRecord()
     record.record_death(process())
     assert (record.last_death, record.died_at) == ("killed by SIGKILL", NOW)

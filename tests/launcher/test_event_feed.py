@@ -11,7 +11,7 @@ def texts(records: list[Record]) -> list[str]:
     return [record["text"] for record in records]
 
 
-def test_the_latest_come_in_their_order_whatever_they_are_about() -> None:
+def test_the_latest_events_of_all_kinds_come_in_their_order() -> None:
     feed = Feed()
     for number in range(3):
         feed.publish(event(f"worker {number}"))
@@ -21,14 +21,14 @@ def test_the_latest_come_in_their_order_whatever_they_are_about() -> None:
     assert feed.latest(0) == []
 
 
-def test_what_has_no_name_is_kept_and_told_like_anything_else() -> None:
+def test_an_event_without_a_name_is_kept_and_published() -> None:
     feed, told = Feed(), list[Record]()
     feed.subscribe(told.append)
     feed.publish({"text": "of a balancer that knows no better"})
     assert feed.latest(1) == told == [{"text": "of a balancer that knows no better"}]
 
 
-def test_a_storm_of_requests_washes_away_no_death() -> None:
+def test_many_request_events_do_not_displace_a_death() -> None:
     feed = Feed()
     feed.publish(event("death", "died"))
     for number in range(2 * EVENTS_MAX):
@@ -38,7 +38,7 @@ def test_a_storm_of_requests_washes_away_no_death() -> None:
     assert (latest[0], latest[-1]) == ("death", str(2 * EVENTS_MAX - 1))
 
 
-def test_followers_hear_what_comes_and_the_first_and_last_of_them_are_told_of() -> None:
+def test_subscribers_get_new_events_and_the_first_and_last_change_the_watched_state() -> None:
     feed, told = Feed(), list[str]()
     first, second = list[Record](), list[Record]()
     feed.on_watched = lambda: told.append("watched" if feed.is_watched else "unwatched")
@@ -56,7 +56,7 @@ def test_followers_hear_what_comes_and_the_first_and_last_of_them_are_told_of() 
     assert told == ["watched", "unwatched"]
 
 
-def test_a_follower_may_leave_while_it_is_told() -> None:
+def test_a_subscriber_may_unsubscribe_in_its_callback() -> None:
     feed, heard = Feed(), list[Record]()
 
     def leave_at_once(record: Record) -> None:

@@ -52,7 +52,7 @@ def test_a_timer_is_not_early(loop: Loop) -> None:
     assert heard_at[0] - set_at >= 0.05
 
 
-def test_a_cancelled_timer_is_silent_and_nobody_waits_for_it(loop: Loop) -> None:
+def test_a_cancelled_timer_does_not_fire(loop: Loop) -> None:
     heard: list[str] = []
     timer = loop.after(0.01, lambda: heard.append("cancelled"))
     timer.cancel()
@@ -94,7 +94,7 @@ def test_a_timer_may_cancel_one_that_is_due_as_well(loop: Loop, clock: SimpleNam
     assert heard == ["first"]
 
 
-def test_a_signal_is_heard_on_the_loop(loop: Loop) -> None:
+def test_a_signal_callback_runs_on_the_loop_and_not_in_the_signal_handler(loop: Loop) -> None:
     heard: list[str] = []
     loop.on_signal(signal.SIGUSR2, lambda: heard.append("signal"))
     os.kill(os.getpid(), signal.SIGUSR2)
@@ -131,7 +131,7 @@ def test_a_descriptor_calls_its_callback(loop: Loop) -> None:
         loop.selector.unregister(ours)
 
 
-def test_what_another_callback_has_closed_is_left_alone(loop: Loop) -> None:
+def test_a_descriptor_closed_by_another_callback_is_not_called_back(loop: Loop) -> None:
     """Both are readable in the same turn, and the first to be called closes the other."""
     pairs = [socket.socketpair() for _ in range(2)]
     heard: list[int] = []
@@ -154,7 +154,7 @@ def test_what_another_callback_has_closed_is_left_alone(loop: Loop) -> None:
             end.close()
 
 
-def test_a_descriptor_that_comes_back_in_the_same_turn_is_somebody_elses(loop: Loop) -> None:
+def test_a_descriptor_number_reused_in_the_same_turn_does_not_get_the_old_event(loop: Loop) -> None:
     """Closed and opened anew under the same number: the news was not for the new one."""
     pairs = [socket.socketpair() for _ in range(2)]
     heard: list[str] = []

@@ -199,7 +199,7 @@ def test_an_import_without_end_fails_after_startup_timeout() -> None:
     assert lines == ["hanging:handle  failed: not imported within startup_timeout (0.05 s)"]
 
 
-def test_a_thread_that_an_import_leaves_holds_nobody_up(
+def test_a_thread_started_by_an_import_does_not_block_the_check(
     here: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(handler_check, "EXIT_GRACE_S", 0.05)
@@ -267,7 +267,7 @@ def test_the_findings_come_once_in_the_order_of_the_handlers(loop: Loop) -> None
     assert set(loop.selector.get_map()) == watched_before
 
 
-def test_the_last_words_of_a_process_are_heard_with_its_death(loop: Loop) -> None:
+def test_the_result_of_a_check_process_is_read_when_it_is_reaped(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
     HandlersCheck(loop, config_of("nowhere:x"), told.append)
     for child in loop.children:
@@ -277,7 +277,7 @@ def test_the_last_words_of_a_process_are_heard_with_its_death(loop: Loop) -> Non
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])
-def test_an_import_is_killed_with_what_it_started_and_a_cancelled_one_says_nothing(
+def test_a_timeout_or_a_cancellation_kills_the_processes_of_a_check(
     loop: Loop, here: Path, is_cancelled: bool
 ) -> None:
     told: list[list[CheckResult]] = []
@@ -292,14 +292,14 @@ def test_an_import_is_killed_with_what_it_started_and_a_cancelled_one_says_nothi
         wait_until_gone(pid)
 
 
-def test_one_with_nothing_to_check_is_over_at_once(loop: Loop) -> None:
+def test_a_check_without_handlers_ends_at_once(loop: Loop) -> None:
     told: list[list[CheckResult]] = []
     HandlersCheck(loop, config_of(), told.append)
     loop.turn()
     assert told == [[]]
 
 
-def test_a_process_that_cannot_be_had_is_a_finding(here: Path) -> None:
+def test_a_failure_to_spawn_is_reported_as_a_finding(here: Path) -> None:
     """There are descriptors enough for the loop, and for no process."""
     code = (
         "import os, resource, sys\nfrom balancer.launcher.reload.handler_check import check\n"

@@ -115,7 +115,9 @@ def test_closing_writes_what_is_left(terminal: Terminal, console: Console) -> No
     assert len(terminal.read().splitlines()) == 500
 
 
-def test_nobody_waits_for_a_log_that_nobody_reads(terminal: Terminal, console: Console) -> None:
+def test_an_unread_log_drops_and_counts_lines_instead_of_blocking(
+    terminal: Terminal, console: Console
+) -> None:
     line, number = "x" * 100, 3 * LINES_MAX  # more than the pipe, the writer and the buffer hold
     for _ in range(number):
         console.write("a", line)
@@ -178,7 +180,7 @@ def test_closing_does_not_wait_for_a_reader_for_ever(terminal: Terminal, console
     terminal.wait_until(lambda text: text.count("\n") == 3000)
 
 
-def test_a_reader_that_has_left_is_no_trouble(terminal: Terminal, console: Console) -> None:
+def test_writing_to_a_closed_pipe_raises_no_error(terminal: Terminal, console: Console) -> None:
     os.close(terminal.read_end)
     for _ in range(100):
         console.write("a", "x")
@@ -214,7 +216,7 @@ def test_json_is_one_object_on_a_line(terminal: Terminal, start: Start) -> None:
         ("x" * (LINE_CHARACTERS_MAX + 1), "x" * LINE_CHARACTERS_MAX + "…"),
     ],
 )
-def test_a_line_from_a_peer_is_harmless(text: str, shown: str) -> None:
+def test_control_characters_in_a_line_from_a_peer_are_escaped(text: str, shown: str) -> None:
     assert shortened(text) == shown
 
 
@@ -227,7 +229,7 @@ def test_what_utf8_cannot_carry_does_not_stop_the_log(terminal: Terminal, consol
 @pytest.mark.parametrize(
     ("environ", "is_coloured"), [({}, True), ({"NO_COLOR": "1"}, False), ({"TERM": "dumb"}, False)]
 )
-def test_trouble_has_a_colour_on_a_terminal_alone(
+def test_warnings_and_errors_are_coloured_only_if_the_terminal_allows_it(
     monkeypatch: pytest.MonkeyPatch, environ: dict[str, str], is_coloured: bool
 ) -> None:
     for name, text in ({"TERM": "xterm", "NO_COLOR": ""} | environ).items():

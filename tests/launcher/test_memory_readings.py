@@ -68,7 +68,7 @@ def test_a_forked_pair_shares_what_was_there_before_the_fork(
     assert refreshed(loop, readings, pair.pid) == {pair.pid: None}, "both have ended"
 
 
-def test_values_are_reused_until_their_cost_is_made_up(
+def test_readings_are_reused_while_measuring_would_exceed_its_cpu_share(
     loop: Loop, readings: MemoryReadings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     measured: list[int] = []

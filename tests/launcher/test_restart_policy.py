@@ -43,7 +43,9 @@ def died(
         (None, False, FIRST_DELAY_S),
     ],
 )
-def test_the_first_death(ready_for_s: float | None, held_request: bool, delay_s: float) -> None:
+def test_the_first_restart_is_immediate_after_a_long_life_or_a_held_request(
+    ready_for_s: float | None, held_request: bool, delay_s: float
+) -> None:
     """At once where the process has proved itself, or where its request is to blame."""
     assert died(RestartPolicy(), ready_for_s, held_request=held_request) == delay_s
 
@@ -56,7 +58,7 @@ def test_quick_deaths_double_the_delay_up_to_a_cap() -> None:
     assert sorted(delays_s) == delays_s
 
 
-def test_a_long_life_makes_a_fresh_start() -> None:
+def test_a_long_life_resets_the_backoff() -> None:
     policy = RestartPolicy()
     for _ in range(5):
         died(policy, SHORT)

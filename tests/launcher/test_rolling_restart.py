@@ -15,7 +15,7 @@ def asked(*slots: str) -> ReplacementQueue:
     return queue
 
 
-def test_one_slot_of_each_pool_has_its_turn() -> None:
+def test_one_slot_of_each_pool_restarts_at_a_time() -> None:
     queue = asked("a-1", "a-2", "b-1", "b-2")
     assert list(queue.begin()) == ["a-1", "b-1"]
     assert list(queue.begin()) == []
@@ -35,12 +35,12 @@ def test_a_reload_may_begin_with_all_slots_at_once() -> None:
     assert list(queue.begin(all_at_once=True)) == ["a-2", "a-3"]
 
 
-def test_asking_again_does_not_lengthen_the_wait_nor_the_queue() -> None:
+def test_a_slot_that_is_added_twice_is_queued_once() -> None:
     queue = asked("a-1", "a-2", "a-3", "a-2")
     assert shown(queue) == "a: - < a-1, a-2, a-3"
 
 
-def test_whoever_has_a_turn_may_ask_for_another() -> None:
+def test_a_slot_that_is_restarting_can_be_queued_again() -> None:
     queue = asked("a-1", "a-2")
     assert list(queue.begin()) == ["a-1"]
     queue.add("a", "a-1")
@@ -49,7 +49,7 @@ def test_whoever_has_a_turn_may_ask_for_another() -> None:
     assert list(queue.begin()) == ["a-2"]
 
 
-def test_the_dismissed_are_forgotten_but_turns_go_on() -> None:
+def test_clearing_the_queue_keeps_the_restart_that_is_in_progress() -> None:
     queue = asked("a-1", "a-2")
     list(queue.begin())
     queue.clear()
@@ -59,7 +59,7 @@ def test_the_dismissed_are_forgotten_but_turns_go_on() -> None:
     assert list(queue.begin()) == ["a-3"]
 
 
-def test_the_end_of_a_turn_that_nobody_had_is_nothing() -> None:
+def test_ending_the_restart_of_a_slot_that_is_not_restarting_changes_nothing() -> None:
     queue = asked("a-1")
     list(queue.begin())
     queue.end("a-2")

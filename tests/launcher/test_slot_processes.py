@@ -50,7 +50,7 @@ def test_a_process_that_is_linked_or_not_ready_is_not_connected() -> None:
     assert linked.told == booting.told == []
 
 
-def test_of_two_that_leave_only_the_one_in_rotation_may_finish_first() -> None:
+def test_on_release_a_successor_is_stopped_and_the_current_process_may_finish() -> None:
     """The balancer releases the link of a current process, but forgets that of a successor."""
     current, successor = Recorded(is_linked=True), Recorded(is_linked=True)
     processes = slot(current, successor)

@@ -25,30 +25,30 @@ def slot(*, is_retired: bool = False, **fields: Any) -> WorkerSlot:
     return cast(WorkerSlot, SimpleNamespace(**vars(usual) | fields))
 
 
-def test_nothing_is_said_of_one_that_serves() -> None:
+def test_an_idle_or_busy_worker_has_no_reason_text() -> None:
     assert [why_not(slot(), state, {}, NOW) for state in ("idle", "busy")] == ["", ""]
 
 
-def test_one_that_is_overdue_says_since_when_and_on_what() -> None:
+def test_an_overdue_worker_shows_its_time_and_requests() -> None:
     figures = {"state": "overdue", "overdue_s": 1.25, "request": "7f-1, 7f-2"}
     text = "overdue 1.2 s on request 7f-1, 7f-2"
     assert why_not(slot(), "overdue", figures, NOW) == text
     assert why_not_endpoint(figures) == text
 
 
-def test_an_endpoint_says_what_is_done_about_it() -> None:
+def test_an_unusable_endpoint_shows_its_connection_state() -> None:
     assert why_not_endpoint({}) == "not reached; still trying to connect"
     assert why_not_endpoint({"state": "down"}) == why_not_endpoint({})
     assert "has not answered the probe" in why_not_endpoint({"state": "connecting"})
     assert [why_not_endpoint({"state": state}) for state in ("idle", "busy")] == ["", ""]
 
 
-def test_one_that_is_retired_says_that_it_leaves() -> None:
+def test_a_retired_worker_shows_that_it_leaves_its_pool() -> None:
     text = "leaves its pool after its current request"
     assert why_not(slot(is_retired=True), "draining", {}, NOW) == text
 
 
-def test_one_that_nobody_fills_or_that_never_died_says_what_its_slot_knows() -> None:
+def test_a_slot_that_is_given_up_or_never_died_shows_its_own_text() -> None:
     given_up = slot(why="killed by SIGKILL: not restarted", state=SlotState.VACANT)
     assert why_not(given_up, "down", {}, NOW) == "killed by SIGKILL: not restarted"
     fresh = slot(why="starting")
@@ -69,18 +69,20 @@ def test_an_ejection_says_how_long_it_lasts() -> None:
         *((12, "12th"), (13, "13th"), (21, "21st"), (101, "101st"), (111, "111th")),
     ],
 )
-def test_a_death_says_when_and_which_restart_comes(restarts: int, ordinal: str) -> None:
+def test_a_dead_worker_shows_the_time_of_its_death_and_its_next_restart(
+    restarts: int, ordinal: str
+) -> None:
     dead = slot(restart_at=NOW + 0.4)
     dead.death_record.restarts = restarts
     text = f"killed by SIGKILL 3.0 s ago, {ordinal} restart in 0.4 s"
     assert why_not(dead, "down", {}, NOW) == text
 
 
-def test_one_that_starts_says_how_far_it_is() -> None:
+def test_a_restarting_worker_shows_its_progress() -> None:
     assert why_not(slot(), "starting", {}, NOW).endswith("2nd restart under way")
     assert why_not(slot(why=""), "connecting", {}, NOW).endswith("2nd restart under way")
     assert why_not(slot(why="connecting"), "connecting", {}, NOW).endswith(", connecting")
 
 
-def test_one_that_failed_says_what_tries_again() -> None:
+def test_a_failed_slot_shows_the_command_that_tries_again() -> None:
     assert why_not(slot(why="no luck"), "failed", {}, NOW) == "no luck: 'ready a-1' tries once more"

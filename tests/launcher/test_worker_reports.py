@@ -52,9 +52,9 @@ def test_reports_are_read_however_they_arrive() -> None:
         b"\xff",
     ],
 )
-def test_nonsense_is_told_from_reports(line: bytes) -> None:
+def test_an_invalid_line_is_read_as_none(line: bytes) -> None:
     assert reports_after_each(line + b"\n") == [[None]]
 
 
-def test_a_line_without_end_is_nonsense_before_it_fills_the_memory() -> None:
+def test_a_line_above_the_size_limit_is_read_as_none_and_later_reports_are_read() -> None:
     assert reports_after_each(b"x" * REPORT_BYTES_MAX, b"x", lines(READY)) == [[], [None], [READY]]

@@ -227,7 +227,9 @@ def test_the_projects_own_balancer_is_explained(python: Path, tmp_path: Path, fo
             assert line.endswith("; rename yours")
 
 
-def test_a_client_that_is_hidden_by_the_projects_balancer(python: Path, tmp_path: Path) -> None:
+def test_a_client_hidden_by_a_folder_named_balancer_fails_with_the_fix(
+    python: Path, tmp_path: Path
+) -> None:
     write(tmp_path, balancer____init__="")
     code, text = run(python, tmp_path, "-m", "balancer.client", "hello")
     assert (code, len(text.splitlines())) == (1, 1), text

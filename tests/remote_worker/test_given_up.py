@@ -19,7 +19,7 @@ SLOW_START = "tests.remote_worker.jobs:SlowStart"
 GIVEN_UP = "is busy with a request that the cluster has given up"
 
 
-def test_after_the_try_timeout_of_the_call(tmp_path):
+def test_a_hung_remote_worker_is_replaced_after_the_try_timeout_of_the_call(tmp_path):
     with linked(tmp_path, *OVERTIME) as (worker, cluster):
         before = cluster.client.call.pid(0)
         reply = cluster.client.send(
@@ -30,7 +30,7 @@ def test_after_the_try_timeout_of_the_call(tmp_path):
         assert cluster.client.call.pid(0) != before
 
 
-def test_when_the_call_is_cancelled_and_the_next_call_waits_for_the_new_process(tmp_path):
+def test_a_cancelled_call_replaces_its_remote_worker_and_the_next_call_waits_for_it(tmp_path):
     with linked(tmp_path, *LONG_TIMEOUTS, handler=SLOW_START) as (worker, cluster):
         before = cluster.client.call.pid(0)
         call = cluster.client.submit(str(tmp_path / "begun"), route="spin", timeout=NEVER_S)
@@ -44,7 +44,7 @@ def test_when_the_call_is_cancelled_and_the_next_call_waits_for_the_new_process(
         cluster.wait_for_log("remote-1 is lost: it hangs, or no client needs its result")
 
 
-def test_when_the_client_has_left(tmp_path):
+def test_an_overdue_remote_worker_is_replaced_when_its_client_has_left(tmp_path):
     with linked(tmp_path, *OVERTIME) as (worker, cluster):
         before = cluster.client.call.pid(0)
         with asker(cluster.address) as client:
@@ -55,7 +55,7 @@ def test_when_the_client_has_left(tmp_path):
         wait_until(lambda: not is_alive(before))
 
 
-def test_when_another_worker_has_answered(tmp_path):
+def test_a_hung_remote_worker_is_replaced_when_another_has_answered(tmp_path):
     for name in "ab":
         (tmp_path / name).mkdir()
     with (

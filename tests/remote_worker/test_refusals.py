@@ -36,7 +36,7 @@ def raw(worker):
     return socket.create_connection(("127.0.0.1", worker.port), timeout=PATIENCE_S)
 
 
-def test_plain_is_named(worker, peer):
+def test_a_peer_with_the_plain_mechanism_is_named_in_the_log(worker, peer):
     peer.plain_username = peer.plain_password = b"a"
     peer.connect(worker.address)
     worker.wait_for_log("it uses PLAIN")

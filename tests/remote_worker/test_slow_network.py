@@ -17,7 +17,7 @@ pytestmark = [
 MB = 1_000_000
 
 
-def test_the_link_to_a_worker(tmp_path):
+def test_a_slow_link_to_a_worker_is_kept_and_a_frozen_one_is_lost(tmp_path):
     with (
         Worker(tmp_path) as worker,
         Proxy(worker.address, bytes_per_s=MB) as proxy,
@@ -30,7 +30,7 @@ def test_the_link_to_a_worker(tmp_path):
         cluster.wait_for_log("it answers no heartbeats")
 
 
-def test_the_connection_of_a_client(tmp_path):
+def test_a_slow_client_connection_is_kept_and_a_frozen_one_is_replaced(tmp_path):
     with (
         keyed_cluster(tmp_path) as cluster,
         Proxy(cluster.address, bytes_per_s=MB) as proxy,

@@ -40,7 +40,7 @@ def send(client: zmq.Socket[bytes], *envelope: bytes, **header: Any) -> None:
     client.send_multipart([*envelope, b"", msgpack.packb(header), msgpack.packb(None)])
 
 
-def test_a_request_is_cancelled_by_its_id_and_the_answer_is_that_to_a_hello(
+def test_a_request_is_cancelled_by_its_id_and_the_reply_is_that_of_a_hello(
     loop: Loop, connect: Connect
 ) -> None:
     client, other = connect(), connect()

@@ -95,7 +95,7 @@ def ends() -> Iterator[Ends]:
 # --- the way in ---------------------------------------------------------------------------------
 
 
-def test_it_is_greeted_when_the_client_has_told_what_it_is() -> None:
+def test_the_handshake_is_complete_only_after_the_ready_command() -> None:
     client, accepted = socket.socketpair()
     ours = connection(accepted)
     with client:
@@ -127,7 +127,9 @@ def ready_as(kind: bytes) -> bytes:
     ],
     ids=["SUB", "PLAIN", "CURVE", "HTTP", "PATCH", "HTTP/2", "TLS"],
 )
-def test_a_client_that_cannot_work_here_is_told_what_this_is(said: bytes, cause: str) -> None:
+def test_a_client_with_a_wrong_socket_type_or_mechanism_gets_our_greeting_and_is_refused(
+    said: bytes, cause: str
+) -> None:
     client, accepted = socket.socketpair()
     ours = connection(accepted)
     with client:
@@ -141,12 +143,12 @@ def test_a_client_that_cannot_work_here_is_told_what_this_is(said: bytes, cause:
     ours.close()
 
 
-def test_nothing_to_read_is_no_end(ends: Ends) -> None:
+def test_a_read_without_data_does_not_end_the_connection(ends: Ends) -> None:
     assert ends.ours.receive(64) == []
     assert (ends.ours.has_ended, ends.ours.has_more, ends.ours.read_bytes) == (False, False, 0)
 
 
-def test_no_more_is_received_than_wanted_and_the_rest_without_reading(ends: Ends) -> None:
+def test_receive_returns_at_most_the_limit_and_the_rest_without_another_read(ends: Ends) -> None:
     ends.client.sendall(b"".join(request(bytes([number])) for number in range(5)))
     assert [frames[1] for frames, _ in ends.ours.receive(3)] == [b"\0", b"\1", b"\2"]
     assert ends.ours.has_more
@@ -158,7 +160,9 @@ def test_no_more_is_received_than_wanted_and_the_rest_without_reading(ends: Ends
 
 
 @pytest.mark.parametrize("size_bytes", [LARGE_BYTES - 1, LARGE_BYTES, 1_000_000])
-def test_large_requests_come_in_chunks_and_what_follows_too(ends: Ends, size_bytes: int) -> None:
+def test_large_requests_and_the_next_one_arrive_whole_over_several_reads(
+    ends: Ends, size_bytes: int
+) -> None:
     data = request(b"x" * size_bytes) * 2 + request(b"after")
     ends.client.setblocking(False)
     messages: list[Message] = []
@@ -175,7 +179,7 @@ def test_large_requests_come_in_chunks_and_what_follows_too(ends: Ends, size_byt
     assert {envelope for _, envelope in messages} == {ENVELOPE}
 
 
-def test_what_is_read_for_nobody_comes_in_small_chunks(ends: Ends) -> None:
+def test_a_frame_that_is_discarded_is_read_in_small_portions(ends: Ends) -> None:
     """Others wait for each of them."""
     ends.client.setblocking(False)
     for size_bytes, is_kept in ((FRAME_BYTES_MAX, True), (3 * FRAME_BYTES_MAX, False)):
@@ -189,7 +193,7 @@ def test_what_is_read_for_nobody_comes_in_small_chunks(ends: Ends) -> None:
         assert (most_bytes > READ_BYTES) is is_kept
 
 
-def test_nonsense_is_the_end_when_all_before_it_was_received(ends: Ends) -> None:
+def test_invalid_bytes_end_the_connection_after_the_earlier_messages(ends: Ends) -> None:
     ends.client.sendall(request(b"1") + b"\xff\xff")
     assert len(ends.receive()) == 1
     assert not ends.ours.has_ended
@@ -197,7 +201,7 @@ def test_nonsense_is_the_end_when_all_before_it_was_received(ends: Ends) -> None
     assert ends.ours.has_ended
 
 
-def test_what_was_sent_before_the_end_is_received_before_it(ends: Ends) -> None:
+def test_messages_sent_before_a_close_are_received_first(ends: Ends) -> None:
     ends.client.sendall(request(b"1") + request(b"2")[:3])
     ends.client.close()
     assert len(ends.receive()) == 1
@@ -207,7 +211,7 @@ def test_what_was_sent_before_the_end_is_received_before_it(ends: Ends) -> None:
     assert not ends.ours.queue_reply(ENVELOPE, b"too late")
 
 
-def test_a_reset_is_an_end_and_no_accident() -> None:
+def test_a_reset_ends_the_connection_without_an_exception() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         client = socket.create_connection(server.getsockname())
         ours = connection(server.accept()[0])
@@ -222,7 +226,7 @@ def test_a_reset_is_an_end_and_no_accident() -> None:
 # --- the way out --------------------------------------------------------------------------------
 
 
-def test_what_is_said_leaves_with_the_flush_in_order(ends: Ends) -> None:
+def test_queued_replies_are_sent_in_order_by_the_flush(ends: Ends) -> None:
     said = b"".join(ends.say(bytes([number]) * number) for number in range(200))
     assert ends.read() == b""
     ends.ours.flush()
@@ -231,7 +235,7 @@ def test_what_is_said_leaves_with_the_flush_in_order(ends: Ends) -> None:
 
 
 @pytest.mark.parametrize("most_bytes", [1_000, 100_000])
-def test_nothing_is_lost_where_the_client_reads_late(ends: Ends, most_bytes: int) -> None:
+def test_no_reply_is_lost_if_the_client_reads_late(ends: Ends, most_bytes: int) -> None:
     said = ends.fill()
     said += (
         ends.say(b"small") + ends.say(b"L" * 500_000) + ends.say(b"small") + ends.say(b"M" * 70_000)
@@ -243,7 +247,7 @@ def test_nothing_is_lost_where_the_client_reads_late(ends: Ends, most_bytes: int
     assert read == said
 
 
-def test_of_thousands_of_answers_none_is_lost(ends: Ends) -> None:
+def test_thousands_of_queued_replies_all_arrive(ends: Ends) -> None:
     said = b"".join(ends.say(b"%04d" % number * 50) for number in range(3_000))
     read = b""
     ends.ours.flush()
@@ -254,7 +258,7 @@ def test_of_thousands_of_answers_none_is_lost(ends: Ends) -> None:
     assert not ends.ours.has_ended
 
 
-def test_who_leaves_so_many_answers_unread_has_to_read_first(ends: Ends) -> None:
+def test_a_client_with_too_many_unread_replies_must_read_first(ends: Ends) -> None:
     said = ends.fill()
     assert not ends.ours.must_read_first
     for _ in range(UNREAD_MAX):
@@ -269,7 +273,7 @@ def test_who_leaves_so_many_answers_unread_has_to_read_first(ends: Ends) -> None
     assert not ends.ours.must_read_first
 
 
-def test_a_small_answer_is_kept_where_there_is_no_room_for_a_larger_one(
+def test_a_small_reply_is_queued_even_if_a_larger_one_is_refused(
     ends: Ends, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(client_connection, "UNREAD_BYTES_MAX", 0)
@@ -286,7 +290,7 @@ def test_a_small_answer_is_kept_where_there_is_no_room_for_a_larger_one(
     assert read + ends.read() == said
 
 
-def test_however_few_answers_they_are_no_more_than_so_many_bytes_are_kept(
+def test_unread_replies_are_limited_by_their_bytes(
     ends: Ends, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ends.fill()
@@ -296,7 +300,7 @@ def test_however_few_answers_they_are_no_more_than_so_many_bytes_are_kept(
 
 
 @needs_plain_python
-def test_of_a_client_that_reads_slower_than_it_is_answered_more_is_kept(
+def test_a_slow_client_that_still_reads_may_exceed_the_limit_for_unread_bytes(
     ends: Ends, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     said = ends.fill()
@@ -317,7 +321,7 @@ def test_of_a_client_that_reads_slower_than_it_is_answered_more_is_kept(
     assert read + ends.read() == said
 
 
-def test_of_a_client_that_reads_too_slowly_not_all_is_kept(
+def test_a_slow_client_that_still_reads_has_a_limit_too(
     ends: Ends, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ends.fill()  # of its last chunk of 20,000 bytes some is left
@@ -328,12 +332,12 @@ def test_of_a_client_that_reads_too_slowly_not_all_is_kept(
     ] * 2
 
 
-def test_whoever_reads_may_be_told_more_at_once_than_is_kept(ends: Ends) -> None:
+def test_a_client_that_reads_may_get_a_burst_above_the_limit_for_unread_replies(ends: Ends) -> None:
     for _ in range(10 * UNREAD_MAX):
         ends.say(b"x")
 
 
-def test_a_ping_is_answered_at_once_by_who_reads_and_never_amid_an_answer(ends: Ends) -> None:
+def test_a_ping_gets_a_pong_at_once_unless_writing_is_blocked(ends: Ends) -> None:
     pong = encode_command(b"PONG", b"context")
     said = ends.say(b"before")
     ends.client.sendall(PING)
@@ -350,7 +354,7 @@ def test_a_ping_is_answered_at_once_by_who_reads_and_never_amid_an_answer(ends: 
     assert read + ends.read() == said, "nothing is kept for who does not read"
 
 
-def test_only_a_flush_finds_that_there_is_room_again(ends: Ends) -> None:
+def test_only_a_flush_clears_the_write_blocked_state(ends: Ends) -> None:
     ends.fill()
     ends.client.sendall(PING)
     ends.read()  # what is left is no more than fits
@@ -359,7 +363,7 @@ def test_only_a_flush_finds_that_there_is_room_again(ends: Ends) -> None:
     wait_until(lambda: not ends.ours.is_write_blocked, step=ends.ours.flush)
 
 
-def test_what_cannot_be_sent_is_the_end_also_if_there_is_more_to_read(ends: Ends) -> None:
+def test_a_failed_send_ends_the_connection_even_with_unread_requests(ends: Ends) -> None:
     ends.client.shutdown(socket.SHUT_RD)
     ends.say(b"nobody reads it")
     ends.ours.flush()
@@ -370,7 +374,7 @@ def test_what_cannot_be_sent_is_the_end_also_if_there_is_more_to_read(ends: Ends
     assert ends.ours.has_ended
 
 
-def test_a_client_that_leaves_while_it_does_not_read_is_an_end(ends: Ends) -> None:
+def test_a_close_while_writing_is_blocked_ends_the_connection(ends: Ends) -> None:
     ends.fill()
     ends.client.close()
     ends.ours.flush()

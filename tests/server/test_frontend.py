@@ -214,7 +214,7 @@ def test_requests_are_numbered_and_answered_in_any_order(loop: Loop, connect: Co
     assert [msgpack.unpackb(c.recv_multipart()[-1])["body"] for c in clients] == [0, 1]
 
 
-def test_a_hello_is_answered_with_the_life_and_is_nobodys_event(
+def test_a_hello_is_answered_with_run_id_and_limits_and_makes_no_event(
     loop: Loop, connect: Connect
 ) -> None:
     client = connect()
@@ -246,7 +246,9 @@ def test_a_once_request_is_known_by_a_digest_of_its_id(loop: Loop, connect: Conn
     assert list(map(once_id_digest, sent)) == [event.id for event in events]
 
 
-def test_what_cannot_be_read_is_an_event_too(loop: Loop, connect: Connect) -> None:
+def test_an_unreadable_request_becomes_an_event_and_gets_a_400(
+    loop: Loop, connect: Connect
+) -> None:
     client = connect()
     client.send_multipart([b"", msgpack.packb({"v": 2, "id": "mine"}), b"x"])
     (event,) = loop.read()
@@ -259,7 +261,7 @@ def test_what_cannot_be_read_is_an_event_too(loop: Loop, connect: Connect) -> No
 
 
 @pytest.mark.parametrize("envelope", [[], [b"proxy"], [b"two", b"proxies"]])
-def test_a_message_that_only_introduces_its_sender_is_passed_over(
+def test_an_empty_probe_message_is_ignored(
     loop: Loop, connect: Connect, envelope: list[bytes]
 ) -> None:
     client = connect()
@@ -273,7 +275,7 @@ def test_a_message_that_only_introduces_its_sender_is_passed_over(
     assert msgpack.unpackb(body)["body"] == "its answer"
 
 
-def test_a_client_that_only_introduced_itself_leaves_unnoticed(
+def test_a_client_that_only_sent_a_probe_leaves_without_an_event(
     loop: Loop, connect: Connect
 ) -> None:
     with socket.create_connection(host_and_port(loop), timeout=PATIENCE_S) as raw:
@@ -283,7 +285,9 @@ def test_a_client_that_only_introduced_itself_leaves_unnoticed(
     loop.assert_idle()
 
 
-def test_of_ten_thousand_frames_only_a_few_are_kept(loop: Loop, connect: Connect) -> None:
+def test_a_message_of_ten_thousand_frames_is_refused_as_unreadable(
+    loop: Loop, connect: Connect
+) -> None:
     for client in (connect(), connect()):
         for _ in range(2):  # a client is met with its first message
             client.send_multipart([b"", *[b"x"] * 10_000])
@@ -295,7 +299,9 @@ def test_of_ten_thousand_frames_only_a_few_are_kept(loop: Loop, connect: Connect
             assert client.recv_multipart()[0] == b""
 
 
-def test_it_takes_a_fair_share_and_knows_that_there_is_more(loop: Loop, connect: Connect) -> None:
+def test_a_turn_reads_a_limited_number_of_messages_and_remembers_the_rest(
+    loop: Loop, connect: Connect
+) -> None:
     client, other = connect(), connect()
     number = 2 * MESSAGES_PER_TURN + 1
     for n in range(number):
@@ -312,7 +318,7 @@ def test_it_takes_a_fair_share_and_knows_that_there_is_more(loop: Loop, connect:
     assert max(shares) <= MESSAGES_PER_TURN
 
 
-def test_what_is_over_is_forgotten(loop: Loop, connect: Connect) -> None:
+def test_a_forgotten_request_leaves_the_open_requests(loop: Loop, connect: Connect) -> None:
     client = connect()
     client.send_multipart([b"", msgpack.packb(1)])
     request = loop.arrival()
@@ -324,7 +330,7 @@ def test_what_is_over_is_forgotten(loop: Loop, connect: Connect) -> None:
 # --- clients --------------------------------------------------------------------------------------
 
 
-def test_a_client_that_leaves_is_told_once(loop: Loop, connect: Connect) -> None:
+def test_a_client_that_leaves_causes_one_client_gone_event(loop: Loop, connect: Connect) -> None:
     leaving, staying = connect(), connect()
     for client in (leaving, staying):
         client.send_multipart([b"", msgpack.packb(1)])
@@ -336,7 +342,9 @@ def test_a_client_that_leaves_is_told_once(loop: Loop, connect: Connect) -> None
     assert {gone.client, loop.arrival().client} == requests
 
 
-def test_a_reply_to_nobody_is_counted_and_harms_nobody(loop: Loop, connect: Connect) -> None:
+def test_a_reply_to_a_client_that_left_is_counted_as_undelivered(
+    loop: Loop, connect: Connect
+) -> None:
     leaving, staying = connect(), connect()
     leaving.send_multipart([b"", msgpack.packb(1)])
     request = loop.arrival()
@@ -417,7 +425,7 @@ class Reluctant:
         self._socket.close()
 
 
-def test_of_a_client_that_does_not_read_each_request_has_its_answer_or_a_small_error(
+def test_a_client_that_does_not_read_gets_an_answer_or_a_small_error_for_each_request(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(client_connection, "UNREAD_BYTES_MAX", 400_000)
@@ -456,7 +464,7 @@ def test_of_a_client_that_does_not_read_each_request_has_its_answer_or_a_small_e
             assert loop.frontend.replies_undelivered == 0
 
 
-def test_a_refusal_with_a_long_story_is_told_in_short_to_who_does_not_read(
+def test_a_long_refusal_becomes_a_short_507_for_a_client_that_does_not_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tried = tuple(FailedTry(f"worker-{number}", Why.EMPTY, 0.001) for number in range(100))
@@ -476,7 +484,7 @@ def test_a_refusal_with_a_long_story_is_told_in_short_to_who_does_not_read(
             assert (error["status"], error["attempts"], error["may_have_run"]) == (507, 100, False)
 
 
-def test_who_leaves_too_many_answers_unread_is_not_heard_until_it_reads(
+def test_requests_of_a_client_with_too_many_unread_answers_wait_until_it_reads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(all_connections, "UNREAD_ANSWERS_MAX", 5)
@@ -500,7 +508,7 @@ def test_who_leaves_too_many_answers_unread_is_not_heard_until_it_reads(
                 loop.turn()
 
 
-def test_the_end_of_a_client_that_is_not_heard_is_noticed(
+def test_a_disconnect_is_noticed_while_reading_from_the_client_is_paused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(all_connections, "UNREAD_ANSWERS_MAX", 5)
@@ -534,7 +542,7 @@ def test_a_large_answer_goes_on_as_its_client_reads(tmp_path: Path) -> None:
             assert client.bodies == ["x" * 900_000]
 
 
-def test_who_sends_much_has_had_his_share_after_a_few(tmp_path: Path) -> None:
+def test_a_turn_reads_a_limited_number_of_bytes(tmp_path: Path) -> None:
     """A turn is to be short, however many send however much."""
     message = b"\x01\0\x02" + (30_000).to_bytes(8, "big") + bytes(30_000)
     with closing(Loop()) as loop, ExitStack() as stack:
@@ -551,7 +559,7 @@ def test_who_sends_much_has_had_his_share_after_a_few(tmp_path: Path) -> None:
         assert max(shares) * len(message) <= MESSAGES_PER_TURN * BYTES_PER_MESSAGE + len(message)
 
 
-def test_of_many_that_leave_at_once_each_turn_sees_to_some(tmp_path: Path) -> None:
+def test_many_disconnects_are_handled_over_several_turns(tmp_path: Path) -> None:
     number, most = 300, int(MESSAGES_PER_TURN / LEAST_SHARE)
     with closing(Loop()) as loop, ExitStack() as stack:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
@@ -585,7 +593,7 @@ def test_a_client_that_reads_no_pongs_is_served_when_it_reads(tmp_path: Path) ->
             assert loop.turn() == []
 
 
-def test_who_comes_when_all_places_are_taken_is_served_when_one_leaves() -> None:
+def test_a_client_above_the_connection_limit_is_served_when_another_leaves() -> None:
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
     with closing(Loop(connections_max=2)) as loop:
         loop.frontend.bind("tcp://127.0.0.1:*")
@@ -615,7 +623,7 @@ def test_who_comes_when_all_places_are_taken_is_served_when_one_leaves() -> None
     context.destroy(linger=0)
 
 
-def test_of_a_burst_no_more_are_let_in_than_there_is_room_for(tmp_path: Path) -> None:
+def test_a_burst_of_connections_is_accepted_only_up_to_the_limit(tmp_path: Path) -> None:
     path = tmp_path / "s"
     with closing(Loop(connections_max=3)) as loop, ExitStack() as stack:
         loop.frontend.bind(f"ipc://{path}")
@@ -629,7 +637,7 @@ def test_of_a_burst_no_more_are_let_in_than_there_is_room_for(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("is_heard_out", [True, False])
-def test_who_has_not_greeted_or_sends_what_is_large_is_beginning(
+def test_a_connection_is_incomplete_during_its_handshake_or_a_large_frame(
     loop: Loop, is_heard_out: bool
 ) -> None:
     beginning = loop.frontend.connections.incomplete
@@ -647,7 +655,9 @@ def test_who_has_not_greeted_or_sends_what_is_large_is_beginning(
     wait_until(lambda: not beginning, step=loop.turn)
 
 
-def test_nobody_is_told_of_a_client_that_never_asked(loop: Loop, connect: Connect) -> None:
+def test_a_client_that_leaves_without_a_request_causes_no_event(
+    loop: Loop, connect: Connect
+) -> None:
     with socket.create_connection(host_and_port(loop), timeout=PATIENCE_S) as raw:
         raw.sendall(b"\x01\0")
     connect().send_multipart([b"", b"x"])
@@ -655,7 +665,7 @@ def test_nobody_is_told_of_a_client_that_never_asked(loop: Loop, connect: Connec
     loop.assert_idle()
 
 
-def test_what_was_said_last_leaves_before_the_end(
+def test_close_sends_the_last_replies_and_waits_for_the_client(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(all_connections, "LINGER_S", 0.05)
@@ -783,7 +793,7 @@ def test_a_request_that_is_too_large_is_its_own_error_alone(
     assert [client.recv_multipart()[0] for _ in range(2)] == [b"1st", b"3rd"]
 
 
-def test_what_is_up_to_the_hard_limit_is_kept(loop: Loop, connect: Connect) -> None:
+def test_a_payload_up_to_the_hard_limit_is_kept(loop: Loop, connect: Connect) -> None:
     client = connect()
     client.send_multipart([b"", bytes(size_limits.frame_bytes_max(LIMITS.max_body_bytes))])
     request = loop.arrival()
@@ -791,7 +801,7 @@ def test_what_is_up_to_the_hard_limit_is_kept(loop: Loop, connect: Connect) -> N
     assert len(loop.frontend.open_requests[request.request].payload) == request.size_bytes
 
 
-def test_who_claims_to_send_more_than_any_request_is_cut_off_and_the_log_says_why(
+def test_an_impossible_frame_size_disconnects_the_client_and_is_logged_once(
     loop: Loop, capfd: pytest.CaptureFixture[str]
 ) -> None:
     claim = CLAIM_BYTES_MAX + 1

@@ -64,7 +64,7 @@ def test_a_client_that_goes_on_asking_gets_its_last_answer_whole() -> None:
     assert b"".join(received).endswith(ANSWER)
 
 
-def test_who_does_not_read_is_waited_for_no_longer_than_said() -> None:
+def test_a_client_that_does_not_read_is_waited_for_only_until_the_time_limit() -> None:
     with told() as (client, ours):
         while not ours.is_write_blocked:
             assert ours.queue_reply(ENVELOPE, BODY)
@@ -76,7 +76,7 @@ def test_who_does_not_read_is_waited_for_no_longer_than_said() -> None:
         assert client.recv(10), "and all the while it was there"
 
 
-def test_what_was_kept_for_a_slow_client_is_sent_when_it_reads() -> None:
+def test_replies_queued_for_a_slow_client_are_sent_when_it_reads() -> None:
     received = []
     with told() as (client, ours):
         count = 1

@@ -56,7 +56,7 @@ def check_is_met(listener: Listener) -> None:
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.2", "localhost", "[::1]"])
-def test_a_port_is_met_by_the_address_that_is_told(host: str) -> None:
+def test_a_wildcard_port_is_reachable_at_the_reported_address(host: str) -> None:
     if host == "[::1]" and not os.path.exists("/proc/net/if_inet6"):
         pytest.skip("this machine has no IPv6")
     with closing(Listener(f"tcp://{host}:*")) as listener:
@@ -70,7 +70,7 @@ def test_a_port_is_met_by_the_address_that_is_told(host: str) -> None:
         assert again.address == f"tcp://{place}:{port}"
 
 
-def test_a_port_is_to_be_had_again_at_once_where_we_hung_up() -> None:
+def test_a_port_can_be_bound_again_at_once_after_we_closed_a_connection() -> None:
     with closing(Listener("tcp://127.0.0.1:*")) as listener, dial(listener.address) as client:
         accept(listener).close()
         assert client.recv(1) == b""
@@ -79,7 +79,7 @@ def test_a_port_is_to_be_had_again_at_once_where_we_hung_up() -> None:
         assert again.address == address
 
 
-def test_a_path_is_met_and_its_owners_alone(tmp_path: Path) -> None:
+def test_a_socket_path_is_reachable_private_and_removed_on_close(tmp_path: Path) -> None:
     path = tmp_path / "socket"
     before = os.umask(0)
     try:
@@ -93,13 +93,13 @@ def test_a_path_is_met_and_its_owners_alone(tmp_path: Path) -> None:
     assert not path.exists()
 
 
-def test_a_path_can_be_for_more_users(tmp_path: Path) -> None:
+def test_a_socket_path_gets_the_given_permissions(tmp_path: Path) -> None:
     with closing(Listener(f"ipc://{tmp_path}/socket", 0o660)):
         assert stat.S_IMODE((tmp_path / "socket").stat().st_mode) == 0o660
 
 
 @LINUX_ONLY
-def test_an_abstract_name_is_met_and_leaves_no_file(
+def test_an_abstract_socket_is_reachable_and_leaves_no_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -116,7 +116,7 @@ def test_an_abstract_name_is_met_and_leaves_no_file(
 
 
 @LINUX_ONLY
-def test_a_path_whose_owner_accepts_nobody_is_in_use_all_the_same(tmp_path: Path) -> None:
+def test_a_path_whose_owner_has_a_full_backlog_counts_as_in_use(tmp_path: Path) -> None:
     path = str(tmp_path / "socket")
     with ExitStack() as stack:
         owner = stack.enter_context(socket.socket(socket.AF_UNIX))
@@ -132,7 +132,7 @@ def test_a_path_whose_owner_accepts_nobody_is_in_use_all_the_same(tmp_path: Path
 
 
 @pytest.mark.parametrize("place", ["nowhere/socket", "x" * 200])
-def test_what_cannot_be_bound_is_said_with_the_fix(tmp_path: Path, place: str) -> None:
+def test_a_bind_error_names_the_fix(tmp_path: Path, place: str) -> None:
     address = f"ipc://{tmp_path}/{place}"
     with pytest.raises(CannotBind) as refused:
         Listener(address)
@@ -152,7 +152,7 @@ def test_the_address_of_another_machine_is_not_reported_as_used(monkeypatch) -> 
 # --- connections --------------------------------------------------------------------------------
 
 
-def test_what_is_small_leaves_at_once_and_a_vanished_machine_is_found_out() -> None:
+def test_an_accepted_socket_has_nodelay_and_keepalive() -> None:
     with (
         closing(Listener("tcp://127.0.0.1:*")) as listener,
         dial(listener.address),
@@ -168,7 +168,7 @@ def test_what_is_small_leaves_at_once_and_a_vanished_machine_is_found_out() -> N
             assert options == [15, 5, 3]
 
 
-def test_who_has_left_before_is_no_accident() -> None:
+def test_clients_that_reset_before_the_accept_do_not_block_the_next_one() -> None:
     with closing(Listener("tcp://127.0.0.1:*")) as listener:
         for _ in range(3):
             client = dial(listener.address)
@@ -186,7 +186,7 @@ def test_who_has_left_before_is_no_accident() -> None:
                         pass
 
 
-def test_who_says_nothing_is_not_waited_for() -> None:
+def test_a_client_that_does_not_finish_its_greeting_is_disconnected() -> None:
     with closing(Loop()) as loop:
         loop.frontend.bind("tcp://127.0.0.1:*")
         dial(loop.frontend.address).close()
@@ -245,7 +245,7 @@ def descriptors_left(number: int):
             os.close(descriptor)
 
 
-def test_where_descriptors_are_used_up_the_others_wait_until_some_leave() -> None:
+def test_without_free_descriptors_new_clients_wait_until_others_leave() -> None:
     with closing(Loop()) as loop, ExitStack() as stack:
         loop.frontend.bind("tcp://127.0.0.1:*")
         clients = [stack.enter_context(dial(loop.frontend.address)) for _ in range(8)]
@@ -271,7 +271,7 @@ def test_where_descriptors_are_used_up_the_others_wait_until_some_leave() -> Non
         (20, 4, 10),
     ],
 )
-def test_clients_leave_enough_for_workers_and_their_successors_or_half(
+def test_clients_get_the_descriptors_that_workers_do_not_need_but_at_least_half(
     all_of_them: int, workers: int, clients: int
 ) -> None:
     assert descriptors_for_clients(all_of_them, workers) == clients

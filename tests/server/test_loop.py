@@ -102,5 +102,5 @@ def test_there_are_sockets_for_more_workers_than_libzmq_allows_by_itself(low_lim
         assert len(transport.links.open) == workers
 
 
-def test_a_link_that_comes_about_after_a_newer_one_is_released():
+def test_a_link_that_connects_after_a_newer_one_is_released():
     subprocess.run([sys.executable, "-c", LATE_LINK], cwd=PROJECT, check=True, timeout=PATIENCE_S)

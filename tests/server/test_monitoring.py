@@ -117,7 +117,7 @@ def answer(worker: WorkerId, attempts: int, *tried: FailedTry, status: int = 200
 # --- lines ----------------------------------------------------------------------------------------
 
 
-def test_what_goes_well_is_not_worth_a_line(story: Story) -> None:
+def test_a_successful_request_is_not_logged(story: Story) -> None:
     assert story.lines(NOW, arrived(), forward(A, 1)) == []
     assert story.lines(NOW + 0.1, None, answer(A, 1)) == []
 
@@ -169,7 +169,7 @@ def test_a_failed_try_says_how_it_failed(story: Story, why: Why, text: str) -> N
 
 
 @pytest.mark.parametrize("end", [Refuse(R, Reason.EXHAUSTED, 1), answer(B, 1)])
-def test_a_failed_try_with_which_the_request_ends_has_nothing_to_wait_for(
+def test_a_failed_attempt_that_ends_its_request_is_logged_without_a_next_step(
     story: Story, end: Action
 ) -> None:
     story.at(NOW, arrived(), forward(A, 1))
@@ -177,7 +177,7 @@ def test_a_failed_try_with_which_the_request_ends_has_nothing_to_wait_for(
     assert line == "warning: request boot-7 lost a-1, which died after 5 ms"
 
 
-def test_what_follows_on_a_failed_try_is_not_what_was_before(story: Story) -> None:
+def test_two_timeouts_in_one_step_are_each_logged_with_their_own_next_step(story: Story) -> None:
     """After a long pause two tries of a request may time out at once."""
     story.at(NOW, arrived(), forward(A, 1))
     first, second = (TryFailed(w, R, n, Why.TIMEOUT, 1.0) for n, w in ((1, A), (2, B)))
@@ -188,7 +188,7 @@ def test_what_follows_on_a_failed_try_is_not_what_was_before(story: Story) -> No
     ]
 
 
-def test_an_empty_reply_is_ordinary(story: Story) -> None:
+def test_an_empty_reply_is_not_logged(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     assert story.lines(NOW, None, TryFailed(A, R, 1, Why.EMPTY, 0.001), forward(B, 2)) == []
     nothing, death = FailedTry("a-1", Why.EMPTY, 0.001), FailedTry("c-1", Why.DIED, 0.002)
@@ -202,7 +202,7 @@ def test_an_empty_reply_is_ordinary(story: Story) -> None:
 @pytest.mark.parametrize(
     "news", [forward(B, 1, OTHER), Refuse(OTHER, Reason.NO_WORKERS), ev.Ejected(A, 5.0)]
 )
-def test_what_becomes_of_another_request_or_of_the_worker_is_not_taken_for_this_ones(
+def test_actions_for_other_requests_are_not_logged_as_the_next_step(
     story: Story, news: Action
 ) -> None:
     story.at(NOW, arrived(), forward(A, 1))
@@ -235,7 +235,7 @@ def test_a_refusal_tells_who_was_tried(story: Story) -> None:
 @pytest.mark.parametrize(
     "reason", [Reason.MALFORMED, Reason.TOO_LARGE, Reason.CLIENT_LIMIT, Reason.QUEUE_FULL]
 )
-def test_what_a_client_alone_can_cause_at_any_rate_is_counted_but_not_written(
+def test_a_refusal_that_a_client_can_cause_at_any_rate_is_counted_but_not_logged(
     story: Story, reason: Reason
 ) -> None:
     assert story.lines(NOW, arrived(), Refuse(R, reason)) == []
@@ -243,7 +243,7 @@ def test_what_a_client_alone_can_cause_at_any_rate_is_counted_but_not_written(
 
 
 @pytest.mark.parametrize("reason", [Reason.MALFORMED, Reason.QUEUE_FULL])
-def test_whoever_watches_is_told_of_it_all_the_same(story: Story, reason: Reason) -> None:
+def test_watchers_get_the_events_that_are_not_logged(story: Story, reason: Reason) -> None:
     story.monitoring.watch()
     (line,) = story.at(NOW, arrived(), Refuse(R, reason))
     assert (line.is_logged, line.fields["event"], line.fields["reason"]) == (
@@ -258,7 +258,7 @@ def test_whoever_watches_is_told_of_it_all_the_same(story: Story, reason: Reason
     assert line.text == text
 
 
-def test_a_storm_of_what_only_watchers_hear_leaves_the_log_its_lines(story: Story) -> None:
+def test_many_events_for_watchers_do_not_use_up_the_limit_of_the_log(story: Story) -> None:
     story.monitoring.watch()
     for number in range(2 * LINES_BURST):
         story.at(NOW, arrived(RequestId(number)), Refuse(RequestId(number), Reason.QUEUE_FULL))
@@ -307,7 +307,7 @@ def test_every_reason_that_is_written_has_a_line(story: Story) -> None:
         assert reason.value in line
 
 
-def test_lines_are_harmless_however_a_worker_is_called(story: Story) -> None:
+def test_control_characters_in_a_worker_name_are_escaped_in_log_lines(story: Story) -> None:
     """The console escapes them; machines get them as JSON."""
     evil = WorkerId("a\x1b[2J\n-1", 1)
     story.at(NOW, arrived(), forward(evil, 1))
@@ -328,14 +328,16 @@ def test_a_burst_of_lines_is_admitted_and_then_a_steady_rate() -> None:
     assert sum(steady) == pytest.approx(10 * LINES_PER_SECOND, abs=LINES_PER_SECOND)
 
 
-def test_in_a_storm_one_line_a_second_tells_of_those_left_out() -> None:
+def test_under_constant_throttling_the_suppressed_count_comes_about_once_a_second() -> None:
     """Not as many as there are lines: they come a second's worth at a time."""
     throttle = Throttle()
     counts = [throttle.admit(NOW + n / 1000) for n in range(20_000)]
     assert 10 <= sum(bool(left_out) for left_out in counts) <= 20
 
 
-def test_what_was_left_out_is_told_at_the_end_if_no_line_follows(story: Story) -> None:
+def test_the_count_of_suppressed_lines_is_logged_at_the_end_if_no_line_follows(
+    story: Story,
+) -> None:
     for number in range(LINES_BURST + 7):
         request = RequestId(number)
         story.at(NOW, arrived(request), forward(A, 1, request))
@@ -345,7 +347,7 @@ def test_what_was_left_out_is_told_at_the_end_if_no_line_follows(story: Story) -
     assert list(story.monitoring.last_lines()) == []
 
 
-def test_what_is_left_out_for_those_who_watch_has_a_name_for_machines(story: Story) -> None:
+def test_suppressed_events_for_watchers_are_counted_in_a_left_out_event(story: Story) -> None:
     story.monitoring.watch()
     for number in range(LINES_BURST + 7):
         request = RequestId(number)
@@ -355,7 +357,7 @@ def test_what_is_left_out_for_those_who_watch_has_a_name_for_machines(story: Sto
     assert line.text == "7 messages about requests suppressed"
 
 
-def test_what_was_left_out_is_told_with_the_next_line() -> None:
+def test_the_count_of_suppressed_lines_comes_with_the_next_line() -> None:
     throttle = Throttle()
     for _ in range(LINES_BURST):
         assert throttle.admit(NOW) == 0
@@ -365,7 +367,7 @@ def test_what_was_left_out_is_told_with_the_next_line() -> None:
     assert throttle.admit(NOW + 1.0) == 0
 
 
-def test_a_long_silence_fills_the_bucket_and_no_more() -> None:
+def test_a_long_silence_allows_only_one_burst() -> None:
     throttle = Throttle()
     throttle.admit(NOW)
     later = NOW + 1e6
@@ -550,7 +552,7 @@ def test_an_ejected_worker_says_when_it_is_back() -> None:
     assert (shown["state"], shown["back_in_s"]) == ("ejected", 3.7)
 
 
-def test_of_a_batch_the_first_few_requests_are_named() -> None:
+def test_only_the_first_three_requests_of_a_batch_are_named() -> None:
     monitoring = DatingObserver(str)
     named = [monitoring.names([RequestId(n) for n in range(held)]) for held in (0, 1, 3, 4, 64)]
     assert named == [None, "0", "0, 1, 2", "0, 1, 2, 1 more", "0, 1, 2, 61 more"]
@@ -648,7 +650,7 @@ def quantile_of(times: dict[str, Any], share: float) -> float | None:
     return quantile_s(from_json(times["counts"]), share)
 
 
-def test_what_is_not_counted_yet_is_counted_when_somebody_asks(story: Story) -> None:
+def test_the_totals_include_answers_whose_counting_was_deferred(story: Story) -> None:
     for number in range(2 * UNCOUNTED_MAX + 3):
         story.at(NOW, arrived(), forward(A, 1))
         story.at(NOW + 0.001, None, answer(A, 1))
@@ -679,7 +681,7 @@ def forgetful(monkeypatch: pytest.MonkeyPatch) -> Story:
     return Story()
 
 
-def test_answers_that_nobody_asks_about_take_no_room(forgetful: Story) -> None:
+def test_answers_do_not_accumulate_memory_if_no_status_is_asked_for(forgetful: Story) -> None:
     def answer_many() -> None:
         for number in range(2 * UNCOUNTED_MAX):
             forgetful.at(NOW + number, arrived(), forward(A, 1))
@@ -697,9 +699,7 @@ def test_answers_that_nobody_asks_about_take_no_room(forgetful: Story) -> None:
         [answer(A, 1, status=500)],
     ],
 )
-def test_nothing_piles_up_where_there_is_trouble_alone(
-    forgetful: Story, trouble: list[Action]
-) -> None:
+def test_failures_do_not_accumulate_memory(forgetful: Story, trouble: list[Action]) -> None:
     def much_of_it() -> None:
         for _ in range(2 * UNCOUNTED_MAX):
             forgetful.at(NOW, arrived(), forward(A, 1))
@@ -708,7 +708,7 @@ def test_nothing_piles_up_where_there_is_trouble_alone(
     assert left_behind_bytes(much_of_it) < 8_000
 
 
-def test_a_batch_keeps_its_worker_busy_once(story: Story) -> None:
+def test_the_busy_time_of_a_batch_is_counted_once(story: Story) -> None:
     story.at(NOW, arrived(RequestId(1)))
     story.at(NOW, arrived(RequestId(2)))
     batch = ForwardBatch(A, (forward(A, 1, RequestId(1)), forward(A, 1, RequestId(2))))
@@ -724,7 +724,9 @@ def test_a_batch_keeps_its_worker_busy_once(story: Story) -> None:
 @pytest.mark.parametrize(
     "last", [answer(A, 1, status=500), TryFailed(A, R, 1, Why.DIED, 0.25), ev.ReplyDropped(A, R)]
 )
-def test_whatever_comes_after_a_good_answer_is_counted_after_it(story: Story, last: Action) -> None:
+def test_busy_time_includes_a_deferred_answer_and_the_attempt_after_it(
+    story: Story, last: Action
+) -> None:
     story.at(NOW, arrived(OTHER), forward(A, 1, OTHER))
     story.at(NOW + 0.5, None, Answer(OTHER, A, WorkerReply(Outcome.ANSWER), 1, ()))
     story.at(NOW + 0.5, arrived(), forward(A, 1))
@@ -739,7 +741,9 @@ def busy_ms(story: Story) -> float:
     return spent
 
 
-def test_an_overdue_worker_was_busy_all_the_time_and_counts_it_once(story: Story) -> None:
+def test_the_busy_time_of_an_overdue_worker_is_counted_once_up_to_its_late_reply(
+    story: Story,
+) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     story.at(NOW + 1.0, None, TryFailed(A, R, 1, Why.TIMEOUT, 1.0), forward(B, 2))
     assert busy_ms(story) == 1000.0
@@ -749,7 +753,7 @@ def test_an_overdue_worker_was_busy_all_the_time_and_counts_it_once(story: Story
     assert story.totals()["late_replies"] == 1
 
 
-def test_a_worker_that_answers_and_then_fails_was_busy_with_both(story: Story) -> None:
+def test_busy_time_adds_an_answered_and_a_failed_attempt(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     story.at(NOW + 1.0, None, answer(A, 1))
     story.at(NOW + 1.0, arrived(), forward(A, 1))
@@ -791,7 +795,7 @@ def stories(
     return story.monitoring.trace(dispatcher or nobody, asked, now, 1_700_000_000.0 + now)
 
 
-def test_a_story_tells_of_every_try(story: Story) -> None:
+def test_a_trace_lists_every_attempt(story: Story) -> None:
     story.at(NOW, arrived())
     story.at(NOW + 0.02, None, forward(A, 1))
     story.at(NOW + 0.12, None, TryFailed(A, R, 1, Why.DIED, 0.1), forward(B, 2))
@@ -818,7 +822,7 @@ def test_a_story_tells_of_every_try(story: Story) -> None:
     assert stories(story, NOW + 60, request="boot-8") == []
 
 
-def test_good_ones_do_not_wash_away_those_with_trouble(story: Story) -> None:
+def test_good_requests_do_not_displace_the_traces_of_failed_ones(story: Story) -> None:
     story.at(NOW, arrived(), Refuse(R, Reason.NO_WORKERS))
     for number in range(100, 100 + 2 * TRACES_MAX):
         request = RequestId(number)
@@ -833,7 +837,7 @@ def test_good_ones_do_not_wash_away_those_with_trouble(story: Story) -> None:
     assert len(stories(story, later, last=5000)) == 1 + 1000, "the latest thousand are known"
 
 
-def test_to_be_passed_on_by_a_worker_with_nothing_to_say_is_no_trouble(story: Story) -> None:
+def test_an_empty_reply_does_not_mark_a_trace_as_troubled(story: Story) -> None:
     tried = FailedTry("a-1", Why.EMPTY, 0.1)
     for status in (200, 500):
         story.at(NOW, arrived(), forward(A, 1))
@@ -848,7 +852,7 @@ def test_to_be_passed_on_by_a_worker_with_nothing_to_say_is_no_trouble(story: St
     ]
 
 
-def test_the_story_of_an_open_request_says_who_has_it() -> None:
+def test_the_trace_of_an_open_request_names_its_current_worker() -> None:
     dispatcher = Dispatcher(Limits(), ["a"])
     story = Story()
 
@@ -870,7 +874,7 @@ def test_the_story_of_an_open_request_says_who_has_it() -> None:
     ]
 
 
-def test_who_left_a_request_unanswered_is_not_said_to_be_at_it_still() -> None:
+def test_a_timed_out_attempt_of_an_open_request_is_not_shown_as_running() -> None:
     dispatcher = Dispatcher(Limits(), ["a"])
     story = Story()
 
@@ -890,7 +894,7 @@ def test_who_left_a_request_unanswered_is_not_said_to_be_at_it_still() -> None:
     assert (told["state"], [one["ended"] for one in told["tries"]]) == ("open", ["timeout"])
 
 
-def test_the_latest_story_is_the_one_that_ended_last(story: Story) -> None:
+def test_the_latest_trace_is_that_of_the_request_that_ended_last(story: Story) -> None:
     other = RequestId(8)
     story.at(NOW, arrived(), forward(A, 1))
     story.at(NOW + 1, arrived(other), forward(B, 1, other))
@@ -899,7 +903,7 @@ def test_the_latest_story_is_the_one_that_ended_last(story: Story) -> None:
     assert [told["request"] for told in stories(story, NOW + 4, last=1)] == ["boot-7"]
 
 
-def test_errors_refusals_and_clients_that_left_are_trouble(story: Story) -> None:
+def test_errors_refusals_and_departed_clients_mark_a_trace_as_troubled(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     story.at(NOW + 1, None, answer(A, 1, status=500))
     story.at(NOW + 2, arrived())
@@ -921,7 +925,7 @@ def test_errors_refusals_and_clients_that_left_are_trouble(story: Story) -> None
     assert refused["took_ms"] == 500.0
 
 
-def test_long_words_of_a_handler_are_cut_in_the_log_and_in_the_story(story: Story) -> None:
+def test_a_long_error_text_is_truncated_in_the_log_and_in_the_trace(story: Story) -> None:
     reply = WorkerReply(Outcome.ANSWER, 500, error="x" * 10_000)
     story.monitoring.watch()
     story.at(NOW, arrived(), forward(A, 1))
@@ -932,7 +936,7 @@ def test_long_words_of_a_handler_are_cut_in_the_log_and_in_the_story(story: Stor
 
 
 @pytest.mark.parametrize("has_access_log", [False, True])
-def test_an_error_of_the_handler_is_told_with_its_words(has_access_log: bool) -> None:
+def test_an_error_of_the_handler_is_reported_with_its_text(has_access_log: bool) -> None:
     monitoring = DatingObserver(str, has_access_log=has_access_log)
     monitoring.watch()
     monitoring.record(NOW, arrived(), [forward(A, 1)])

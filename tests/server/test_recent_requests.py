@@ -6,7 +6,7 @@ from balancer.server.clients.recent_requests import ENDED_KEPT, RecentRequests
 from balancer.wire.client_request import encode_payload
 
 
-def test_it_keeps_open_requests_and_the_latest_of_the_others():
+def test_open_requests_and_the_latest_ended_ones_are_kept():
     recent, last = RecentRequests({1: "open"}), 3 * ENDED_KEPT
     for request in range(1, last + 1):
         recent.keep(request, "id", b"")

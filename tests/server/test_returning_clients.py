@@ -112,7 +112,7 @@ def leaves(loop: Loop, client: Client) -> None:
 
 
 @pytest.mark.parametrize("version", [1, 2, 3])
-def test_who_comes_back_before_its_request_is_over_gets_the_answer(
+def test_a_client_that_reconnects_before_its_request_ends_gets_the_answer(
     loop: Loop, version: int
 ) -> None:
     with closing(Client(loop, b"me", version)) as client:
@@ -125,7 +125,7 @@ def test_who_comes_back_before_its_request_is_over_gets_the_answer(
         assert client.replies[0]["id"] == "x"
 
 
-def test_an_answer_waits_for_who_comes_back_in_time(loop: Loop) -> None:
+def test_an_answer_is_kept_for_a_client_that_reconnects_in_time(loop: Loop) -> None:
     with closing(Client(loop, b"me")) as client:
         requests = [client.ask(number) for number in range(3)]
         leaves(loop, client)
@@ -141,7 +141,7 @@ def test_an_answer_waits_for_who_comes_back_in_time(loop: Loop) -> None:
         assert loop.frontend.replies_undelivered == 0
 
 
-def test_it_may_leave_again_and_again(loop: Loop) -> None:
+def test_a_client_that_reconnects_several_times_gets_all_its_answers(loop: Loop) -> None:
     with closing(Client(loop, b"me")) as client:
         requests = []
         for number in range(4):
@@ -178,7 +178,9 @@ def test_an_answer_that_was_sent_in_part_is_sent_again_and_none_twice(
         assert {len(reply["body"][1]) for reply in client.replies} == {size_bytes}
 
 
-def test_a_cut_that_shows_only_when_the_answer_is_sent_costs_nothing(loop: Loop) -> None:
+def test_an_answer_that_is_sent_to_a_dead_connection_arrives_after_the_reconnect(
+    loop: Loop,
+) -> None:
     with closing(Client(loop, b"me")) as client:
         request = client.ask()
         client.cut()
@@ -188,7 +190,7 @@ def test_a_cut_that_shows_only_when_the_answer_is_sent_costs_nothing(loop: Loop)
         assert client.read(1) == ["whole"]
 
 
-def test_it_is_known_to_be_back_though_its_old_connection_is_not_read_to_the_end(
+def test_a_reconnect_is_recognized_before_the_old_connection_is_read_to_its_end(
     loop: Loop,
 ) -> None:
     with closing(Client(loop, b"me")) as client:
@@ -201,7 +203,7 @@ def test_it_is_known_to_be_back_though_its_old_connection_is_not_read_to_the_end
         assert client.read(1) == ["after"]
 
 
-def test_two_at_a_time_with_one_identity_are_two_clients(loop: Loop) -> None:
+def test_two_simultaneous_connections_with_one_identity_are_two_clients(loop: Loop) -> None:
     with closing(Client(loop, b"me")) as first, closing(Client(loop, b"me")) as second:
         requests = [first.ask(), second.ask()]
         assert requests[0].client != requests[1].client
@@ -216,7 +218,9 @@ def test_two_at_a_time_with_one_identity_are_two_clients(loop: Loop) -> None:
         assert first.read(1) == ["new"]
 
 
-def test_who_is_back_gets_its_answers_though_another_comes_with_its_identity(loop: Loop) -> None:
+def test_a_reconnected_client_gets_its_answers_although_another_uses_its_identity(
+    loop: Loop,
+) -> None:
     with closing(Client(loop, b"me")) as client:
         requests = [client.ask("before")]
         leaves(loop, client)
@@ -232,7 +236,7 @@ def test_who_is_back_gets_its_answers_though_another_comes_with_its_identity(loo
             assert loop.read() == [ClientGone(requests[0].client)]
 
 
-def test_what_nobody_comes_back_for_is_counted_and_forgotten(
+def test_answers_for_a_client_that_never_returns_are_counted_as_undelivered_and_dropped(
     loop: Loop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(returning_clients, "monotonic", loop.now)
@@ -271,7 +275,7 @@ def test_a_reload_changes_how_long_an_answer_waits(loop: Loop) -> None:
         assert loop.frontend.replies_undelivered == 1
 
 
-def test_all_that_are_away_have_so_much_room_and_small_errors_beyond(
+def test_answers_kept_for_absent_clients_become_small_errors_above_the_size_limit(
     loop: Loop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(returning_clients, "AWAY_BYTES_MAX", 100_000)

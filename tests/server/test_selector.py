@@ -35,7 +35,9 @@ class Called(list[str]):
         return sorted(self)
 
 
-def test_all_with_news_are_called_back_and_the_urgent_ones_alone(pairs: list[Ends]) -> None:
+def test_ready_descriptors_are_called_back_and_urgent_only_skips_those_of_low_priority(
+    pairs: list[Ends],
+) -> None:
     called = Called()
     with closing(PrioritySelector()) as selector:
         for name, (near, _) in zip("abc", pairs, strict=True):
@@ -54,7 +56,9 @@ def test_all_with_news_are_called_back_and_the_urgent_ones_alone(pairs: list[End
         assert {key.fd for key, _ in selector.select(0)} == {near.fileno() for near, _ in pairs}
 
 
-def test_who_is_unregistered_meanwhile_is_not_called_back(pairs: list[Ends]) -> None:
+def test_a_descriptor_unregistered_by_another_callback_is_not_called_back(
+    pairs: list[Ends],
+) -> None:
     called: list[socket.socket] = []
     with closing(PrioritySelector()) as selector:
 
@@ -72,7 +76,7 @@ def test_who_is_unregistered_meanwhile_is_not_called_back(pairs: list[Ends]) -> 
 
 
 @pytest.mark.parametrize("method", ["register", "register_low_priority"])
-def test_what_is_registered_may_change_and_leaves_nothing_behind(
+def test_a_registration_can_be_modified_and_unregistering_releases_its_callback(
     pairs: list[Ends], method: str
 ) -> None:
     called = Called()
@@ -94,7 +98,7 @@ def test_what_is_registered_may_change_and_leaves_nothing_behind(
         assert kept() is None
 
 
-def test_it_takes_no_descriptor_with_it() -> None:
+def test_a_closed_selector_leaks_no_descriptor() -> None:
     before = descriptors()
     PrioritySelector().close()
     assert descriptors() <= before

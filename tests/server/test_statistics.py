@@ -31,7 +31,7 @@ ANSWERS = (
 )
 
 
-def test_many_at_once_are_as_many_one_after_the_other() -> None:
+def test_answers_counted_together_give_the_same_figures_as_one_by_one() -> None:
     together, alone = counted(*ANSWERS, at_once=len(ANSWERS)), counted(*ANSWERS, at_once=1)
     for slot in ("a", "b"):
         assert together.workers[slot].snapshot() == alone.workers[slot].snapshot()
@@ -39,7 +39,7 @@ def test_many_at_once_are_as_many_one_after_the_other() -> None:
     assert together.snapshot() == alone.snapshot()
 
 
-def test_each_worker_was_busy_with_its_own_and_with_a_batch_once() -> None:
+def test_busy_time_is_per_worker_and_counts_a_batch_once() -> None:
     figures = counted(*ANSWERS, at_once=len(ANSWERS))
     seen = {slot: worker.snapshot() for slot, worker in figures.workers.items()}
     assert {slot: (one["served"], one["busy_ms"]) for slot, one in seen.items()} == {

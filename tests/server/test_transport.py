@@ -227,7 +227,7 @@ def test_a_request_goes_to_its_worker_and_the_answer_to_its_client(
 
 
 @pytest.mark.parametrize("ends", ["at once", "after its stream"])
-def test_a_task_goes_by_the_stream_a_large_one_by_the_socket_and_their_ends_cost_nothing(
+def test_small_tasks_use_the_stream_large_ones_the_socket_and_a_close_loses_no_reply(
     loop: Loop, tmp_path: Path, ends: str
 ) -> None:
     worker = Peer()
@@ -264,13 +264,15 @@ def test_without_a_stream_all_goes_by_the_socket(loop: Loop, worker: Peer, tmp_p
     assert isinstance(loop.next(), ReplyArrived)
 
 
-def test_only_a_worker_that_shares_our_clock_is_told_the_instant(loop: Loop, worker: Peer) -> None:
+def test_a_worker_that_shares_our_clock_gets_the_expiry_time(loop: Loop, worker: Peer) -> None:
     loop.connect(worker.address, is_ours=True)
     loop.forward(loop.request("x"))
     assert worker_messages.decode_task(worker.receive()).expires_at == 1_000.25
 
 
-def test_so_it_is_of_each_in_a_batch(loop: Loop, worker: Peer, other: Peer) -> None:
+def test_only_a_worker_that_shares_our_clock_gets_the_expiry_times_of_a_batch(
+    loop: Loop, worker: Peer, other: Peer
+) -> None:
     for end, id, is_ours in ((worker, WORKER, True), (other, WorkerId("w-2", 1), False)):
         loop.connect(end.address, id, is_ours=is_ours)
         tries = (
@@ -282,7 +284,9 @@ def test_so_it_is_of_each_in_a_batch(loop: Loop, worker: Peer, other: Peer) -> N
         assert told == ([1_000.25, 1_000.5] if is_ours else [None, None])
 
 
-def test_a_once_request_is_told_of_or_no_worker_gets_it(loop: Loop, worker: Peer) -> None:
+def test_a_once_request_is_sent_to_a_worker_only_after_the_launcher_has_its_id(
+    loop: Loop, worker: Peer
+) -> None:
     loop.connect(worker.address)
     for is_stuck in (True, False):
         loop.is_launcher_stuck = is_stuck
@@ -307,13 +311,13 @@ def test_a_refusal_goes_to_its_client(loop: Loop) -> None:
     assert msgpack.unpackb(loop.client.recv_multipart()[-1])["reason"] == "no_workers"
 
 
-def test_what_only_tells_of_something_does_nothing(loop: Loop) -> None:
+def test_reply_dropped_and_forget_cause_no_event(loop: Loop) -> None:
     request = loop.request("x")
     loop.perform(ReplyDropped(WORKER, request), Forget(request))
     loop.assert_idle()
 
 
-def test_a_task_for_nobody_is_undelivered(loop: Loop) -> None:
+def test_a_task_for_a_worker_without_a_link_is_undelivered(loop: Loop) -> None:
     loop.forward(loop.request("x"))
     assert loop.next() == WorkerLost(WORKER, "it had already disconnected", undelivered=True)
 
@@ -329,13 +333,13 @@ def test_a_task_for_a_worker_that_owes_a_reply_is_undelivered(loop: Loop, worker
 # --- the loop -------------------------------------------------------------------------------------
 
 
-def test_it_sleeps_until_the_instant_and_no_longer(loop: Loop, clock: Clock) -> None:
+def test_poll_sleeps_exactly_until_its_deadline(loop: Loop, clock: Clock) -> None:
     loop.request("first")
     assert clock.poll(0.3, has_no_idle_worker=False) == []
     assert clock.waited_s == pytest.approx(0.3)
 
 
-def test_what_is_due_does_not_wait_for_all_that_goes_on_arriving_after_a_stall(
+def test_constant_arrivals_after_a_stall_do_not_delay_the_timers_without_limit(
     loop: Loop, clock: Clock
 ) -> None:
     """Every arrival is a reason to read on, but requests arrive for as long as there are clients;
@@ -372,12 +376,12 @@ def test_what_arrives_during_a_second_pause_is_read_before_the_timers(
     assert list(loop.transport.poll(clock.now - 2 * STALL_S)) == [GONE]
 
 
-def test_an_event_of_our_own_is_not_waited_for(loop: Loop, clock: Clock) -> None:
+def test_an_emitted_event_is_returned_without_waiting(loop: Loop, clock: Clock) -> None:
     loop.transport.emit(GONE)
     assert (clock.poll(has_no_idle_worker=False), clock.waited_s) == ([GONE], 0)
 
 
-def test_no_message_is_left_lying_where_wake_ups_are_swallowed(loop: Loop) -> None:
+def test_no_message_is_missed_while_client_and_worker_send_at_the_same_time(loop: Loop) -> None:
     """Everybody sends while everybody reads, and the loop may sleep only when nothing is left."""
     number = 500
     with peer_process() as worker:
@@ -417,7 +421,7 @@ def _kinds(events: list[Event]) -> list[type[Event]]:
     ("has_no_idle_worker", "due_in_s", "unread_s"),
     [(True, PATIENCE_S, NAP_S), (False, PATIENCE_S, 0), (True, NAP_S / 4, NAP_S / 4)],
 )
-def test_a_request_lies_unread_for_a_nap_if_nobody_is_free_and_nothing_is_due(
+def test_reading_is_delayed_only_if_no_worker_is_idle_and_no_timer_is_due(
     loop: Loop, clock: Clock, has_no_idle_worker: bool, due_in_s: float, unread_s: float
 ) -> None:
     _ask_while_nobody_is_free(loop)
@@ -425,7 +429,9 @@ def test_a_request_lies_unread_for_a_nap_if_nobody_is_free_and_nothing_is_due(
     assert clock.waited_s == pytest.approx(unread_s, abs=1e-6)
 
 
-def test_a_large_request_lies_unread_no_longer_than_a_small_one(loop: Loop, clock: Clock) -> None:
+def test_delayed_reading_delays_a_large_request_no_longer_than_a_small_one(
+    loop: Loop, clock: Clock
+) -> None:
     """It is read in many chunks: each of them is no reason to wait for the next."""
     _ask_while_nobody_is_free(loop, bytes(8_000_000))
     wait_until(clock.poll, what="the request", step=loop.wait_for_unread_request)
@@ -440,7 +446,7 @@ def test_a_large_request_lies_unread_no_longer_than_a_small_one(loop: Loop, cloc
         (0.0, 2, [RequestArrived, ReplyArrived]),
     ],
 )
-def test_a_reply_comes_before_what_lay_unread_unless_that_may_be_more_urgent_than_others(
+def test_a_reply_is_read_before_delayed_requests_unless_these_may_have_a_higher_priority(
     loop: Loop,
     clock: Clock,
     worker: Peer,
@@ -463,7 +469,7 @@ def test_a_reply_comes_before_what_lay_unread_unless_that_may_be_more_urgent_tha
                 assert _kinds(clock.poll(has_no_idle_worker=False)) == [RequestArrived]
 
 
-def test_who_is_only_about_to_ask_is_looked_at_with_each_reply(
+def test_with_an_incomplete_connection_clients_are_read_with_each_reply(
     loop: Loop, clock: Clock, worker: Peer, tmp_path: Path
 ) -> None:
     """To greet, or to send what is large, takes many looks; each would take half of a nap."""
@@ -481,13 +487,15 @@ def test_who_is_only_about_to_ask_is_looked_at_with_each_reply(
             assert _kinds(clock.poll()) == [ReplyArrived, RequestArrived]
 
 
-def test_a_nap_makes_nobody_late(loop: Loop, clock: Clock) -> None:
+def test_delayed_reading_ends_at_the_deadline_of_the_poll(loop: Loop, clock: Clock) -> None:
     loop.request("first")
     assert clock.poll(NAP_S / 2) == []
     assert clock.waited_s == pytest.approx(NAP_S / 2, abs=1e-6)
 
 
-def test_what_does_not_come_from_clients_is_not_waited_for(loop: Loop, clock: Clock) -> None:
+def test_an_emitted_event_is_not_delayed_while_all_workers_are_busy(
+    loop: Loop, clock: Clock
+) -> None:
     _ask_while_nobody_is_free(loop)
     loop.transport.emit(GONE)
     assert (_kinds(clock.poll()), clock.waited_s) == ([ClientGone, RequestArrived], 0)
@@ -526,7 +534,7 @@ def _calls_of_a_round_trip(loop: Loop, worker: Peer, request: RequestId) -> int:
 # --- the end of a worker --------------------------------------------------------------------------
 
 
-def test_a_lost_worker_is_told_once_and_its_link_closed(loop: Loop, other: Peer) -> None:
+def test_a_lost_worker_is_reported_once_and_its_link_closed(loop: Loop, other: Peer) -> None:
     loop.connect(other.address, OTHER)  # the first socket brings descriptors that stay
     request = loop.request("x")
     before = descriptors()
@@ -540,7 +548,7 @@ def test_a_lost_worker_is_told_once_and_its_link_closed(loop: Loop, other: Peer)
     wait_until(lambda: descriptors() <= before)
 
 
-def test_a_worker_that_is_found_dead_by_a_once_task_is_told_of_and_closed(
+def test_a_once_task_for_a_dead_worker_is_reported_as_undelivered_and_the_link_is_closed(
     loop: Loop, other: Peer
 ) -> None:
     """Whether the task was delivered decides whether another worker may have it; and to look reads
@@ -561,7 +569,7 @@ def test_a_worker_that_is_found_dead_by_a_once_task_is_told_of_and_closed(
     wait_until(lambda: descriptors() <= before)
 
 
-def test_any_other_task_for_a_dead_worker_is_taken_back_by_the_news_of_its_death(
+def test_an_ordinary_task_for_a_dead_worker_gives_only_the_worker_lost_event(
     loop: Loop,
 ) -> None:
     request = loop.request("x")
@@ -573,7 +581,7 @@ def test_any_other_task_for_a_dead_worker_is_taken_back_by_the_news_of_its_death
     assert loop.next() == WorkerLost(WORKER, "its connection closed")
 
 
-def test_what_is_decided_in_the_turn_of_a_death_was_certainly_not_delivered(loop: Loop) -> None:
+def test_a_task_forwarded_in_the_turn_of_its_workers_death_is_undelivered(loop: Loop) -> None:
     """The worker's last reply and its end come in one turn; the reply brings it the next task."""
     first, second = loop.request("x"), loop.request("y", once=True)
     worker = Peer()
@@ -595,7 +603,7 @@ def test_what_is_decided_in_the_turn_of_a_death_was_certainly_not_delivered(loop
     assert [event.undelivered for event in lost] == [True, True]
 
 
-def test_of_several_that_die_together_none_is_said_to_have_had_what_it_was_just_refused(
+def test_a_task_forwarded_to_the_second_of_two_dead_workers_is_undelivered(
     loop: Loop,
 ) -> None:
     """A request that was lost with the first of them is decided to go to the second."""
@@ -617,7 +625,7 @@ def test_of_several_that_die_together_none_is_said_to_have_had_what_it_was_just_
     assert lost[1].undelivered
 
 
-def test_an_exit_that_the_link_does_not_notice_is_told_by_the_launcher(
+def test_an_exit_that_the_link_does_not_notice_loses_the_worker_after_a_grace_time(
     loop: Loop, worker: Peer
 ) -> None:
     """A child of the dead worker may still hold its connection."""
@@ -629,7 +637,7 @@ def test_an_exit_that_the_link_does_not_notice_is_told_by_the_launcher(
     loop.assert_idle()
 
 
-def test_the_last_reply_comes_before_the_launchers_news(
+def test_the_last_reply_comes_before_the_exit_that_the_launcher_reports(
     loop: Loop, clock: Clock, worker: Peer
 ) -> None:
     loop.connect(worker.address)
@@ -643,7 +651,7 @@ def test_the_last_reply_comes_before_the_launchers_news(
     assert loop.next() == WorkerLost(WORKER, "exited with code 0")
 
 
-def test_an_exit_that_the_link_has_noticed_is_told_once(loop: Loop, clock: Clock) -> None:
+def test_an_exit_that_the_link_has_noticed_is_reported_once(loop: Loop, clock: Clock) -> None:
     worker = Peer()
     loop.connect(worker.address)
     loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
@@ -653,7 +661,7 @@ def test_an_exit_that_the_link_has_noticed_is_told_once(loop: Loop, clock: Clock
     loop.assert_idle()
 
 
-def test_the_exit_of_an_old_incarnation_is_not_that_of_its_successor(
+def test_the_exit_of_an_old_process_does_not_affect_its_successor(
     loop: Loop, clock: Clock, worker: Peer
 ) -> None:
     successor = WorkerId("w-1", 2)

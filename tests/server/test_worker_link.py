@@ -116,7 +116,7 @@ def test_a_worker_that_must_be_pinged_is_ready_when_it_has_answered(
     assert read_until(link, WorkerReady) == [WorkerReady(WORKER)]
 
 
-def test_a_ping_that_is_answered_with_nothing_is_no_sign_of_life(dial: Dial, worker: Peer) -> None:
+def test_an_empty_reply_to_the_ping_loses_the_link(dial: Dial, worker: Peer) -> None:
     link = dial(worker.address, must_ping=True)
     read_until(link, WorkerConnected)
     worker.receive()
@@ -124,14 +124,14 @@ def test_a_ping_that_is_answered_with_nothing_is_no_sign_of_life(dial: Dial, wor
     assert lost(link) == WorkerLost(WORKER, "it sent an empty reply to the ping")
 
 
-def test_nobody_at_the_address_is_told_at_once(dial: Dial) -> None:
+def test_a_port_without_a_listener_loses_the_link_at_once(dial: Dial) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         link = dial(f"tcp://127.0.0.1:{taken.getsockname()[1]}")
         assert lost(link) == WorkerLost(WORKER, "no process listens at its address")
 
 
-def test_a_path_without_a_socket_is_told_at_once(dial: Dial, tmp_path: Path) -> None:
+def test_a_path_without_a_socket_loses_the_link_at_once(dial: Dial, tmp_path: Path) -> None:
     link = dial(f"ipc://{tmp_path}/none")
     assert lost(link) == WorkerLost(WORKER, "no process listens at its address")
 
@@ -153,7 +153,7 @@ def test_a_peer_that_is_frozen_from_the_start_is_given_up(
     assert lost(link) == WorkerLost(WORKER, "the handshake failed")
 
 
-def test_a_server_of_another_kind_is_no_worker(dial: Dial, listener: socket.socket) -> None:
+def test_an_http_server_at_the_address_loses_the_link(dial: Dial, listener: socket.socket) -> None:
     link = dial(f"tcp://127.0.0.1:{listener.getsockname()[1]}")
     connection, _ = listener.accept()
     with connection:
@@ -161,7 +161,7 @@ def test_a_server_of_another_kind_is_no_worker(dial: Dial, listener: socket.sock
     lost(link)
 
 
-def test_a_socket_of_another_kind_is_no_worker(dial: Dial) -> None:
+def test_a_wrong_socket_type_at_the_address_loses_the_link(dial: Dial) -> None:
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
     with context, context.socket(zmq.PULL) as pull:
         pull.bind("tcp://127.0.0.1:*")
@@ -192,7 +192,7 @@ def test_a_task_is_sent_and_its_reply_read(dial: Dial, worker: Peer) -> None:
         (worker_messages.encode_error(500, "no"), WorkerReply(Outcome.ANSWER, 500, error="no")),
     ],
 )
-def test_a_reply_is_what_its_frames_say(
+def test_the_frames_of_a_reply_decide_its_outcome(
     dial: Dial, worker: Peer, frames: list[bytes], reply: WorkerReply
 ) -> None:
     link = ready(dial(worker.address))
@@ -225,7 +225,7 @@ def test_a_worker_that_owes_a_reply_gets_no_second_task(dial: Dial, worker: Peer
 
 
 @pytest.mark.parametrize("late_s", [0.0, 0.1])
-def test_the_reply_is_told_before_the_death_however_late_it_is_read(
+def test_the_reply_is_reported_before_the_death_however_late_it_is_read(
     dial: Dial, late_s: float
 ) -> None:
     worker = Peer()
@@ -242,7 +242,7 @@ def test_the_reply_is_told_before_the_death_however_late_it_is_read(
     ]
 
 
-def test_a_task_for_a_dead_worker_is_undelivered_or_its_death_is_told(dial: Dial) -> None:
+def test_a_task_for_a_dead_worker_ends_in_a_lost_link(dial: Dial) -> None:
     for _ in range(5):
         worker = Peer()
         link = ready(dial(worker.address))
@@ -261,7 +261,7 @@ def test_a_task_for_a_worker_that_is_known_to_be_dead_is_undelivered(dial: Dial)
     assert not link.send(TASK)
 
 
-def test_what_was_sent_to_nobody_does_not_reach_who_comes_later(dial: Dial) -> None:
+def test_a_task_of_a_lost_link_does_not_reach_a_later_worker_at_the_address(dial: Dial) -> None:
     """libzmq keeps it, and would deliver it to whoever binds the address, if it tried again."""
     address = free_address()
     link = dial(address)
@@ -351,7 +351,9 @@ def test_tasks_go_by_the_stream_and_large_ones_by_zeromq(streaming: Streaming) -
     assert list(link.read()) == []
 
 
-def test_a_request_goes_by_the_stream_in_one_chunk(streaming: Streaming) -> None:
+def test_a_request_sent_by_the_stream_arrives_with_its_id_expiry_and_payload(
+    streaming: Streaming,
+) -> None:
     link, _, _, stream = streaming
     assert link.send_request("r1", Forward(WORKER, RequestId(1), 1, 2.5, 1_000.25), ANSWER)
     task = worker_messages.decode_task(stream.receive() or [])
@@ -371,7 +373,7 @@ def test_a_request_goes_by_the_stream_in_one_chunk(streaming: Streaming) -> None
         (worker_messages.encode_error(500, "no"), WorkerReply(Outcome.ANSWER, 500, error="no")),
     ],
 )
-def test_a_reply_by_the_stream_is_what_its_frames_say(
+def test_the_frames_of_a_reply_by_the_stream_decide_its_outcome(
     streaming: Streaming, frames: list[bytes], reply: WorkerReply
 ) -> None:
     link, _, _, stream = streaming
@@ -381,7 +383,9 @@ def test_a_reply_by_the_stream_is_what_its_frames_say(
     assert read_until(link, ReplyArrived) == [ReplyArrived(WORKER, reply)]
 
 
-def test_a_chunk_of_a_reply_that_looks_like_another_is_but_a_chunk(streaming: Streaming) -> None:
+def test_a_part_of_a_reply_that_looks_like_a_whole_message_is_not_taken_for_one(
+    streaming: Streaming,
+) -> None:
     link, _, _, stream = streaming
     inner = encode([ANSWER])
     value = bytes(100) + inner
@@ -399,7 +403,7 @@ def test_a_chunk_of_a_reply_that_looks_like_another_is_but_a_chunk(streaming: St
         answered(link)
 
 
-def test_a_reply_to_a_batch_that_is_for_one_is_garbled(streaming: Streaming) -> None:
+def test_a_single_reply_to_a_batch_is_garbled(streaming: Streaming) -> None:
     link, _, _, stream = streaming
     link.send([msgpack.packb({"batch": []}), ANSWER, ANSWER], requests=2)
     stream.receive()
@@ -427,7 +431,7 @@ def test_a_batch_and_its_replies_go_by_the_stream(streaming: Streaming) -> None:
     assert event == BatchReplied(WORKER, (WorkerReply(Outcome.ANSWER, value=ANSWER),) * 2, 0.5)
 
 
-def test_who_owes_a_reply_by_the_stream_gets_no_second_task(streaming: Streaming) -> None:
+def test_a_worker_that_owes_a_reply_by_the_stream_gets_no_second_task(streaming: Streaming) -> None:
     link, worker, _, stream = streaming
     assert link.send(TASK)
     assert not link.send(TASK)
@@ -437,7 +441,7 @@ def test_who_owes_a_reply_by_the_stream_gets_no_second_task(streaming: Streaming
     assert not worker.has_message(0.02)
 
 
-def test_the_reply_by_the_stream_is_told_before_the_death(streaming: Streaming) -> None:
+def test_a_reply_by_the_stream_is_reported_before_the_death(streaming: Streaming) -> None:
     link, worker, _, stream = streaming
     link.send(TASK)
     stream.receive()
@@ -462,14 +466,16 @@ def test_a_task_that_was_never_read_is_undelivered(streaming: Streaming, has_rea
     assert lost(link) == WorkerLost(WORKER, "its connection closed", undelivered=not has_read)
 
 
-def test_who_dies_with_nothing_in_hand_has_been_delivered_nothing(streaming: Streaming) -> None:
+def test_the_death_of_an_idle_worker_is_not_marked_as_undelivered(streaming: Streaming) -> None:
     link, worker, _, stream = streaming
     stream.close()
     worker.close(linger_ms=0)
     assert lost(link) == WorkerLost(WORKER, "its connection closed")
 
 
-def test_a_task_for_who_has_closed_its_stream_is_undelivered(streaming: Streaming) -> None:
+def test_a_task_for_a_worker_that_has_closed_its_stream_is_undelivered(
+    streaming: Streaming,
+) -> None:
     link, _, _, stream = streaming
     stream.close()
     assert not link.send(TASK)
@@ -507,7 +513,7 @@ def test_the_last_reply_by_the_socket_may_come_after_the_end_of_the_stream(
     assert lost(link) == WorkerLost(WORKER, "its connection closed", undelivered=True)
 
 
-def test_a_death_without_a_last_reply_is_told_by_the_socket(streaming: Streaming) -> None:
+def test_a_death_without_a_last_reply_is_reported_by_the_socket(streaming: Streaming) -> None:
     link, worker, _, stream = streaming
     link.send(LARGE_TASK)
     worker.receive()
@@ -516,7 +522,7 @@ def test_a_death_without_a_last_reply_is_told_by_the_socket(streaming: Streaming
     assert read_until(link, WorkerLost) == [WorkerLost(WORKER, "its connection closed")]
 
 
-def test_a_stream_that_is_open_is_not_taken(streaming: Streaming) -> None:
+def test_take_closed_stream_returns_none_while_the_stream_is_open(streaming: Streaming) -> None:
     link, worker, _, _ = streaming
     link.send(LARGE_TASK)
     worker.receive()
@@ -524,13 +530,13 @@ def test_a_stream_that_is_open_is_not_taken(streaming: Streaming) -> None:
     assert link.take_closed_stream() is None
 
 
-def test_who_speaks_by_the_stream_without_being_asked_is_lost(streaming: Streaming) -> None:
+def test_a_reply_by_the_stream_without_a_request_loses_the_link(streaming: Streaming) -> None:
     link, _, _, stream = streaming
     stream.send([ANSWER])
     assert lost(link) == WorkerLost(WORKER, "it sent a reply without a request")
 
 
-def test_nothing_of_a_link_stays_readable_when_all_was_read(streaming: Streaming) -> None:
+def test_no_descriptor_of_a_link_stays_readable_when_all_was_read(streaming: Streaming) -> None:
     link, _, _, stream = streaming
     link.send(TASK)
     stream.receive()

@@ -28,7 +28,7 @@ def status_of(
     }
 
 
-def test_a_point_is_what_came_between_two_statuses() -> None:
+def test_a_point_has_the_rates_and_percentiles_between_two_statuses() -> None:
     history = ChartPoints()
     history.add_status(100.0, status_of({"200": 10}, {0.001: 10}, failovers=3))
     took_s = {0.001: 14, 0.02: 15, 0.2: 1}
@@ -59,7 +59,7 @@ def test_a_clock_that_stands_still_or_goes_back_makes_no_point() -> None:
     assert [(point.at, point.answers_per_s) for point in history.points] == [(6.0, 5.0)]
 
 
-def test_a_new_balancer_counts_from_nothing() -> None:
+def test_after_a_balancer_restart_rates_count_from_zero() -> None:
     history = ChartPoints()
     history.add_status(1.0, status_of({"200": 1000}, {0.001: 1000}, failovers=9))
     history.add_status(2.0, status_of({"200": 30}, {0.01: 30}, failovers=3))
@@ -68,7 +68,7 @@ def test_a_new_balancer_counts_from_nothing() -> None:
     assert point.p50_ms == pytest.approx(10)
 
 
-def test_a_new_balancer_is_known_even_if_it_has_had_more_requests() -> None:
+def test_a_balancer_restart_is_detected_even_if_the_total_has_risen() -> None:
     history = ChartPoints()
     history.add_status(1.0, status_of({"200": 5, "503": 2}, {0.001: 5}))
     history.add_status(2.0, status_of({"200": 9}, {0.001: 9}))

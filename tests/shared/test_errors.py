@@ -34,7 +34,7 @@ def test_every_refusal_is_the_exception_that_says_what_to_do(reason: Reason) -> 
     assert (error.status, error.reason) == (STATUS[reason], reason.value)
 
 
-def test_an_error_of_the_handler_is_no_poison() -> None:
+def test_a_handler_error_reply_becomes_a_plain_handler_error() -> None:
     error = error_for(Reply(500, error="ValueError: no", reason="handler_error"))
     assert type(error) is errors.HandlerError
     assert str(error) == "ValueError: no"
@@ -44,7 +44,7 @@ def test_a_payload_that_the_worker_could_not_read_is_a_bad_request() -> None:
     assert type(error_for(Reply(400, reason="malformed"))) is errors.BadRequest
 
 
-def test_a_status_of_the_future_is_an_error_without_a_class_of_its_own() -> None:
+def test_an_unknown_status_becomes_a_plain_cluster_error() -> None:
     error = error_for(Reply(418, reason="teapot"))
     assert type(error) is ClusterError
     assert str(error) == "status 418"
@@ -60,7 +60,7 @@ def test_an_error_tells_who_was_tried_and_whether_it_may_have_run() -> None:
     assert not error_for(Reply(503)).may_have_run
 
 
-def test_one_clause_catches_them_all() -> None:
+def test_every_error_class_is_a_cluster_error() -> None:
     for kind in set(CLASSES.values()) | {errors.HandlerError}:
         assert issubclass(kind, ClusterError)
         with pytest.raises(ClusterError):

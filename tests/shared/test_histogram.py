@@ -31,7 +31,7 @@ def test_the_limits_rise_by_a_quarter() -> None:
 
 
 @pytest.mark.parametrize("limit_s", LIMITS_S)
-def test_a_limit_belongs_to_its_class_and_what_is_above_to_the_next(limit_s: float) -> None:
+def test_a_value_at_a_limit_is_in_that_bucket_and_a_larger_one_in_the_next(limit_s: float) -> None:
     number = LIMITS_S.index(limit_s)
     assert histogram_of(limit_s, limit_s * 1.001).counts == {number: 1, number + 1: 1}
 
@@ -43,17 +43,17 @@ def test_a_quantile_is_the_limit_of_its_class() -> None:
     assert quantile_s(counts, 0.999) == 0.1
 
 
-def test_there_is_no_quantile_of_nothing() -> None:
+def test_an_empty_histogram_has_no_quantile() -> None:
     assert quantile_s({}, 0.5) is None
 
 
-def test_what_is_longer_than_all_classes_is_counted() -> None:
+def test_a_value_above_the_last_bucket_is_counted() -> None:
     histogram = histogram_of(1000.0)
     assert quantile_s(histogram.counts, 0.5) == LIMITS_S[-1]
     assert histogram.sum_s == 1000.0
 
 
-def test_the_difference_is_what_came_between() -> None:
+def test_the_difference_has_only_the_values_recorded_since() -> None:
     histogram = histogram_of(0.001, 1.0)
     earlier = dict(histogram.counts)
     histogram.record(1.0)
@@ -62,7 +62,7 @@ def test_the_difference_is_what_came_between() -> None:
     assert brought == histogram_of(1.0, 20.0).counts
 
 
-def test_a_new_count_that_is_lower_begins_anew() -> None:
+def test_counts_that_have_fallen_are_taken_as_a_restart_from_zero() -> None:
     assert difference({3: 1}, {3: 5, 7: 1}) == {3: 1}
     assert difference({3: 6}, {3: 5, 7: 1}) == {3: 6}
 

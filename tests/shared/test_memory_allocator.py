@@ -51,5 +51,5 @@ def test_freed_memory_is_used_again_without_being_mapped_anew() -> None:
     assert faults("keep") < 1_000
 
 
-def test_who_has_set_the_allocator_knows_better() -> None:
+def test_allocator_variables_set_by_the_user_are_not_overridden() -> None:
     assert faults("keep", MALLOC_TRIM_THRESHOLD_="131072", MALLOC_MMAP_THRESHOLD_="131072") > 10_000

@@ -35,7 +35,7 @@ def test_a_command_on_windows_prints_one_line(tmp_path, command):
 
 
 @pytest.mark.parametrize("name", ["Client", "Cluster", "Executor"])
-def test_an_import_on_windows_says_the_same(tmp_path, name):
+def test_an_import_on_windows_fails_with_the_line_about_the_platform(tmp_path, name):
     assert error_on_windows(tmp_path, "-c", f"from balancer import {name}").endswith(LINE)
 
 

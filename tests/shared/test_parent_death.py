@@ -94,13 +94,13 @@ def test_the_kernel_kills_a_child_that_is_frozen(pids: list[int]) -> None:
     wait_until_gone(pids[0])
 
 
-def test_whose_parent_is_already_gone_exits_at_once() -> None:
+def test_a_child_whose_parent_is_already_gone_exits_at_once() -> None:
     code = "import os, balancer.process.parent_death as death; death.die_with_parent(os.getpid())"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, timeout=PATIENCE_S)
     assert (done.returncode, done.stderr) == (1, b"")
 
 
-def test_the_thread_kills_the_group_that_it_leads(pids: list[int]) -> None:
+def test_the_watcher_thread_kills_the_process_group_that_its_process_leads(pids: list[int]) -> None:
     launcher = launch(
         """
         import os, subprocess, time
@@ -117,7 +117,7 @@ def test_the_thread_kills_the_group_that_it_leads(pids: list[int]) -> None:
         wait_until_gone(pid)
 
 
-def test_the_thread_spares_a_group_that_it_does_not_lead() -> None:
+def test_the_watcher_thread_spares_a_group_that_its_process_does_not_lead() -> None:
     code = """if True:
         import sys, time
         from balancer.process import parent_death
@@ -140,7 +140,7 @@ def test_the_thread_spares_a_group_that_it_does_not_lead() -> None:
             assert process.wait(PATIENCE_S) == 1  # And we, of the same group, are here to see it.
 
 
-def test_the_hang_up_takes_what_the_process_itself_started(pids: list[int]) -> None:
+def test_the_death_of_the_launcher_kills_a_process_and_its_children(pids: list[int]) -> None:
     launcher = launch(
         """
         import itertools, os, subprocess

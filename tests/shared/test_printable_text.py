@@ -3,12 +3,12 @@
 from balancer.text.printable_text import printable_block, printable_line
 
 
-def test_what_can_be_read_stays() -> None:
+def test_printable_text_is_unchanged() -> None:
     text = "größer → 5%, \N{WOMAN}\N{ZERO WIDTH JOINER}\N{ROCKET}"
     assert printable_line(text) == printable_block(text) == text
 
 
-def test_what_a_terminal_would_obey_is_written_out() -> None:
+def test_control_characters_are_escaped() -> None:
     text = "\x1b[2J\x07\x7f\x9b\u202e\u2066\u2028\r"
     shown = r"\u001b[2J\u0007\u007f\u009b\u202e\u2066\u2028\u000d"
     assert printable_line(text) == printable_block(text) == shown

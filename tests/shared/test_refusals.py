@@ -47,7 +47,9 @@ def test_an_excerpt_keeps_both_ends() -> None:
     ],
     ids=lambda text: text[:12],
 )
-def test_a_long_text_in_the_configuration(tmp_path: Path, line: str, cause: str) -> None:
+def test_a_long_value_in_the_configuration_is_shortened_in_the_error(
+    tmp_path: Path, line: str, cause: str
+) -> None:
     (tmp_path / "c.toml").write_text(line)
     with pytest.raises(ConfigError) as raised:
         load({"config": str(tmp_path / "c.toml")}, [], {})
@@ -72,7 +74,9 @@ def test_a_long_text_in_the_configuration(tmp_path: Path, line: str, cause: str)
     ],
     ids=lambda arguments: " ".join(arguments)[:16],
 )
-def test_a_long_argument(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_long_argument_is_shortened_in_the_error(
+    arguments: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main(arguments) == 2
     assert 0 < len(capsys.readouterr().err) < 500
 
@@ -89,7 +93,7 @@ def limit_memory() -> None:
         (["run_cluster.py", "bench", "--payload", "/dev/zero"], "use a regular file"),
     ],
 )
-def test_an_endless_file(arguments: list[str], cause: str) -> None:
+def test_an_endless_file_is_refused_in_one_line(arguments: list[str], cause: str) -> None:
     with open("/dev/zero", "rb") as endless:
         done = subprocess.run(
             [sys.executable, *arguments],
@@ -125,7 +129,7 @@ def test_the_limit_is_for_each_line() -> None:
     assert sum(1 for _ in read_lines(ended)) == 200
 
 
-def test_a_huge_file_is_no_certificate(tmp_path: Path) -> None:
+def test_a_huge_certificate_file_is_refused(tmp_path: Path) -> None:
     (file := tmp_path / "disk.img").touch()
     os.truncate(file, 1 << 26)
     with pytest.raises(ValueError, match="too large: give --tls-cert"):
@@ -146,7 +150,9 @@ def test_a_huge_file_is_no_certificate(tmp_path: Path) -> None:
     ],
     ids=range(8),
 )
-def test_a_long_text_for_the_client(arguments: list[str], stdin: str, cause: str) -> None:
+def test_a_long_input_of_the_client_is_shortened_in_the_error(
+    arguments: list[str], stdin: str, cause: str
+) -> None:
     status, _, errors = run_client("--connect", free_address(), *arguments, stdin=stdin)
     assert status != 0
     assert cause in errors
@@ -154,7 +160,7 @@ def test_a_long_text_for_the_client(arguments: list[str], stdin: str, cause: str
 
 
 @pytest.mark.parametrize("option", ["route", "key", "priority", "timeout", "try_timeout"])
-def test_a_long_option_of_a_call(option: str) -> None:
+def test_a_long_option_of_a_call_is_shortened_in_the_error(option: str) -> None:
     with Client(free_address()) as client, pytest.raises((TypeError, ValueError)) as raised:
         client.send(1, **{option: [LONG]})
     assert len(str(raised.value)) < 200

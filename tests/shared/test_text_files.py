@@ -17,7 +17,7 @@ LINES = ["# größe 😀 \u0a0d", "", "name = 'blue'", "[[pool]]", "handler = 'j
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("mark", ["", "\ufeff"])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
-def test_every_form_has_the_same_meaning(tmp_path, encoding, mark, end):
+def test_every_encoding_and_line_end_gives_the_same_lines(tmp_path, encoding, mark, end):
     data = (mark + end.join(LINES)).encode(encoding)
     assert list(read_lines(bytes([byte]) for byte in data)) == LINES
     (tmp_path / "c.toml").write_bytes(data)
@@ -60,7 +60,7 @@ def test_variables_may_come_from_a_file_with_windows_line_ends():
         ("é\n".encode() + b"\xe9\nb", "line 2 is not UTF-8"),
     ],
 )
-def test_piped_requests(data, error):
+def test_piped_requests_are_decoded_and_an_undecodable_line_is_named(data, error):
     with balancing() as up:
         command = [*COMMAND, "--connect", up.address]
         ended = subprocess.run(

@@ -34,7 +34,7 @@ def test_a_duration_is_read_into_seconds(text: str, duration_s: float) -> None:
     "text",
     ["", "s", "-1", "-1s", "1e3", "nan", "inf", "5M", "1 0", "30 sec", "1,5s", "٣", "9" * 400, "."],
 )
-def test_what_is_no_duration_is_refused_with_the_way_to_write_it(text: str) -> None:
+def test_an_invalid_duration_is_refused_with_examples(text: str) -> None:
     with pytest.raises(ValueError, match="write it like 30, 30s, 500ms, 5m or 2h"):
         parse_duration_s(text)
 
@@ -57,7 +57,7 @@ def test_a_size_is_read_into_bytes(text: str, size_bytes: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "MiB", "-1", "1.5", "1M", "1 TiB", "many", "9" * 5000])
-def test_what_is_no_size_is_refused_with_the_way_to_write_it(text: str) -> None:
+def test_an_invalid_size_is_refused_with_examples(text: str) -> None:
     with pytest.raises(ValueError, match="write it like 1000000, 64 KiB, 16MiB or 1GiB"):
         parse_size_bytes(text)
 

@@ -75,7 +75,7 @@ def test_a_large_reply_is_sent_while_it_is_read(pair: tuple[Stream, Stream]) -> 
     sender.join()
 
 
-def test_what_was_sent_before_the_end_is_read_first() -> None:
+def test_a_reply_sent_before_a_close_is_read_first() -> None:
     for size in (1, BUFFER_BYTES - 1000):
         ours, theirs = ends()
         with closing(ours):
@@ -89,7 +89,7 @@ def test_what_was_sent_before_the_end_is_read_first() -> None:
             assert (ours.has_ended, ours.was_unread) == (True, False)
 
 
-def test_an_end_in_the_middle_of_a_reply_is_no_reply(pair: tuple[Stream, Stream]) -> None:
+def test_a_close_in_the_middle_of_a_reply_gives_no_reply(pair: tuple[Stream, Stream]) -> None:
     raw, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
     with closing(Stream(raw, MAX_BODY_BYTES)) as ours:
         theirs.send(b"\x01\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0half")
@@ -99,7 +99,7 @@ def test_an_end_in_the_middle_of_a_reply_is_no_reply(pair: tuple[Stream, Stream]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="its kernel tells")
-def test_who_ends_without_having_read_the_task_is_told_from_who_has() -> None:
+def test_a_closed_stream_shows_whether_the_task_was_read() -> None:
     for has_read in (True, False):
         ours, theirs = ends()
         with closing(ours):
@@ -120,7 +120,7 @@ def test_only_a_reset_says_that_a_task_was_not_read(pair: tuple[Stream, Stream])
     assert (ours.has_ended, ours.was_unread) == (True, False)
 
 
-def test_nothing_can_be_offered_to_who_is_gone(pair: tuple[Stream, Stream]) -> None:
+def test_an_offer_to_a_closed_peer_fails(pair: tuple[Stream, Stream]) -> None:
     ours, theirs = pair
     theirs.close()
     assert not ours.offer(TASK)
@@ -134,7 +134,9 @@ def test_a_task_that_is_not_taken_whole_is_not_delivered(pair: tuple[Stream, Str
     assert theirs.receive() is None
 
 
-def test_a_reply_to_who_is_gone_is_missed_by_nobody(pair: tuple[Stream, Stream]) -> None:
+def test_a_reply_to_a_closed_peer_ends_the_stream_without_an_exception(
+    pair: tuple[Stream, Stream],
+) -> None:
     ours, theirs = pair
     ours.close()
     theirs.send([b"done"])
@@ -142,7 +144,7 @@ def test_a_reply_to_who_is_gone_is_missed_by_nobody(pair: tuple[Stream, Stream])
 
 
 @pytest.mark.parametrize("data", [b"HTTP/1.1 400 Bad Request\r\n\r\n", bytes(100)])
-def test_who_sends_nonsense_has_ended(data: bytes) -> None:
+def test_invalid_bytes_end_the_stream(data: bytes) -> None:
     raw, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
     with closing(Stream(raw, MAX_BODY_BYTES)) as ours, closing(theirs):
         theirs.send(data)
@@ -152,7 +154,7 @@ def test_who_sends_nonsense_has_ended(data: bytes) -> None:
         assert ours.receive() is None, "what comes after it is not believed"
 
 
-def test_a_default_timeout_of_user_code_does_not_count(pair: tuple[Stream, Stream]) -> None:
+def test_a_default_socket_timeout_of_user_code_does_not_apply(pair: tuple[Stream, Stream]) -> None:
     _socket.setdefaulttimeout(0.01)
     try:
         ours, theirs = ends()
@@ -167,7 +169,7 @@ def test_a_default_timeout_of_user_code_does_not_count(pair: tuple[Stream, Strea
         assert not theirs.has_ended
 
 
-def test_a_broken_pipe_that_user_code_made_deadly_kills_nobody() -> None:
+def test_a_broken_pipe_does_not_kill_a_process_with_the_default_sigpipe_action() -> None:
     code = """
 import _socket, signal
 from balancer.net.unix_stream import Stream
@@ -202,7 +204,9 @@ def test_a_stream_is_connected_before_anybody_accepts_it(listener: socket.socket
             assert theirs.receive() == TASK
 
 
-def test_nobody_at_the_path_is_an_error(tmp_path: Path, listener: socket.socket) -> None:
+def test_connecting_to_a_path_without_a_listener_raises(
+    tmp_path: Path, listener: socket.socket
+) -> None:
     for path in (str(tmp_path / "nothing"), listener.getsockname()):
         with pytest.raises(OSError, match=r"No such file|refused"):
             connect(path, MAX_BODY_BYTES)

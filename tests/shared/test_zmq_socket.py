@@ -45,7 +45,7 @@ def test_a_message_is_seen_although_the_descriptor_is_silent(context: Context) -
         assert not has_message(one)
 
 
-def test_connections_are_told_with_their_descriptors(context: Context) -> None:
+def test_monitor_events_carry_the_descriptor_of_their_connection(context: Context) -> None:
     with context.socket(zmq.ROUTER) as router, context.socket(zmq.DEALER) as dealer:
         monitor = Monitor(context, router, zmq.EVENT_ACCEPTED | zmq.EVENT_DISCONNECTED)
         router.bind("tcp://127.0.0.1:*")
@@ -67,7 +67,7 @@ def test_only_the_events_that_were_asked_for_are_told(context: Context) -> None:
         monitor.close()
 
 
-def test_monitors_come_and_go_without_a_trace(context: Context) -> None:
+def test_closed_monitors_leak_no_descriptors(context: Context) -> None:
     """Their addresses never collide, and closing one blocks nobody."""
     with context.socket(zmq.ROUTER) as router:
         router.bind("tcp://127.0.0.1:*")

@@ -73,13 +73,13 @@ def test_slow_rates_have_a_fraction() -> None:
     ]
 
 
-def test_what_peers_wrote_is_one_line_that_commands_nothing() -> None:
+def test_text_from_peers_becomes_one_line_with_escaped_control_characters() -> None:
     assert escaped("a\x1b[31mb\tc") == r"a\u001b[31mb\tc"
     assert escaped("its stack:\n  one\n  two") == "its stack: (and 2 lines)"
     assert escaped("") == ""
 
 
-def test_a_date_that_is_none_takes_as_much_room() -> None:
+def test_an_invalid_date_is_shown_as_blanks_of_the_same_width() -> None:
     assert len(time_of_day("2026-01-02T03:04:05.678+00:00")) == 8
     assert time_of_day("once") == " " * 8
 
@@ -91,7 +91,7 @@ def points(*values: tuple[float, float]) -> list[Point]:
     return [Point(at, value, {}, 0.0, None, None, 0) for at, value in values]
 
 
-def test_the_highest_bar_is_full_and_only_nothing_is_an_eighth() -> None:
+def test_the_highest_bar_is_full_and_only_zero_has_the_lowest_height() -> None:
     assert bars([0.0, 0.001, 4.0, 8.0, None], lines=1) == ["▁▂▄█ "]
     assert bars([0.0, 0.0], lines=1) == ["▁▁"]
     assert bars([], lines=1) == [""]
@@ -103,7 +103,7 @@ def test_the_latest_values_are_taken() -> None:
     assert values_of(many, lambda point: point.answers_per_s, 1.0, 3) == [97.0, 98.0, 99.0]
 
 
-def test_a_while_without_points_is_a_gap_as_long_as_it_was() -> None:
+def test_a_period_without_points_is_a_gap_of_that_length() -> None:
     some = points((1.0, 1.0), (2.1, 2.0), (5.9, 3.0), (7.0, 4.0))
     values = values_of(some, lambda point: point.answers_per_s, 1.0, 10)
     assert values == [1.0, 2.0, None, None, None, 3.0, 4.0]

@@ -47,7 +47,7 @@ def test_keys_move_the_selection_and_stop_at_the_ends(keys: list[str], selected:
     assert model.selected == selected
 
 
-def test_the_selection_stays_with_its_worker_and_else_with_its_place() -> None:
+def test_the_selection_follows_its_worker_or_else_moves_to_the_nearest_row() -> None:
     model = model_of(*NAMES)
     press(model, "j")
     model.on_message(1_001.0, status("test", *map(worker, ("b-1", "a-1", "a-2", "a-3"))))
@@ -75,7 +75,7 @@ def test_an_order_is_given_only_after_yes(key: str, op: str) -> None:
 
 
 @pytest.mark.parametrize("key", ["n", "x", "Y", "q", "escape", "down"])
-def test_any_other_key_does_nothing_but_say_so(key: str) -> None:
+def test_any_key_but_y_cancels_a_confirmation(key: str) -> None:
     model = model_of(*NAMES)
     assert press(model, "x", key) == []
     assert model.unconfirmed is None
@@ -84,18 +84,18 @@ def test_any_other_key_does_nothing_but_say_so(key: str) -> None:
     assert press(model, "y") == []
 
 
-def test_ready_needs_no_yes() -> None:
+def test_ready_needs_no_confirmation() -> None:
     assert press(model_of(*NAMES), "u") == [Command("ready", "a-1")]
 
 
-def test_what_is_asked_about_stays_the_same_while_the_table_changes() -> None:
+def test_a_confirmation_keeps_its_worker_while_the_table_changes() -> None:
     model = model_of(*NAMES)
     press(model, "x")
     model.on_message(1_001.0, status("test", worker("b-1")))
     assert press(model, "y") == [Command("kill", "a-1")]
 
 
-def test_where_there_is_no_worker_there_is_no_order() -> None:
+def test_without_a_worker_no_command_is_sent() -> None:
     for model in (model_of(), Model("test", 1.0)):
         assert press(model, "x", "y", "u") == []
         assert said(model) == "there is no worker to ready"
@@ -118,7 +118,7 @@ def test_an_answer_is_shown_for_a_while_or_until_the_next_key(reply: Message, ki
     assert said(model, 1_051.0) == ""
 
 
-def test_an_order_that_is_still_owed_when_the_cluster_goes_is_told_of() -> None:
+def test_a_command_that_is_unanswered_when_the_cluster_ends_is_reported() -> None:
     model = model_of(*NAMES)
     press(model, "x", "y")
     model.on_disconnected(1_001.0)
@@ -146,7 +146,7 @@ def test_any_key_leaves_the_help_and_does_nothing_else() -> None:
 # --- the cluster ----------------------------------------------------------------------------------
 
 
-def test_silence_is_told_of_once_it_is_too_long() -> None:
+def test_a_late_status_is_reported_after_the_silence_limit() -> None:
     model = model_of(*NAMES)
     assert not model.is_waiting
     model.on_status_requested(1_001.0)
@@ -176,7 +176,7 @@ def test_only_the_last_events_are_kept() -> None:
     assert model.events[-1]["text"] == str(10 * EVENTS_MAX - 1)
 
 
-def test_statuses_become_history() -> None:
+def test_each_status_with_figures_adds_a_point_to_the_history() -> None:
     model = model_of()
     model.on_message(1_001.0, status("test"))
     assert [point.at for point in model.history.points] == [1_001.0]

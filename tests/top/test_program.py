@@ -33,7 +33,7 @@ def fill_backlog(name: str) -> list[socket.socket]:
     return waiting
 
 
-def test_it_shows_the_cluster_and_follows_it() -> None:
+def test_top_shows_the_cluster_and_follows_its_changes() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for(cluster.name, "running", "▸ slow-1", "slow-2  busy", "slow-3")
         cluster.set_worker("slow-3", state="down", why="killed by SIGKILL 0.1 s ago")
@@ -43,7 +43,7 @@ def test_it_shows_the_cluster_and_follows_it() -> None:
         terminal.wait_for("200 500")
 
 
-def test_keys_and_events_cause_no_question_and_many_events_few_drawings() -> None:
+def test_keys_and_events_cause_no_status_request_and_many_events_few_redraws() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name, "--interval", "1h") as terminal:
         terminal.wait_for("▸ slow-1")
         terminal.press("jj")
@@ -74,7 +74,7 @@ def test_a_kill_is_confirmed_then_sent_and_its_answer_shown() -> None:
         assert cluster.orders() == [{"op": "kill", "worker": "slow-2", "by": "top"}]
 
 
-def test_it_follows_the_size_of_its_window() -> None:
+def test_top_follows_the_size_of_its_window() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name, "--interval", "1h") as terminal:
         terminal.wait_for("FAILED", "q quit")
         terminal.resize(160, 45)
@@ -104,7 +104,7 @@ def test_a_signal_ends_it_and_the_terminal_is_as_before(number: signal.Signals) 
         assert terminal.is_as_found()
 
 
-def test_a_terminal_that_stands_still_is_not_waited_for() -> None:
+def test_a_terminal_paused_by_ctrl_s_does_not_block_top() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for("▸ slow-1")
         terminal.press("\x13")  # Ctrl-S
@@ -136,7 +136,7 @@ def test_our_own_error_leaves_the_terminal_as_before() -> None:
         assert b"KeyError: 'queue'" in re.sub(rb"\x1b\[[\d;]*m", b"", terminal.output)
 
 
-def test_it_is_suspended_and_continued_like_any_program() -> None:
+def test_ctrl_z_suspends_top_and_fg_continues_it() -> None:
     shell = ("bash", "-c", 'set -m; "$@"; echo suspended; read; fg >/dev/null', "-")
     with FakeCluster(*THREE) as cluster, top(cluster.name, prefix=shell) as terminal:
         terminal.wait_for("▸ slow-1")
@@ -152,7 +152,7 @@ def test_it_is_suspended_and_continued_like_any_program() -> None:
         assert terminal.is_as_found()
 
 
-def test_where_no_shell_could_continue_it_it_is_not_suspended() -> None:
+def test_ctrl_z_does_not_suspend_top_without_job_control() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for("▸ slow-1")
         terminal.press("\x1a")
@@ -164,7 +164,7 @@ def test_where_no_shell_could_continue_it_it_is_not_suspended() -> None:
 # --- what may befall the cluster ------------------------------------------------------------------
 
 
-def test_it_waits_for_the_cluster_survives_its_end_and_finds_it_again() -> None:
+def test_top_waits_for_the_cluster_survives_its_end_and_finds_it_again() -> None:
     cluster = FakeCluster(*THREE)
     with top(cluster.name) as terminal:
         terminal.wait_for("not running", "q quit")
@@ -179,7 +179,7 @@ def test_it_waits_for_the_cluster_survives_its_end_and_finds_it_again() -> None:
         terminal.wait_for("the cluster ended before it answered: drain slow-1")
 
 
-def test_a_silent_launcher_is_told_of_and_not_asked_again() -> None:
+def test_a_launcher_that_does_not_answer_is_reported_and_not_asked_again() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for("▸ slow-1")
         cluster.is_silent = True
@@ -190,7 +190,7 @@ def test_a_silent_launcher_is_told_of_and_not_asked_again() -> None:
         assert terminal.wait_for_end() == 0
 
 
-def test_a_launcher_that_takes_in_nobody_is_told_of_until_it_does() -> None:
+def test_a_launcher_with_a_full_backlog_is_reported_until_it_accepts() -> None:
     cluster = FakeCluster(*THREE)
     cluster.start(is_accepting=False)
     waiting = fill_backlog(cluster.name)
@@ -206,7 +206,7 @@ def test_a_launcher_that_takes_in_nobody_is_told_of_until_it_does() -> None:
 # --- refusals -------------------------------------------------------------------------------------
 
 
-def test_without_a_terminal_it_names_the_word_that_needs_none() -> None:
+def test_without_a_terminal_top_suggests_the_status_command() -> None:
     done = command_here("top")
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr == (

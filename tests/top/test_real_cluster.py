@@ -12,7 +12,7 @@ from tests.top.terminals import top
 pytestmark = pytest.mark.system
 
 
-def test_it_kills_a_worker_and_outlives_the_balancer_and_the_cluster() -> None:
+def test_top_kills_a_worker_and_outlives_the_balancer_and_the_cluster() -> None:
     with (
         Cluster("workers.demo:slow", "-w", "1") as cluster,
         top(cluster.name, size=(100, 40)) as terminal,

@@ -167,7 +167,7 @@ def test_three_lines_are_the_cluster_the_selected_worker_and_the_keys(width: int
     assert third.endswith("q quit")
 
 
-def test_what_is_cut_shows_that_it_is() -> None:
+def test_a_truncated_line_ends_with_an_ellipsis() -> None:
     model = model_of(*five_workers())
     model.on_message(NOW, event("line " * 50))
     screen = shown(model, 30)
@@ -247,7 +247,7 @@ def test_without_the_balancer_there_are_no_figures_but_workers() -> None:
     assert "slow-1  busy" in screen
 
 
-def test_states_of_the_cluster_are_told() -> None:
+def test_the_screen_shows_a_draining_silent_or_ended_cluster() -> None:
     model = model_of(*five_workers())
     assert model.status is not None
     model.status["cluster"]["draining"] = True
@@ -266,7 +266,7 @@ def test_a_cluster_without_workers_says_so() -> None:
     assert "no workers" in shown(model_of())
 
 
-def test_what_peers_wrote_moves_nothing() -> None:
+def test_control_characters_from_peers_are_escaped() -> None:
     evil = "\x1b[2J\u202egnp\n\x9b1A"
     model = model_of(worker("slow-1", "down", why=evil, last_death=evil, request=evil))
     model.on_message(NOW, event(evil, source=evil))
@@ -303,7 +303,7 @@ def test_a_long_answer_is_shown_in_full() -> None:
     assert " ".join(shown(model).split()).endswith(text)
 
 
-def test_a_question_names_the_worker_and_what_says_yes() -> None:
+def test_a_confirmation_names_the_worker_and_the_key_for_yes() -> None:
     model = model_of(*five_workers())
     model.on_key(NOW, "x")
     assert shown(model).endswith("  kill slow-1? y: yes, any other key: no")

@@ -52,14 +52,14 @@ def test_an_escape_after_which_nothing_comes_is_the_key() -> None:
     assert decoder.feed(b"[A") == ["[", "A"]
 
 
-def test_a_sequence_that_breaks_off_is_no_key() -> None:
+def test_an_incomplete_escape_sequence_gives_no_key() -> None:
     decoder = KeyDecoder()
     assert decoder.feed(b"\x1b[1;") == []
     assert decoder.flush() == []
     assert decoder.feed(b"d") == ["d"]
 
 
-def test_what_never_ends_is_not_kept() -> None:
+def test_an_escape_sequence_above_the_size_limit_is_dropped() -> None:
     decoder = KeyDecoder()
     decoder.feed(b"\x1b[" + b"1" * PENDING_MAX)
     assert not decoder.is_unfinished

@@ -49,7 +49,7 @@ def test_another_missing_value_is_refused_with_the_fix() -> None:
 
 
 @needs_numpy_2
-def test_only_an_array_that_an_older_reader_would_change_has_a_name_that_it_lacks() -> None:
+def test_only_an_array_with_missing_values_gets_the_new_type_name() -> None:
     assert type_name(texts(["a", None], na_object=None)) == "ndarray_with_missing"
     assert type_name(texts(["a", "b"], na_object=None)) == "ndarray"
 
@@ -78,7 +78,7 @@ def test_invalid_options_of_a_peer_are_refused(options: Any) -> None:
         (">M8[Y]", "2024"),
     ],
 )
-def test_not_a_time_is_nil_in_the_plain_form(dtype: str, item: Any) -> None:
+def test_numpy_nat_is_nil_in_the_plain_form(dtype: str, item: Any) -> None:
     sent = numpy.array([[item, None]], dtype)
     assert plain_form(sent) == [[item, None]]
     assert plain_form(sent[0, 1]) is None

@@ -56,12 +56,12 @@ def test_every_kind_of_call_keeps_types(cluster):
     check_calls(cluster)
 
 
-def test_handlers_in_this_process_get_the_same():
+def test_types_are_kept_with_handlers_in_this_process():
     with Cluster(Values, workers=0, **PATIENT) as cluster:
         check_calls(cluster)
 
 
-def test_our_worker_at_an_endpoint_gets_the_same(tmp_path):
+def test_types_are_kept_with_our_worker_at_an_endpoint(tmp_path):
     address = f"ipc://{tmp_path}/w"
     command = [sys.executable, "-m", "workers", "tests.values.samples:Values", "--bind", address]
     pool = {"name": "own", "endpoints": [address], "routes": ["*"]}
@@ -70,7 +70,7 @@ def test_our_worker_at_an_endpoint_gets_the_same(tmp_path):
         assert cluster.call.show(TYPED * 300) == repr(TYPED * 300)  # a large header
 
 
-def test_an_async_client_gets_the_same(cluster):
+def test_types_are_kept_with_an_async_client(cluster):
     async def ask():
         async with AsyncClient(cluster.address, timeout=PATIENCE_S) as client:
             return await client.call.echo(TYPED), [one async for one in client.stream.each(TYPED)]

@@ -18,7 +18,7 @@ def test_a_taken_address_names_the_fix() -> None:
 @pytest.mark.parametrize(
     "address", ["0.0.0.0:8080", "[::]:8080", "192.168.1.4:8080", "example.org:8080", "10.0.0.1:80"]
 )
-def test_only_loopback(address: str) -> None:
+def test_an_address_beyond_loopback_is_refused_with_the_fix(address: str) -> None:
     with pytest.raises(
         CannotBind, match=r"loopback only: .* add --tls-cert, --tls-key and --token"
     ):
@@ -28,7 +28,7 @@ def test_only_loopback(address: str) -> None:
 @pytest.mark.parametrize(
     "address", ["", "8080", "localhost", "127.0.0.1:", "127.0.0.1:99999", "::1:8"]
 )
-def test_what_is_no_address(address: str) -> None:
+def test_an_invalid_address_is_refused_with_an_example(address: str) -> None:
     with pytest.raises(CannotBind, match=r"write 127\.0\.0\.1:8080"):
         parse_address(address)
 
@@ -37,7 +37,7 @@ def test_what_is_no_address(address: str) -> None:
     ("address", "host"),
     [("127.0.0.1:8080", "127.0.0.1"), ("localhost:8080", "127.0.0.1"), ("[::1]:8080", "::1")],
 )
-def test_what_is_one(address: str, host: str) -> None:
+def test_a_loopback_address_is_parsed_into_host_and_port(address: str, host: str) -> None:
     assert parse_address(address) == (host, 8080)
 
 

@@ -195,7 +195,7 @@ def test_the_connection_outlasts_the_refusal_of_a_small_body(server):
     assert answer(client)[0] == 404
 
 
-def test_what_is_no_request_is_refused_after_the_responses_before_it(server):
+def test_invalid_http_gets_a_400_after_the_earlier_responses(server):
     client, received = server.connect(head() + b"no request\r\n\r\n"), b""
     while b"not valid HTTP" not in received:
         received += (piece := client.recv(1000))
@@ -237,7 +237,7 @@ def test_the_fields_after_a_body_have_the_same_limit(server):
         ("GET /%C3%A9%FF", "/é\ufffd", b"", b"here"),
     ],
 )
-def test_targets(server, start, path, query, host):
+def test_each_form_of_target_gives_its_path_query_and_host(server, start, path, query, host):
     assert answer(server.connect(head(first=f"{start} HTTP/1.1")))[0] == 200
     [scope] = server.counter.scopes
     assert (scope["path"], scope["query_string"]) == (path, query)
@@ -246,7 +246,7 @@ def test_targets(server, start, path, query, host):
 
 @without_tls
 @pytest.mark.parametrize("start", ["GET *", "GET a", "GET ftp://a/", "GET http://[/"])
-def test_invalid_targets(server, start):
+def test_an_invalid_target_gets_a_400(server, start):
     status, text = answer(server.connect(head(first=f"{start} HTTP/1.1")))
     assert status == 400
     assert b"percent-encoded" in text
@@ -303,7 +303,7 @@ def test_http_1_0_gets_no_chunks(server, headers):
 
 @without_tls
 @pytest.mark.parametrize(("method", "status"), [("HEAD", 200), ("GET", 204), ("GET", 304)])
-def test_responses_without_a_body(server, method, status):
+def test_head_204_and_304_responses_have_no_body(server, method, status):
     server.app = responding(b"body", status=status)
     received = read_all(server.connect(head(first=f"{method} / HTTP/1.1") + OLD))
     assert received.split(b"\r\n\r\n")[1].startswith(b"HTTP/1.1 %d" % status)
@@ -311,7 +311,7 @@ def test_responses_without_a_body(server, method, status):
 
 @without_tls
 @pytest.mark.parametrize("headers", [[], [(b"Date", b"then")]])
-def test_any_status_and_one_date(server, headers):
+def test_a_response_may_have_any_status_and_has_one_date_header(server, headers):
     server.app = responding(status=999, headers=headers)
     with begin(server.connect(head())) as response:
         [date] = response.headers.get_all("date")

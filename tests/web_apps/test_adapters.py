@@ -130,7 +130,7 @@ def test_a_generator_runs_to_its_end_before_a_whole_response(method, no_hurry):
         assert (balancer.is_stream, steps) == (False, ["committed"])
 
 
-def test_a_complete_body_does_not_wait_for_a_slow_end_which_a_leaving_client_does_not_cut():
+def test_a_complete_body_is_sent_at_once_and_its_generator_still_runs_to_its_end():
     may_end, steps = threading.Event(), []
 
     def app(environ, start_response):
@@ -505,7 +505,7 @@ def test_the_kind_of_an_application_follows_from_its_signature(app, is_asgi, mon
 
 
 @pytest.mark.parametrize("spec", ["workers.demo:echo", "os:sep", "os:getpid"])
-def test_what_is_no_application_is_refused(spec):
+def test_an_object_that_is_neither_asgi_nor_wsgi_is_refused(spec):
     with pytest.raises(UnknownHandler, match="neither an ASGI nor a WSGI application"):
         import_app(spec)
 

@@ -77,12 +77,12 @@ def asgi():
         yield pair
 
 
-def test_small_wsgi_programs(wsgi):
+def test_small_wsgi_programs_respond_as_under_gunicorn(wsgi):
     for program in strategies.small_programs("wsgi"):
         wsgi.compare(program)
 
 
-def test_small_asgi_programs(asgi):
+def test_small_asgi_programs_respond_as_under_uvicorn(asgi):
     for program in strategies.small_programs("asgi"):
         asgi.compare(program)
 
@@ -95,23 +95,23 @@ def test_an_asgi_application_learns_that_its_client_has_left(asgi, moment, clien
 
 @examples(200)
 @given(program=strategies.wsgi_with_patient_client())
-def test_wsgi_with_a_client_that_waits_for_the_response(wsgi, program):
+def test_generated_wsgi_programs_behave_as_under_gunicorn_if_the_client_waits(wsgi, program):
     wsgi.compare(program)
 
 
 @examples(100)
 @given(program=strategies.wsgi_with_leaving_client())
-def test_wsgi_with_a_client_that_leaves(wsgi, program):
+def test_generated_wsgi_programs_behave_as_under_gunicorn_if_the_client_leaves(wsgi, program):
     wsgi.compare(program)
 
 
 @examples(200)
 @given(program=strategies.asgi_with_patient_client())
-def test_asgi_with_a_client_that_waits_for_the_response(asgi, program):
+def test_generated_asgi_programs_behave_as_under_uvicorn_if_the_client_waits(asgi, program):
     asgi.compare(program)
 
 
 @examples(20)  # an application learns of it only after a silence
 @given(program=strategies.asgi_with_leaving_client())
-def test_asgi_with_a_client_that_leaves(asgi, program):
+def test_generated_asgi_programs_behave_as_under_uvicorn_if_the_client_leaves(asgi, program):
     asgi.compare(program)

@@ -24,7 +24,7 @@ def api():
         (["br", "gzip,chunked"], "br,gzip"),
     ],
 )
-def test_only_chunked_is_removed(api, values, left):
+def test_only_chunked_is_removed_from_the_transfer_encoding(api, values, left):
     with api.connect() as client:
         lines = [f"Transfer-Encoding: {value}" for value in values]
         client.sendall(head(*lines) + b"1\r\na\r\n0\r\n\r\n")

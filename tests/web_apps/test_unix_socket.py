@@ -48,7 +48,7 @@ def listening(path):
 @pytest.mark.parametrize(
     ("text", "address"), [("unix:///run/a:1", "unix:/run/a:1"), ("unix:a.sock", "unix:a.sock")]
 )
-def test_every_source_of_options_takes_it(text, address, tmp_path):
+def test_a_unix_address_is_read_from_the_environment_and_from_toml(text, address, tmp_path):
     config = load({}, (), {"CLUSTER_HTTP": text})
     (tmp_path / "cluster.toml").write_text(to_toml(config))
     assert load({"config": str(tmp_path / "cluster.toml")}, (), {}).http == address
@@ -98,7 +98,7 @@ def test_a_unit_creates_the_directory():
     assert "RuntimeDirectory=no-such-shop\n" in done.stdout
 
 
-def test_an_application_on_a_relative_path_through_a_reload_and_a_stop(path):
+def test_a_relative_socket_path_serves_after_a_reload_and_is_removed_at_the_stop(path):
     options = ["--app", APP, "-w", "1", "--http", f"unix:{path.name}", "--ipc-access", "group"]
     options += ["--trusted-proxies", "127.0.0.1"]
     with Cluster(*options, cwd=path.parent, env={"PYTHONPATH": str(PROJECT)}) as cluster:
@@ -124,7 +124,7 @@ def test_functions_are_private_and_check_the_host_name(path):
     assert not path.exists()
 
 
-def test_tls_and_a_token(path):
+def test_tls_and_a_token_work_on_a_unix_socket(path):
     files = write_files(path.parent)
     flags = [f"--{name.replace('_', '-')}={value}" for name, value in files.items()]
     with Cluster("--app", APP, "-w", "1", "--http", f"unix:{path}", *flags) as cluster:

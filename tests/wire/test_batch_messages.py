@@ -33,7 +33,7 @@ def answer(value: Any) -> WorkerReply:
 # --- the pong -------------------------------------------------------------------------------------
 
 
-def test_a_worker_of_ours_says_what_it_does_with_a_batch() -> None:
+def test_the_pong_of_our_worker_gives_its_batching_mode() -> None:
     assert decode_pong(WorkerId("a", 1), worker_messages.PONG_EACH).batching is Batching.EACH
     assert decode_pong(WorkerId("a", 1), worker_messages.PONG_WHOLE).batching is Batching.WHOLE
 
@@ -80,14 +80,14 @@ def test_a_batch_arrives_as_it_was_sent() -> None:
     ]
 
 
-def test_a_worker_of_ours_is_told_of_a_batch_in_a_fixed_form() -> None:
+def test_a_batch_for_our_worker_has_the_fixed_header() -> None:
     entries = struct.pack("<IddIdd", 1, 1.5, 1001.25, 3, 0.0004, 1002.5)
     header = b"\xc1\x00" + entries + b"r-1\0r-2"
     assert worker_messages.encode_batch(OUR_HEADERS, [b"\x01", b"\x02"])[0] == header
     assert worker_messages.decode_batch([FIXED_HEADER, b"\x01", b"\x02"]) == OUR_TASKS
 
 
-def test_a_fixed_header_of_fewer_or_of_more_is_a_wire_error() -> None:
+def test_a_fixed_header_for_another_number_of_tasks_is_a_wire_error() -> None:
     payloads = [b"\x01"] * 3
     with pytest.raises(WireError, match="not of 3 tasks"):
         worker_messages.decode_batch([FIXED_HEADER, *payloads])
@@ -97,7 +97,7 @@ def test_a_fixed_header_of_fewer_or_of_more_is_a_wire_error() -> None:
             worker_messages.decode_batch([header, *payloads[:2]])
 
 
-def test_what_travels_alone_is_not_as_long_as_a_batch() -> None:
+def test_a_single_task_has_fewer_frames_than_any_batch() -> None:
     alone = worker_messages.encode_task(*OUR_HEADERS[0], b"\x01")
     for frames in (
         alone,
@@ -118,7 +118,7 @@ def test_the_largest_batch_arrives() -> None:
     assert worker_messages.decode_batch(frames) == [Task(b"\x01", *header) for header in headers]
 
 
-def test_one_more_is_too_many() -> None:
+def test_a_batch_above_the_maximum_is_a_wire_error() -> None:
     count = size_limits.BATCH_MAX + 1
     with pytest.raises(WireError):
         worker_messages.decode_batch(
@@ -156,7 +156,7 @@ def test_one_more_is_too_many() -> None:
         pack({"batch": ENTRIES}) + b"\x00",
     ],
 )
-def test_tasks_that_make_no_sense_are_a_wire_error(header: bytes) -> None:
+def test_an_invalid_batch_header_is_a_wire_error(header: bytes) -> None:
     with pytest.raises(WireError):
         worker_messages.decode_batch([header, b"\x01", b"\x02"])
 
@@ -169,7 +169,9 @@ def classified(*frames: bytes, is_trusted: bool = False) -> tuple[WorkerReply, .
 
 
 @pytest.mark.parametrize("is_trusted", [False, True])
-def test_answers_and_empty_replies_need_no_more_than_their_number(is_trusted: bool) -> None:
+def test_a_batch_reply_without_errors_has_only_a_count_and_a_time_in_its_header(
+    is_trusted: bool,
+) -> None:
     replies = [
         worker_messages.encode_value("a"),
         worker_messages.EMPTY_REPLY,
@@ -180,7 +182,7 @@ def test_answers_and_empty_replies_need_no_more_than_their_number(is_trusted: bo
     assert classified(*frames, is_trusted=is_trusted) == (answer("a"), EMPTY, answer(None))
 
 
-def test_they_tell_how_long_they_took_together_if_all_went_well() -> None:
+def test_a_batch_reply_has_its_duration_only_if_it_has_no_error() -> None:
     values = [worker_messages.encode_value(number) for number in range(3)]
     frames = worker_messages.encode_batch_reply(values, 0.0021)
     assert decode_batch_reply(frames, 3, LIMIT_BYTES, True)[1] == 0.0021
@@ -192,7 +194,7 @@ def test_they_tell_how_long_they_took_together_if_all_went_well() -> None:
     assert decode_batch_reply(frames, 3, LIMIT_BYTES, True)[1] is None
 
 
-def test_of_a_worker_of_another_hand_all_values_are_looked_at() -> None:
+def test_one_invalid_value_garbles_the_whole_batch_of_an_untrusted_worker() -> None:
     frames = [pack({"batch": 3}), pack("a"), b"\xc1", pack("c")]
     assert {reply.outcome for reply in classified(*frames)} == {Outcome.GARBLED}
 
@@ -207,7 +209,7 @@ class Large:
         return len(self.buffer)
 
 
-def test_the_value_of_a_frame_that_stays_where_it_is_is_what_is_in_it() -> None:
+def test_a_large_frame_that_is_not_copied_gives_its_value() -> None:
     values_of_ours: list[encoding.Blob] = [pack("a"), Large(pack("b")), pack("c")]
     frames = [pack({"batch": 3, "took_us": 1}), *values_of_ours]
     replies, _ = decode_batch_reply(frames, 3, LIMIT_BYTES, is_trusted=True)
@@ -234,7 +236,7 @@ def test_each_error_stands_beside_the_others_answers(is_trusted: bool) -> None:
     assert classified(*frames, is_trusted=is_trusted) == (error, answer("b"), EXPIRED)
 
 
-def test_what_is_done_or_says_nothing_has_room_beside_the_longest_errors() -> None:
+def test_done_and_none_replies_fit_in_the_header_beside_the_longest_errors() -> None:
     count = size_limits.BATCH_MAX - 2
     longest = worker_messages.encode_error(500, "\N{GRINNING FACE}" * 1000)
     replies = [worker_messages.DONE_REPLY, worker_messages.RETURNED_NONE_REPLY, *[longest] * count]
@@ -255,7 +257,7 @@ def errors_of_the_largest_batch(text: str) -> set[str]:
     return {reply.error for reply in replies}
 
 
-def test_a_thousand_plain_characters_of_error_arrive_for_each_of_the_largest_batch() -> None:
+def test_errors_of_1000_ascii_characters_arrive_whole_in_the_largest_batch() -> None:
     assert errors_of_the_largest_batch("x" * 1000) == {"x" * 1000}
 
 
@@ -316,9 +318,7 @@ NONSENSE = [
 
 @pytest.mark.parametrize("is_trusted", [False, True])
 @pytest.mark.parametrize("header", NONSENSE, ids=lambda header: header[:30].hex())
-def test_a_reply_under_a_header_that_makes_no_sense_is_garbled(
-    header: bytes, is_trusted: bool
-) -> None:
+def test_a_batch_reply_with_an_invalid_header_is_garbled(header: bytes, is_trusted: bool) -> None:
     assert classified(header, b"\x01", b"\x02", b"\x03", is_trusted=is_trusted) == (GARBLED,) * 3
 
 
@@ -328,7 +328,7 @@ def test_a_wrong_number_of_values_is_garbled(header: bytes, count: int) -> None:
     assert classified(header, *[b"\x01"] * count, is_trusted=True) == (GARBLED,) * 3
 
 
-def test_the_reply_to_a_lone_request_is_none_to_a_batch() -> None:
+def test_a_single_reply_to_a_batch_is_garbled() -> None:
     for frames in (
         worker_messages.encode_value("x"),
         worker_messages.EMPTY_REPLY,
@@ -338,7 +338,7 @@ def test_the_reply_to_a_lone_request_is_none_to_a_batch() -> None:
 
 
 @pytest.mark.parametrize("header", [pack({"batch": 3, "took_us": 0}), pack({"batch": [None] * 3})])
-def test_a_value_that_is_not_msgpack_is_garbled_unless_it_comes_from_our_own(
+def test_a_value_that_is_not_msgpack_is_garbled_unless_the_worker_is_trusted(
     header: bytes,
 ) -> None:
     for value in (b"\xc1", b"\x01\x02", b"\x92\x01", b"plain text", b"\x91" * 900 + b"\x92\x01"):
@@ -349,7 +349,9 @@ def test_a_value_that_is_not_msgpack_is_garbled_unless_it_comes_from_our_own(
 
 
 @pytest.mark.parametrize("is_trusted", [False, True])
-def test_a_value_above_the_limit_is_garbled_that_of_an_error_too(is_trusted: bool) -> None:
+def test_a_value_above_the_limit_is_garbled_even_if_it_belongs_to_an_error(
+    is_trusted: bool,
+) -> None:
     at_limit, beyond = pack("x" * (LIMIT_BYTES - 3)), pack("x" * (LIMIT_BYTES - 2))
     header = pack({"batch": [None, None, {"status": 500}]})
     assert GARBLED not in classified(header, b"\x01", b"", at_limit, is_trusted=is_trusted)

@@ -84,7 +84,7 @@ def test_two_body_frames_are_header_and_payload() -> None:
     assert incoming.payload == PAYLOAD
 
 
-def test_what_a_client_leaves_out_is_left_out() -> None:
+def test_options_that_are_none_are_left_out_of_the_header() -> None:
     assert client_request.encode_request(1, timeout_ms=None, once=None) == [pack({"v": 1}), b"\x01"]
     assert accepted(*client_request.encode_request(1)).header == Header()
     assert accepted(pack({}), PAYLOAD).header == Header()
@@ -94,7 +94,7 @@ def test_a_header_can_be_packed_without_its_payload() -> None:
     assert client_request.encode_header(timeout_ms=5, id=None) == pack({"v": 1, "timeout_ms": 5})
 
 
-def test_nil_is_the_same_as_saying_nothing() -> None:
+def test_a_nil_header_field_means_its_default() -> None:
     names = ("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "hello")
     assert accepted(pack(dict.fromkeys(names)), PAYLOAD).header == Header()
 
@@ -110,18 +110,18 @@ def test_an_envelope_may_be_as_long_as_proxies_make_it(count: int) -> None:
     assert accepted(PAYLOAD, envelope=envelope) == Incoming(Header(), PAYLOAD)
 
 
-def test_one_more_envelope_frame_is_too_many() -> None:
+def test_an_envelope_with_too_many_frames_is_refused() -> None:
     envelope = [b"e"] * (client_request.ENVELOPE_FRAMES_MAX + 1)
     assert refused(PAYLOAD, envelope=envelope).error.endswith("an envelope may have 7")
 
 
 @pytest.mark.parametrize(("extra", "is_read"), [(0, True), (1, False)])
-def test_an_envelope_is_not_for_cargo(extra: int, is_read: bool) -> None:
+def test_an_envelope_frame_above_the_size_limit_is_refused(extra: int, is_read: bool) -> None:
     envelope = [b"e" * (client_request.ENVELOPE_FRAME_BYTES_MAX + extra)]
     assert isinstance(read(PAYLOAD, envelope=envelope), Incoming) is is_read
 
 
-def test_no_empty_frame_is_answered_without_an_envelope() -> None:
+def test_a_message_without_an_empty_frame_is_unreadable_and_has_no_envelope() -> None:
     for body in ([PAYLOAD], [b"a", PAYLOAD], [b"a", b"b", PAYLOAD], [b"a", b"b", b"c", PAYLOAD]):
         found = client_request.decode_request(body)
         assert found == Unreadable("no empty frame between envelope and body")
@@ -133,7 +133,7 @@ def test_a_frame_before_a_valid_header_is_ignored():
     assert found == Incoming(Header(priority=2), PAYLOAD)
 
 
-def test_nothing_is_no_request() -> None:
+def test_a_message_without_a_body_is_unreadable() -> None:
     for frames in ([], [b""]):
         assert isinstance(client_request.decode_request(frames), Unreadable)
 
@@ -151,7 +151,7 @@ def test_nothing_is_no_request() -> None:
         ([b"", PAYLOAD], "header: not msgpack"),
     ],
 )
-def test_a_body_that_is_neither_one_value_nor_header_and_value(
+def test_a_body_of_the_wrong_shape_is_unreadable_with_the_cause(
     body: list[bytes], error: str
 ) -> None:
     assert refused(*body) == Unreadable(error)
@@ -233,7 +233,7 @@ def test_a_duration_is_a_number_of_milliseconds(name: str, value: Any) -> None:
     ("timeout_ms", "timeout_s"),
     [(0, 0.0), (1, 0.001), (2.5, 0.0025), (2**63, 2**63 / 1000), (2**64 - 1, (2**64 - 1) / 1000)],
 )
-def test_a_duration_may_be_nothing_or_very_long(timeout_ms: float, timeout_s: float) -> None:
+def test_a_duration_may_be_zero_or_very_long(timeout_ms: float, timeout_s: float) -> None:
     assert accepted(pack({"timeout_ms": timeout_ms}), PAYLOAD).header.timeout_s == timeout_s
 
 
@@ -402,13 +402,13 @@ def test_a_refusal_says_who_was_tried_and_whether_it_may_have_run() -> None:
     assert (reply.may_have_run, reply.retry_after_ms, reply.id) == (True, 13, b"\x07")
 
 
-def test_a_refusal_of_the_unreadable_says_what_is_wrong_with_it() -> None:
+def test_the_refusal_of_an_unreadable_request_names_the_cause() -> None:
     refuse = Refuse(RequestId(1), Reason.MALFORMED, detail="header: not a map")
     error = msgpack.unpackb(reply_encoding.encode_refusal(refuse, None))["error"]
     assert error == "Error 400: Bad Request. The message cannot be read. (header: not a map)"
 
 
-def test_a_reply_may_say_more_than_we_know() -> None:
+def test_unknown_keys_of_a_reply_are_ignored() -> None:
     assert decode_reply(pack({"status": 200, "body": 1, "new": 2})) == Reply(200, 1)
 
 
@@ -455,12 +455,12 @@ def test_invalid_routes_of_a_batch_are_a_wire_error(routes: object) -> None:
 
 
 @pytest.mark.parametrize("declined", ["2", 2.0, True])
-def test_an_invalid_number_of_such_attempts_is_a_wire_error(declined: object) -> None:
+def test_an_invalid_count_of_declined_attempts_is_a_wire_error(declined: object) -> None:
     with pytest.raises(WireError):
         worker_messages.decode_task([msgpack.packb({"declined": declined}), PAYLOAD])
 
 
-def test_a_worker_of_ours_is_told_in_a_fixed_form() -> None:
+def test_a_task_for_our_worker_has_the_fixed_header() -> None:
     header, payload = worker_messages.encode_task("r-7", 2, 1.5, 1001.25, PAYLOAD)
     assert header == b"\xc1\x00" + struct.pack("<Idd", 2, 1.5, 1001.25) + b"r-7"
     assert payload == PAYLOAD
@@ -469,33 +469,33 @@ def test_a_worker_of_ours_is_told_in_a_fixed_form() -> None:
 FIXED_HEADER = worker_messages.encode_task("", 2, 1.5, 1001.25, PAYLOAD)[0]
 
 
-def test_a_fixed_header_needs_no_id_and_takes_any() -> None:
+def test_a_fixed_header_may_have_an_empty_id_or_one_that_is_not_utf_8() -> None:
     for id in ("", "r-7", "\ufffd "):
         header = FIXED_HEADER + id.encode().replace("\ufffd".encode(), b"\xff")
         assert worker_messages.decode_task([header, PAYLOAD]) == Task(PAYLOAD, id, 2, 1.5, 1001.25)
 
 
-def test_what_only_begins_as_a_fixed_header_is_a_wire_error() -> None:
+def test_a_truncated_fixed_header_is_a_wire_error() -> None:
     for end in range(1, len(FIXED_HEADER)):
         with pytest.raises(WireError, match=f"fixed header of {end} bytes"):
             worker_messages.decode_task([FIXED_HEADER[:end], PAYLOAD])
 
 
-def test_a_worker_can_be_asked_for_its_time() -> None:
+def test_a_fixed_header_can_ask_the_worker_for_the_duration() -> None:
     frames = worker_messages.encode_task("r-7", 2, 1.5, 1001.25, PAYLOAD, wants_time=True)
     assert worker_messages.decode_task(frames) == Task(
         PAYLOAD, "r-7", 2, 1.5, 1001.25, wants_time=True
     )
 
 
-def test_one_elsewhere_can_be_asked_too() -> None:
+def test_a_msgpack_header_can_ask_the_worker_for_the_duration() -> None:
     frames = worker_messages.encode_task("r-7", 2, 1.5, None, PAYLOAD, wants_time=True)
     assert msgpack.unpackb(frames[0])["tell"] is True
     assert worker_messages.decode_task(frames) == Task(PAYLOAD, "r-7", 2, 1.5, wants_time=True)
 
 
 @pytest.mark.parametrize("is_trusted", [False, True])
-def test_an_answer_with_its_time_is_the_answer(is_trusted: bool) -> None:
+def test_an_answer_with_a_duration_decodes_to_its_value_and_duration(is_trusted: bool) -> None:
     value = worker_messages.encode_value("a")
     frames = worker_messages.encode_timed(value, 0.0021)
     assert classified(*frames, is_trusted=is_trusted) == WorkerReply(Outcome.ANSWER, value=value[0])
@@ -506,7 +506,7 @@ def test_an_answer_with_its_time_is_the_answer(is_trusted: bool) -> None:
 @pytest.mark.parametrize(
     "reply", [worker_messages.EMPTY_REPLY, worker_messages.encode_error(500, "no")]
 )
-def test_of_what_is_no_answer_the_time_is_not_told(reply: list[bytes]) -> None:
+def test_an_empty_reply_or_an_error_gets_no_duration(reply: list[bytes]) -> None:
     assert worker_messages.encode_timed(reply, 0.5) == reply
 
 
@@ -547,7 +547,7 @@ FIELDS = {"id": "r-7", "attempt": 2, "remaining_ms": 1500, "expires_at": 1001.25
         ({"tell": 1}, Task(PAYLOAD, "r-7", 2, 1.5, 1001.25)),
     ],
 )
-def test_nothing_in_a_task_must_be_there(changed: dict[str, Any], task: Task) -> None:
+def test_every_field_of_a_task_header_is_optional(changed: dict[str, Any], task: Task) -> None:
     assert worker_messages.decode_task([pack({**FIELDS, **changed}), PAYLOAD]) == task
 
 
@@ -565,7 +565,7 @@ def test_nothing_in_a_task_must_be_there(changed: dict[str, Any], task: Task) ->
         {"expires_at": "soon"},
     ],
 )
-def test_whatever_is_there_must_be_of_its_type(changed: dict[str, Any]) -> None:
+def test_a_task_field_of_the_wrong_type_or_range_is_a_wire_error(changed: dict[str, Any]) -> None:
     with pytest.raises(WireError):
         worker_messages.decode_task([pack({**FIELDS, **changed}), PAYLOAD])
 
@@ -586,7 +586,7 @@ def test_whatever_is_there_must_be_of_its_type(changed: dict[str, Any]) -> None:
         [pack({"x": "a" * size_limits.HEADER_BYTES_MAX}), PAYLOAD],
     ],
 )
-def test_a_task_that_makes_no_sense_is_a_wire_error(frames: list[bytes]) -> None:
+def test_a_malformed_task_is_a_wire_error(frames: list[bytes]) -> None:
     with pytest.raises(WireError):
         worker_messages.decode_task(frames)
 
@@ -671,7 +671,7 @@ GARBLED = WorkerReply(Outcome.GARBLED)
 
 
 @pytest.mark.parametrize("is_trusted", [False, True])
-def test_what_a_worker_says_is_what_the_core_hears(is_trusted: bool) -> None:
+def test_each_kind_of_worker_reply_decodes_to_its_outcome(is_trusted: bool) -> None:
     value = worker_messages.encode_value({"a": [1, 2.5]})
     assert classified(*value, is_trusted=is_trusted) == WorkerReply(
         Outcome.ANSWER, value=pack({"a": [1, 2.5]})
@@ -700,7 +700,7 @@ def test_large_bytes_are_packed_as_msgpack_would(size_bytes: int) -> None:
 
 
 @pytest.mark.parametrize("value", [0, False, [], {}, None, "", b""])
-def test_a_packed_nothing_is_an_answer(value: Any) -> None:
+def test_a_packed_empty_or_false_value_is_an_answer(value: Any) -> None:
     assert classified(pack(value)).outcome is Outcome.ANSWER
 
 
@@ -727,7 +727,7 @@ def test_a_value_at_the_size_limit_passes_and_one_byte_more_does_not() -> None:
     ],
     ids=lambda value: value[:20].hex(),
 )
-def test_what_is_not_exactly_one_value_is_garbled_unless_it_comes_from_our_own(
+def test_anything_but_exactly_one_value_is_garbled_unless_the_worker_is_trusted(
     value: bytes,
 ) -> None:
     assert decode_worker_reply([value], 10_000, is_trusted=False) == GARBLED
@@ -763,7 +763,7 @@ def test_the_deepest_value_that_passes_can_still_be_read_inside_the_reply() -> N
     ],
 )
 @pytest.mark.parametrize("is_trusted", [False, True])
-def test_a_reply_in_no_format_of_ours_is_garbled(frames: list[bytes], is_trusted: bool) -> None:
+def test_a_reply_in_an_unknown_format_is_garbled(frames: list[bytes], is_trusted: bool) -> None:
     assert classified(*frames, is_trusted=is_trusted) == GARBLED
 
 
@@ -820,7 +820,7 @@ def test_noise_never_raises_anything_but_a_wire_error(frames, is_trusted):
         ([TOO_LARGE, TOO_LARGE, b"payload"], None),
     ],
 )
-def test_of_what_was_too_large_to_be_kept_the_id_is_known_if_it_came_before(
+def test_a_too_large_request_keeps_the_id_of_an_earlier_header(
     body: list[bytes], id: bytes | str | None
 ) -> None:
     for envelope in ([], [b"tag"]):
@@ -828,7 +828,7 @@ def test_of_what_was_too_large_to_be_kept_the_id_is_known_if_it_came_before(
         assert (found.is_too_large, found.id) == (True, id)
 
 
-def test_what_looks_as_if_it_had_been_too_large_is_a_payload() -> None:
+def test_a_payload_equal_to_the_too_large_marker_is_an_ordinary_payload() -> None:
     assert accepted(bytes(bytearray(TOO_LARGE))).header == Header()
     assert not refused(b"x", bytes(bytearray(TOO_LARGE)), b"x").is_too_large
 
@@ -851,7 +851,7 @@ def test_an_answer_is_shortened_to_an_error_that_says_the_same_of_worker_and_att
 # --- hello ----------------------------------------------------------------------------------------
 
 
-def test_a_hello_is_answered_with_the_life_and_its_id() -> None:
+def test_a_hello_is_answered_with_the_run_id_and_its_own_id() -> None:
     assert accepted(*client_request.encode_request(None, hello=True)).header == Header(hello=True)
     welcome = reply_encoding.encode_welcome("cafe", b"x")
     assert msgpack.unpackb(welcome) == {"status": 200, "body": {"life": "cafe"}, "id": b"x"}
@@ -860,7 +860,7 @@ def test_a_hello_is_answered_with_the_life_and_its_id() -> None:
     assert read_welcome(welcome).cluster_run_id == "cafe"
 
 
-def test_an_answer_to_a_hello_tells_of_the_limit_too() -> None:
+def test_the_answer_to_a_hello_includes_max_body() -> None:
     welcome = reply_encoding.encode_welcome("cafe", None, max_body_bytes=1000)
     assert msgpack.unpackb(welcome)["body"] == {"life": "cafe", "max_body": 1000}
     assert read_welcome(welcome).cluster_run_id == "cafe"
@@ -869,12 +869,12 @@ def test_an_answer_to_a_hello_tells_of_the_limit_too() -> None:
 @pytest.mark.parametrize(
     "answer", [{"status": 200, "body": 1}, {"status": 200}, {"status": 503}, 7]
 )
-def test_an_answer_to_a_hello_that_tells_of_no_life_means_none(answer: Any) -> None:
+def test_an_answer_to_a_hello_without_a_valid_run_id_gives_an_empty_one(answer: Any) -> None:
     assert read_welcome(pack(answer)).cluster_run_id == ""
     assert read_welcome(pack({"status": 200, "body": {"life": 7}})).cluster_run_id == ""
 
 
-def test_a_reply_can_be_kept_and_sent_on() -> None:
+def test_a_reply_can_be_copied_and_pickled() -> None:
     """Compiled it could not: users do with it what they do with any other value."""
     reply = Reply(503, reason="exhausted", tried=(Try("a-1", "died", 2.5),))
     assert copy.deepcopy(reply) == reply

@@ -25,12 +25,12 @@ def message(*frames: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, FRAMES_MAX])
-def test_a_small_message_is_its_head_and_its_frames(count: int) -> None:
+def test_a_small_message_is_encoded_as_its_head_and_its_frames(count: int) -> None:
     frames = [bytes([number % 251]) * (1 + number % 7) for number in range(count)]
     assert encode(frames) == message(*frames)
 
 
-def test_the_frame_of_a_message_that_has_only_one_is_told_at_once() -> None:
+def test_frame_of_returns_the_frame_of_a_complete_single_frame_message_only() -> None:
     for frame in (b"", b"x", bytes(FRAME_BYTES_MAX)):
         assert frame_of(pack_one(1, len(frame)) + frame) == frame_of(message(frame)) == frame
     for data in (b"", message(b"one")[:-1], message(b"one") + b"x", message(b"a", b""), bytes(16)):
@@ -53,7 +53,7 @@ def head(*numbers: int) -> bytes:
         [b"x"] * FRAMES_MAX,
     ],
 )
-def test_a_message_is_its_frames_again(frames: list[bytes]) -> None:
+def test_an_encoded_message_decodes_to_its_frames(frames: list[bytes]) -> None:
     assembler = Assembler(FRAME_BYTES_MAX)
     for _ in range(2):
         assert assembler.take(message(*frames)) == frames
@@ -93,12 +93,12 @@ def test_a_message_is_whole_however_often_it_is_cut(frames, data):
         message(b"a", b"b", b"c") + b"d",
     ],
 )
-def test_nonsense_is_no_message(data: bytes) -> None:
+def test_invalid_bytes_are_a_wire_error(data: bytes) -> None:
     with pytest.raises(WireError):
         Assembler(FRAME_BYTES_MAX).take(data)
 
 
-def test_what_follows_a_message_in_its_last_chunk_is_nonsense() -> None:
+def test_extra_bytes_after_a_message_are_a_wire_error() -> None:
     assembler = Assembler(FRAME_BYTES_MAX)
     assert assembler.take(message(b"header", b"payload")[:-3]) is None
     with pytest.raises(WireError):

@@ -65,13 +65,13 @@ def as_message(frames: list[bytes], framing: Framing = FRAMING) -> Message:
     return frames, write([*frames[:end], b"body"], framing)[: -len(b"..body")] if end else b""
 
 
-def test_a_head_is_flags_and_size_and_the_size_of_a_large_frame_has_eight_bytes() -> None:
+def test_a_frame_head_is_flags_and_a_size_of_one_or_eight_bytes() -> None:
     assert FRAMING.write(1, 255) == b"\x01\xff"
     assert FRAMING.write(0, 256) == b"\x02\0\0\0\0\0\0\x01\0"
     assert encode_command(b"PONG", b"x") == b"\x04\x06\x04PONGx"
 
 
-def test_an_old_head_is_size_and_flags_and_the_flags_count() -> None:
+def test_an_old_frame_head_is_a_size_that_includes_the_flags_and_then_the_flags() -> None:
     assert OLD_FRAMING.write(1, 253) == b"\xfe\x01"
     assert OLD_FRAMING.write(0, 254) == b"\xff\0\0\0\0\0\0\0\xff\0"
 
@@ -167,7 +167,7 @@ def test_a_frame_above_the_limit_is_read_to_its_end_and_not_kept(
 
 
 @BOTH
-def test_frames_without_end_are_looked_at_a_share_at_a_time(framing: Framing) -> None:
+def test_a_message_of_very_many_frames_is_decoded_over_several_calls(framing: Framing) -> None:
     decoder = new(framing)
     decoder.feed(b"".join(write([b"x"] * 1000 + [b"last"], framing) for _ in range(2)))
     takes = 0
@@ -177,7 +177,7 @@ def test_frames_without_end_are_looked_at_a_share_at_a_time(framing: Framing) ->
     assert takes == 1001 // (2 * FRAMES_PER_MESSAGE)
 
 
-def test_one_takes_as_much_as_one_wants_and_knows_that_there_is_more() -> None:
+def test_take_returns_at_most_the_limit_and_sets_has_more() -> None:
     decoder = new()
     decoder.feed(b"".join(write([b"", bytes([number])]) for number in range(5)))
     taken = [decoder.take(2)]
@@ -207,7 +207,7 @@ def test_a_command_between_frames_is_no_part_of_the_message_or_its_envelope() ->
             assert read(new(), [data[:at], data[at:]]) == [as_message(frames)]
 
 
-def test_a_command_may_have_a_long_head_and_no_more_than_a_chunk() -> None:
+def test_a_long_command_is_read_and_one_above_the_size_limit_is_a_wire_error() -> None:
     decoder = new()
     assert read(decoder, cut(encode_command(b"READY", bytes(3000)), 700)) == []
     assert decoder.commands == [b"\x05READY" + bytes(3000)]
@@ -222,7 +222,7 @@ def test_the_envelope_is_what_came_up_to_the_first_empty_frame() -> None:
 
 
 @pytest.mark.parametrize("size_bytes", [1, 300, 300_000])
-def test_frames_beyond_the_most_are_dropped(size_bytes: int) -> None:
+def test_frames_above_the_maximum_count_are_dropped(size_bytes: int) -> None:
     frames = [b"", *(bytes([number]) * size_bytes for number in range(20))]
     data = write(frames) + write([b"", b"next"])
     wanted = frames if size_bytes == 1 else frames[:3]  # small ones may be a nested envelope
@@ -231,7 +231,7 @@ def test_frames_beyond_the_most_are_dropped(size_bytes: int) -> None:
         assert [kept for kept, _ in found] == [wanted, [b"", b"next"]]
 
 
-def test_a_large_frame_is_not_kept_where_it_is_dropped_nor_in_crumbs() -> None:
+def test_a_large_frame_that_is_dropped_or_arrives_in_small_pieces_takes_bounded_memory() -> None:
     size_bytes = 80_000
     head = FRAMING.write(0, size_bytes)
     for frames, times in (([b"", b"a", b"b"], 0.5), ([b""], 1.5)):
@@ -244,7 +244,7 @@ def test_a_large_frame_is_not_kept_where_it_is_dropped_nor_in_crumbs() -> None:
         assert kept_bytes < times * size_bytes
 
 
-def test_an_envelope_without_end_is_not_kept_either() -> None:
+def test_only_the_first_frames_of_a_very_long_envelope_are_kept() -> None:
     frames = [*[b"x"] * 5_000, b"", b"y"]
     for most_bytes in (1, 700, 100_000):
         found = read(new(), cut(write(frames), most_bytes))
@@ -259,7 +259,7 @@ def test_an_envelope_without_end_is_not_kept_either() -> None:
         *(bytes([flags]) + b"\x01x" for flags in (5, 7, 8, 9, 0x10, 0x80, 0xFF)),
     ],
 )
-def test_nonsense_is_told_when_all_before_it_was_taken(nonsense: bytes) -> None:
+def test_invalid_bytes_raise_only_after_the_earlier_messages_were_taken(nonsense: bytes) -> None:
     for most in (1, 2, 64):
         decoder = new()
         decoder.feed(write([b"", b"1"]) + write([b"", b"2"]) + write([b"begun", b""])[:-2])
@@ -273,7 +273,7 @@ def test_nonsense_is_told_when_all_before_it_was_taken(nonsense: bytes) -> None:
 
 
 @pytest.mark.parametrize("nonsense", [b"\0\0", b"\xff" * 10, b"\xff" + bytes(9)])
-def test_an_old_frame_has_flags_and_is_not_too_large(nonsense: bytes) -> None:
+def test_an_old_frame_without_flags_or_with_a_huge_size_is_a_wire_error(nonsense: bytes) -> None:
     decoder = new(OLD_FRAMING)
     decoder.feed(write([b"1"], OLD_FRAMING) + nonsense)
     assert len(decoder.take(64)) == 1
@@ -281,7 +281,7 @@ def test_an_old_frame_has_flags_and_is_not_too_large(nonsense: bytes) -> None:
         decoder.take(64)
 
 
-def test_of_what_comes_by_the_byte_no_more_is_looked_at_again_than_a_frame() -> None:
+def test_a_message_that_arrives_byte_by_byte_takes_little_memory() -> None:
     data = write([b"", *[b"0123456789"] * 10_000])
     chunks = [data[at : at + 1] for at in range(len(data))]
     tracemalloc.start()

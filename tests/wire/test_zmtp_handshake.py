@@ -84,7 +84,7 @@ def listener() -> Iterator[socket.socket]:
 
 
 @pytest.mark.parametrize("kind", [zmq.REQ, zmq.DEALER, zmq.ROUTER])
-def test_libzmqs_own_peers_are_understood_and_understand(
+def test_libzmq_sockets_complete_the_handshake_and_exchange_a_message(
     listener: socket.socket, kind: zmq.SocketType
 ) -> None:
     with zmq.Context() as context, context.socket(kind) as client:
@@ -136,7 +136,7 @@ def test_a_peer_is_understood_wherever_its_greeting_is_cut(version: str) -> None
 
 
 @pytest.mark.parametrize("version", BY_VERSION)
-def test_the_identity_is_told_ahead_of_the_messages(version: str) -> None:
+def test_the_identity_is_reported_before_the_first_message(version: str) -> None:
     told: list[tuple[bytes, int]] = []
     talk = Talk()
     talk.peer.on_identity = lambda identity: told.append((identity, len(talk.messages)))
@@ -146,26 +146,26 @@ def test_the_identity_is_told_ahead_of_the_messages(version: str) -> None:
     assert len(talk.messages) == 1
 
 
-def test_what_is_cut_off_after_the_kind_does_not_matter() -> None:
+def test_a_truncated_property_after_the_socket_type_is_ignored() -> None:
     cut = encode_command(b"READY", b"\x0bSocket-Type\0\0\0\x06DEALER\x08Identity\0\0\0\x09me")
     assert Talk(GREETING + cut + REQUEST).messages == [MESSAGE]
 
 
-def test_an_identity_that_begins_with_a_zero_is_no_users() -> None:
+def test_an_identity_that_begins_with_a_zero_byte_is_ignored() -> None:
     talk = Talk()
     talk.peer.on_identity = lambda identity: pytest.fail("it was told")
     talk.hear(GREETING + ready((b"Socket-Type", b"DEALER"), (b"Identity", b"\0auto")) + REQUEST)
     assert talk.messages == [MESSAGE]
 
 
-def test_each_version_is_told_what_it_can_understand() -> None:
+def test_each_protocol_version_gets_the_greeting_of_that_version() -> None:
     said = {version: Talk(greeting).said for version, greeting in BY_VERSION.items()}
     assert said["3.1"] == said["3.0"] == SIGNATURE + b"\x03\x01" + NULL + bytes(32) + OUR_READY
     assert said["2.0"] == SIGNATURE + b"\x03\x06" + b"\0\0"
     assert said["1.0"] == said["1.0, a long id"] == SIGNATURE
 
 
-def test_nobody_has_to_say_more_than_what_the_other_needs_to_go_on() -> None:
+def test_the_greeting_is_sent_in_steps_as_that_of_the_peer_arrives() -> None:
     talk = Talk()
     assert talk.said == SIGNATURE
     assert talk.hear(SIGNATURE) == b"\x03"
@@ -173,7 +173,7 @@ def test_nobody_has_to_say_more_than_what_the_other_needs_to_go_on() -> None:
     assert talk.hear(b"\x00" + NULL + bytes(32)) == OUR_READY
 
 
-def test_a_peer_is_ready_when_it_has_said_what_it_is() -> None:
+def test_a_peer_is_ready_only_after_the_last_byte_of_its_handshake() -> None:
     for greeting, what_it_is in (
         (GREETING, DEALER),
         (SIGNATURE + b"\x01\x05", b"\0\x02me"),
@@ -209,7 +209,7 @@ def test_a_peer_is_ready_when_it_has_said_what_it_is() -> None:
         b"\0\0",
     ],
 )
-def test_whoever_does_not_ask_is_told_from_those_who_do(greeting: bytes) -> None:
+def test_a_wrong_mechanism_or_socket_type_is_a_wire_error(greeting: bytes) -> None:
     talk = Talk()
     with pytest.raises(WireError):
         talk.hear(greeting)
@@ -225,12 +225,12 @@ def test_another_protocol_is_named(greeting, name):
 
 
 @pytest.mark.parametrize("kind", [zmq.REQ, zmq.DEALER, zmq.ROUTER])
-def test_of_the_second_version_the_same_kinds_are_served(kind: int) -> None:
+def test_version_2_peers_of_type_req_dealer_and_router_are_served(kind: int) -> None:
     assert Talk(SIGNATURE + b"\x01" + bytes([kind]) + b"\0\0" + REQUEST).messages == [MESSAGE]
 
 
 @pytest.mark.parametrize("kind", [b"REQ", b"DEALER", b"ROUTER"])
-def test_what_else_a_peer_says_of_itself_does_not_matter(kind: bytes) -> None:
+def test_other_properties_of_a_peer_are_ignored(kind: bytes) -> None:
     said = ready((b"X-Long", b"x" * 300), (b"socket-TYPE", kind), (b"Identity", b"\0"))
     assert Talk(GREETING + said + REQUEST).messages == [MESSAGE]
 
@@ -264,7 +264,7 @@ def test_each_ping_is_answered_once() -> None:
     assert [talk.hear(ping) for ping in pings] == pongs
 
 
-def test_other_commands_mean_nothing() -> None:
+def test_commands_other_than_ping_are_ignored() -> None:
     talk = Talk(GREETING + DEALER)
     commands = [b"PONG", b"ERROR", b"SUBSCRIBE", b"READY", b"PINGS", b"", b"x" * 250]
     assert talk.hear(b"".join(encode_command(name, b"data") for name in commands)) == b""

@@ -45,7 +45,7 @@ def test_a_plain_function_that_wraps_an_async_one_is_async() -> None:
     assert load(f"{JOBS}:decorated").handle(1, about)[0] == 1
 
 
-def test_a_decorator_that_hides_an_async_function_is_told_what_to_do() -> None:
+def test_a_decorator_that_hides_an_async_function_gets_a_500_with_the_fix() -> None:
     with serving(f"{JOBS}:disguised") as (worker, req):
         reply = ask(req, 1)
         assert reply.status == 500
@@ -73,7 +73,7 @@ def test_none_means_the_same_as_for_plain_functions() -> None:
     assert sometimes.handle(0, about) is None
 
 
-def test_what_ends_a_program_is_an_answer_or_a_line_in_the_log() -> None:
+def test_exit_exceptions_give_a_500_or_a_log_line_and_do_not_end_the_worker() -> None:
     with serving(f"{JOBS}:end") as (worker, req):
         for name in ENDS:
             assert ask(req, name).status == 500, name

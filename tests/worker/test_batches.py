@@ -27,12 +27,12 @@ def receive_batch(req: zmq.SyncSocket, count: int) -> tuple[WorkerReply, ...]:
 @pytest.mark.parametrize(
     ("handler", "batching"), [("fail", Batching.EACH), ("Together", Batching.WHOLE)]
 )
-def test_a_ping_is_told_what_becomes_of_batches(handler: str, batching: Batching) -> None:
+def test_the_pong_gives_the_batching_mode_of_the_handler(handler: str, batching: Batching) -> None:
     pong = answer(worker_messages.PING, load(f"tests.worker.jobs:{handler}"), 1000)
     assert decode_pong(WorkerId("a", 1), pong).batching is batching
 
 
-def test_the_largest_batch_goes_there_and_back_through_the_smallest_frames() -> None:
+def test_the_largest_batch_of_errors_is_answered_with_a_tiny_max_body() -> None:
     count = size_limits.BATCH_MAX
     with serving("tests.worker.jobs:fail", "--max-body", "100") as (_, req):
         send_batch(req, *["long"] * count)
@@ -41,7 +41,7 @@ def test_the_largest_batch_goes_there_and_back_through_the_smallest_frames() -> 
         assert ask(req, "x").status == 500
 
 
-def test_each_request_of_a_batch_is_wear() -> None:
+def test_each_request_of_a_batch_counts_toward_max_requests() -> None:
     with serving("workers.demo:echo", "--max-requests", "5") as (worker, req):
         for _ in range(2):
             send_batch(req, 1, 2, 3)
@@ -70,7 +70,7 @@ def test_a_child_that_is_forked_in_a_batch_does_not_serve() -> None:
         assert is_alive(worker.process.pid)
 
 
-def test_a_child_that_comes_back_does_nothing_of_the_rest_of_a_batch() -> None:
+def test_a_forked_child_that_returns_does_not_run_the_rest_of_the_batch() -> None:
     with serving("tests.worker.jobs:fork_and_say_so") as (worker, req):
         send_batch(req, "a", "b")
         for reply in receive_batch(req, 2):
@@ -78,7 +78,7 @@ def test_a_child_that_comes_back_does_nothing_of_the_rest_of_a_batch() -> None:
         assert worker.log().split() == ["a", "b"]
 
 
-def test_a_child_that_comes_back_with_an_error_asks_for_nothing_again() -> None:
+def test_a_forked_child_that_raises_does_not_retry_the_requests_of_the_batch() -> None:
     with serving("tests.worker.jobs:CountsForks") as (worker, req):
         send_batch(req, "first", "second")
         assert [reply.status for reply in receive_batch(req, 2)] == [200, 200]

@@ -54,7 +54,7 @@ def test_crash_and_hang_echo_the_rest() -> None:
         assert demo.hang(request) == request
 
 
-def test_hang_does_not_even_let_go_of_the_gil() -> None:
+def test_a_worker_that_hangs_with_the_gil_still_ends_with_its_launcher() -> None:
     with serving("workers.demo:hang") as (worker, req):
         send(req, "hang")
         wait_until_spinning(worker.process.pid)

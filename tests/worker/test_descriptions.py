@@ -132,7 +132,7 @@ def test_a_pydantic_model_has_its_fields(module):
     assert described("typed").answer == {"type": "object", **fields}
 
 
-def test_a_recursive_type_ends(module):
+def test_the_schema_of_a_recursive_type_has_a_limited_depth(module):
     schema = described("recursive").request
     for _ in range(3):
         schema = schema["properties"]["children"]["items"]

@@ -20,10 +20,10 @@ for is_original in (fork_guard.is_original, fork_guard._Pid()):
 """
 
 
-def test_the_child_is_not_the_original() -> None:
+def test_a_forked_child_is_recognized_as_a_fork() -> None:
     subprocess.run([sys.executable, "-c", FORK], check=True)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux wipes pages")
-def test_on_linux_it_costs_no_system_call() -> None:
+def test_on_linux_the_fork_guard_is_a_memory_map() -> None:
     assert type(fork_guard.is_original).__name__ == "mmap"

@@ -66,7 +66,7 @@ def test_a_class_with_call_or_batch_has_no_routes() -> None:
     assert routes_of(Diary) == routes_of(Together) == []
 
 
-def test_a_callable_that_is_silent_about_its_arguments_is_taken() -> None:
+def test_a_callable_without_a_signature_is_accepted() -> None:
     assert load("builtins:max").handle([1, 3, 2], about) == 3
 
 
@@ -83,7 +83,7 @@ def test_a_decorator_counts_with_its_own_arguments(module: Path) -> None:
     assert load("a_module:handle").handle(1, about) == [1, "database"]
 
 
-def test_a_class_without_setup_and_close_will_do(module: Path) -> None:
+def test_a_class_without_setup_and_close_is_accepted(module: Path) -> None:
     module.write_text("class Echo:\n    def __call__(self, request): return request\n")
     handler = load("a_module:Echo")
     assert handler.handle(1, about) == 1
@@ -94,7 +94,7 @@ def test_a_class_without_setup_and_close_will_do(module: Path) -> None:
 
 
 @pytest.mark.parametrize("spec", ["jobs", "jobs:", ":handle", "a..b:c", "a:b..c", "./jobs.py:f"])
-def test_a_wrong_spelling_is_told_the_right_one(spec: str) -> None:
+def test_a_malformed_handler_name_is_refused_with_an_example(spec: str) -> None:
     assert refusal(spec) == (
         f"{spec!r} does not name a handler: write module:attribute, for example jobs:handle"
     )
@@ -109,12 +109,12 @@ def test_a_module_that_is_not_there_is_named() -> None:
     assert refusal("workers.nowhere:f") == f"there is no module 'workers.nowhere' ({fix})"
 
 
-def test_a_file_name_is_told_to_be_a_module_name(module: Path) -> None:
+def test_a_file_name_as_handler_is_refused_with_the_module_name(module: Path) -> None:
     module.write_text("")
     assert "write a_module:attribute, without .py" in refusal("a_module.py:f")
 
 
-def test_an_attribute_that_is_not_there_has_a_neighbour() -> None:
+def test_an_unknown_attribute_gets_the_nearest_name_as_a_hint() -> None:
     assert refusal("workers.demo:ecko").endswith("no attribute 'ecko', did you mean 'echo'?")
 
 
@@ -139,7 +139,7 @@ def test_a_constructor_with_arguments_is_found_without_a_call(module):
 
 
 @pytest.mark.parametrize("name", ["NOT_CALLABLE", "NotCallable"])
-def test_what_cannot_be_called_is_no_handler(name: str) -> None:
+def test_a_handler_that_is_not_callable_is_refused(name: str) -> None:
     assert "cannot be called: name a function, or a class with __call__" in refusal(
         f"tests.worker.jobs:{name}"
     )
@@ -206,14 +206,16 @@ def run_by_hand(*arguments: str, cwd: Path) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_by_hand_an_unknown_handler_is_one_line_on_stderr(tmp_path: Path) -> None:
+def test_a_standalone_worker_reports_an_unknown_handler_in_one_line(tmp_path: Path) -> None:
     done = run_by_hand("nowhere:f", "--bind", "tcp://127.0.0.1:*", cwd=tmp_path)
     assert done.returncode == 2
     assert done.stderr.startswith("error: there is no module 'nowhere'")
     assert done.stderr.count("\n") == 1
 
 
-def test_by_hand_a_failed_start_is_the_traceback_of_user_code_alone(tmp_path: Path) -> None:
+def test_a_standalone_worker_that_fails_to_start_prints_only_the_traceback_of_user_code(
+    tmp_path: Path,
+) -> None:
     """The module is found in the current directory."""
     (tmp_path / "broken.py").write_text("import sys\nsys.exit('no model file')\n")
     done = run_by_hand("broken:f", "--bind", "tcp://127.0.0.1:*", cwd=tmp_path)
@@ -224,7 +226,9 @@ def test_by_hand_a_failed_start_is_the_traceback_of_user_code_alone(tmp_path: Pa
 
 
 @pytest.mark.parametrize("address", ["tcp://0.0.0.0:6001", "tcp://*:6001", "ipc://", "inproc://x"])
-def test_by_hand_an_address_that_others_can_reach_is_refused(address, monkeypatch, capsys):
+def test_a_standalone_worker_without_a_key_refuses_an_address_that_is_not_local(
+    address, monkeypatch, capsys
+):
     # Without a handler nothing is bound, even if the address were accepted.
     monkeypatch.setattr(sys, "argv", ["workers", "nowhere:f", "--bind", address])
     with pytest.raises(SystemExit, match="2"):
@@ -235,7 +239,7 @@ def test_by_hand_an_address_that_others_can_reach_is_refused(address, monkeypatc
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_by_hand_the_worker_says_where_it_is_and_a_signal_stops_it(number: int) -> None:
+def test_a_standalone_worker_prints_its_address_and_stops_on_a_signal(number: int) -> None:
     command = [sys.executable, "-m", "workers", "workers.demo:echo"]
     command += ["--bind", "tcp://127.0.0.1:*", "--name", "mine"]
     with running(command, stderr=subprocess.PIPE, text=True) as process:

@@ -74,18 +74,18 @@ def test_a_plain_handler_is_called_for_each_and_each_gets_its_own_reply() -> Non
     ]
 
 
-def test_each_request_has_its_own_current() -> None:
+def test_current_describes_each_request_of_a_batch_in_turn() -> None:
     values = [msgpack.unpackb(reply.value) for reply in replies_of("about", "x", "x", "x")]
     assert [value[:2] for value in values] == [["r0", 1], ["r1", 2], ["r2", 3]]
     assert [round(value[2] / HOUR_S) for value in values] == [6, 5, 6]
 
 
-def test_each_that_cannot_be_read_or_has_expired_is_refused_alone() -> None:
+def test_an_unreadable_or_expired_request_of_a_batch_is_refused_alone() -> None:
     replies = replies_of("reply_with", "0", UNREADABLE, "0", "0", expires_in_s={2: 0.0})
     assert replies == [answered(0), failed(NOT_MSGPACK, 400), EXPIRED, answered(0)]
 
 
-def test_what_expires_while_the_others_are_handled_is_not_begun() -> None:
+def test_a_request_that_expires_during_its_batch_is_not_started() -> None:
     replies = replies_of("sleep", 0.05, 0.0, 0.0, expires_in_s={1: 0.03})
     assert [reply.outcome for reply in replies] == ["answer", "expired", "answer"]
 
@@ -117,27 +117,29 @@ def test_batch_may_need_no_instance() -> None:
     assert replies_of("TogetherOfClass", 1, 2) == [answered("TogetherOfClass")] * 2
 
 
-def test_a_number_called_batch_makes_no_batches() -> None:
+def test_a_batch_attribute_that_is_not_callable_is_ignored() -> None:
     assert replies_of("OneByOneWithSize", 1, 2) == [answered(1), answered(2)]
 
 
-def test_who_cannot_be_read_or_has_expired_is_not_in_the_list() -> None:
+def test_unreadable_and_expired_requests_are_not_passed_to_batch() -> None:
     replies = replies_of("Together", UNREADABLE, 7, 8, 9, expires_in_s={2: 0.0})
     unreadable = failed(NOT_MSGPACK, 400)
     assert replies == [unreadable, answered([7, 2]), EXPIRED, answered([9, 2])]
 
 
-def test_batch_is_not_called_for_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_batch_is_not_called_if_all_requests_have_expired(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(jobs.Together, "batch", lambda self, requests: 1 / 0)
     assert replies_of("Together", 1, 2, expires_in_s={0: 0.0, 1: 0.0}) == [EXPIRED, EXPIRED]
 
 
-def test_a_tuple_will_do() -> None:
+def test_batch_may_return_a_tuple() -> None:
     assert replies_of("Together", "a tuple", 2) == [answered("a tuple"), answered(2)]
 
 
 @pytest.mark.parametrize("handler", ["reply_with", "Together"])
-def test_each_result_that_says_nothing_is_told_as_such(handler: str) -> None:
+def test_none_and_empty_strings_in_a_batch_get_a_404_and_other_falsy_values_do_not(
+    handler: str,
+) -> None:
     first = ["reply_with"] if handler == "Together" else ["None"]
     reply = reply_to(handler, *first, "None", "''", "b''", "0", "False", "[]", "{}")
     assert statuses_of(reply) == [404, 404, 404, 404, None, None, None, None]
@@ -147,7 +149,7 @@ def test_each_result_that_says_nothing_is_told_as_such(handler: str) -> None:
 
 
 @pytest.mark.parametrize("handler", ["note", "NoteTogether"])
-def test_each_is_done_where_no_value_is_ever_returned(
+def test_each_request_gets_a_204_if_the_handler_never_returns_a_value(
     handler: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     reply = reply_to(handler, 1, 2, 3)
@@ -156,7 +158,7 @@ def test_each_is_done_where_no_value_is_ever_returned(
     assert capsys.readouterr().err.split() == ["1", "2", "3"]
 
 
-def test_where_batch_raises_each_is_asked_again_alone(capsys: pytest.CaptureFixture[str]) -> None:
+def test_if_batch_raises_each_request_is_retried_alone(capsys: pytest.CaptureFixture[str]) -> None:
     assert replies_of("Together", "x", 2, 3) == [
         failed("ValueError: no good"),
         answered([2, 1]),
@@ -191,29 +193,29 @@ def test_a_traceback_is_logged_once_for_a_batch(capsys: pytest.CaptureFixture[st
         ("awkward", "Awkward: (it has no readable message)"),
     ],
 )
-def test_what_is_no_list_of_so_many_results_is_one_requests_error(
+def test_a_wrong_result_list_fails_only_the_request_that_causes_it(
     request_: str, error: str
 ) -> None:
     assert replies_of("Together", request_, 2) == [failed(error), answered([2, 1])]
 
 
-def test_decline_for_a_batch_is_an_empty_reply_to_those_that_are_declined_alone(
+def test_a_declined_batch_is_retried_and_only_the_declined_request_gets_an_empty_reply(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert replies_of("Together", "decline", 2, 3) == [EMPTY, answered([2, 1]), answered([3, 1])]
     assert capsys.readouterr().err == ""
 
 
-def test_what_has_expired_when_its_batch_failed_is_left_to_another_worker() -> None:
+def test_a_request_that_expired_while_its_batch_failed_is_not_retried() -> None:
     replies = replies_of("SlowToFail", "x", 2, 3, expires_in_s={1: 0.04})
     assert replies == [failed("ValueError: no good"), EXPIRED, answered(3)]
 
 
-def test_what_a_batch_did_to_its_requests_is_undone_when_each_is_asked_again() -> None:
+def test_requests_that_a_failed_batch_changed_are_retried_unchanged() -> None:
     assert replies_of("ChangesRequests", ["a"], ["b"]) == [answered(["a", 1]), answered(["b", 1])]
 
 
-def test_the_list_is_user_codes_own() -> None:
+def test_batch_may_modify_the_list_that_it_gets() -> None:
     replies = replies_of("Together", "take all out", "b")
     assert replies == [answered("TAKE ALL OUT"), answered("B")]
 
@@ -224,7 +226,7 @@ def test_a_result_that_cannot_be_sent_fails_alone() -> None:
     assert (reply[3], len(reply[4])) == (msgpack.packb(0), 1_000_005)
 
 
-def test_current_speaks_for_all_of_them() -> None:
+def test_current_of_a_batch_has_the_first_id_highest_attempt_and_earliest_deadline() -> None:
     """The id of the first, the highest attempt and the earliest deadline."""
     for reply in replies_of("Together", "about", 2, 3):
         id, attempt, remaining_s = msgpack.unpackb(reply.value)
@@ -233,20 +235,20 @@ def test_current_speaks_for_all_of_them() -> None:
     assert msgpack.unpackb(about.value)[:2] == ["r0", 1]
 
 
-def test_system_exit_is_an_answer() -> None:
+def test_system_exit_in_a_handler_gives_an_error_reply() -> None:
     assert replies_of("end", "sys.exit(0)", "sys.exit('full')") == [
         failed("SystemExit: 0"),
         failed("SystemExit: full"),
     ]
 
 
-def test_a_batch_that_makes_no_sense_is_answered_400_in_one() -> None:
+def test_an_unreadable_batch_gets_a_single_400() -> None:
     for handler in ("workers.demo:echo", "tests.worker.jobs:Together"):
         reply = answer([b"\xc1", b"\x01", b"\x01"], load(handler), MAX_BODY_BYTES)
         assert decode_worker_reply(reply, MAX_BODY_BYTES, is_trusted=False).status == 400
 
 
-def test_a_balancer_elsewhere_gets_the_empty_reply_that_it_always_knew() -> None:
+def test_a_task_without_an_expiry_time_gets_the_old_empty_reply_for_none() -> None:
     """Only workers that a launcher of this version has started are told when a try expires."""
     frames = worker_messages.encode_task("r0", 1, 5.0, None, msgpack.packb(1))
     assert answer(frames, Handler(lambda request: None, None), MAX_BODY_BYTES) == [b""]

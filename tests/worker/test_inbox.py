@@ -91,7 +91,7 @@ def answer(value: Any) -> WorkerReply:
     return WorkerReply(Outcome.ANSWER, value=msgpack.packb(value))
 
 
-def test_both_doors_are_open(tmp_path: Path) -> None:
+def test_a_worker_answers_on_both_its_socket_and_its_stream(tmp_path: Path) -> None:
     with serving("workers.demo:echo", tmp_path) as (_, endpoint, path):
         with link(endpoint) as req, stream_to(path) as stream:
             for number in range(5):
@@ -110,7 +110,7 @@ def test_a_batch_comes_by_the_stream(tmp_path: Path) -> None:
         assert replies == tuple(answer(number) for number in range(3))
 
 
-def test_many_at_the_one_door_do_not_keep_the_other_waiting(tmp_path: Path) -> None:
+def test_many_requests_on_the_socket_do_not_starve_the_stream(tmp_path: Path) -> None:
     with (
         serving("tests.worker.jobs:say", tmp_path) as (worker, endpoint, path),
         ExitStack() as open,
@@ -153,7 +153,7 @@ def frames_of(inbox: Inbox) -> Sequence[Blob]:
     return frames
 
 
-def test_new_arrivals_at_the_one_door_do_not_keep_the_other_waiting(tmp_path: Path) -> None:
+def test_new_requests_on_the_socket_do_not_starve_the_stream(tmp_path: Path) -> None:
     path = str(tmp_path / "stream")
     with (
         opened(path) as (rep, inbox),
@@ -178,7 +178,7 @@ def test_new_arrivals_at_the_one_door_do_not_keep_the_other_waiting(tmp_path: Pa
         serve(b"second")
 
 
-def test_a_stream_that_always_has_something_keeps_nobody_else_waiting(tmp_path: Path) -> None:
+def test_a_busy_stream_does_not_starve_the_socket(tmp_path: Path) -> None:
     path, served = str(tmp_path / "stream"), list[bytes]()
     with (
         opened(path) as (rep, inbox),
@@ -204,7 +204,9 @@ def test_a_stream_that_always_has_something_keeps_nobody_else_waiting(tmp_path: 
     assert b"rep" in served[:4], served
 
 
-def test_a_chunk_of_a_task_that_looks_like_another_is_but_a_chunk(tmp_path: Path) -> None:
+def test_a_part_of_a_task_that_looks_like_a_whole_message_is_not_taken_for_one(
+    tmp_path: Path,
+) -> None:
     path = str(tmp_path / "stream")
     with opened(path) as (_, inbox), stream_to(path) as stream:
         stream.offer(task("first"))
@@ -223,7 +225,7 @@ def test_a_chunk_of_a_task_that_looks_like_another_is_but_a_chunk(tmp_path: Path
         assert answer_single(message, Handler(lambda request: request, None), 100) is not None
 
 
-def test_the_newest_balancer_is_served_and_the_last_one_let_go(tmp_path: Path) -> None:
+def test_a_new_stream_connection_replaces_the_old_one(tmp_path: Path) -> None:
     with serving("workers.demo:echo", tmp_path) as (_, _, path), stream_to(path) as older:
         assert ask_by(older, 1) == answer(1)
         for number in range(3):
@@ -247,7 +249,7 @@ def test_the_task_of_a_balancer_that_is_gone_is_not_begun(tmp_path: Path) -> Non
         assert worker.log().split() == ["first", "began", "last"]
 
 
-def test_nonsense_by_the_stream_ends_it_and_nobody_else_suffers(tmp_path: Path) -> None:
+def test_invalid_bytes_close_the_stream_and_the_worker_serves_on(tmp_path: Path) -> None:
     with serving("workers.demo:echo", tmp_path) as (_, endpoint, path):
         for nonsense in (b"GET / HTTP/1.1\r\n\r\n", bytes(1000)):
             with socket.socket(socket.AF_UNIX) as stranger:
@@ -333,7 +335,7 @@ def test_a_worker_whose_balancer_is_gone_uses_no_time(tmp_path: Path) -> None:
         wait_until_asleep(worker.process.pid)
 
 
-def test_half_of_a_reply_is_all_that_there_will_be(tmp_path: Path) -> None:
+def test_a_reply_that_is_interrupted_by_a_signal_closes_the_stream(tmp_path: Path) -> None:
     """User code has left an alarm behind, which goes off while its large answer is being sent."""
     handler = "tests.worker.jobs:leave_an_alarm"
     with serving(handler, tmp_path) as (worker, endpoint, path), link(endpoint) as req:

@@ -42,7 +42,7 @@ STOP = signal.SIGRTMAX - 1
 NAMED = ("--stop-signal", str(STOP))
 
 
-def test_sigterm_while_it_starts_changes_nothing() -> None:
+def test_a_worker_that_gets_sigterm_while_it_starts_still_serves() -> None:
     with started("tests.worker.jobs:SlowStart", *NAMED) as worker:
         wait_for_log(worker, "began")
         worker.process.terminate()
@@ -51,7 +51,7 @@ def test_sigterm_while_it_starts_changes_nothing() -> None:
             assert ask(req, "x").value == msgpack.packb("x")
 
 
-def test_sigterm_asks_the_launcher_for_another_worker_and_this_one_serves_on() -> None:
+def test_on_sigterm_a_worker_asks_for_its_replacement_and_serves_on() -> None:
     worn = {"event": "worn", "why": "it got SIGTERM", "signal": "SIGTERM"}
     with serving("tests.worker.jobs:hold_then_1_mb", *NAMED) as (worker, req):
         worker.process.terminate()
@@ -67,7 +67,7 @@ def test_sigterm_asks_the_launcher_for_another_worker_and_this_one_serves_on() -
 
 
 @pytest.mark.parametrize("is_busy", [False, True])
-def test_the_named_signal_ends_it_when_it_has_answered(is_busy: bool) -> None:
+def test_the_stop_signal_ends_a_worker_after_its_reply(is_busy: bool) -> None:
     with serving("tests.worker.jobs:hold_then_1_mb", *NAMED) as (worker, req):
         if is_busy:
             send(req, "x")
@@ -80,7 +80,7 @@ def test_the_named_signal_ends_it_when_it_has_answered(is_busy: bool) -> None:
 
 
 @pytest.mark.parametrize("handler", ["ForksInSetup", "ExecutesInSetup"])
-def test_what_setup_has_started_dies_of_sigterm(handler: str) -> None:
+def test_a_process_started_in_setup_is_ended_by_sigterm(handler: str) -> None:
     with serving(f"tests.worker.jobs:{handler}", *NAMED) as (worker, req):
         assert encoding.decode_payload(ask(req, "x").value) == -signal.SIGTERM
         assert is_alive(worker.process.pid)
@@ -105,7 +105,7 @@ def test_what_arrives_during_a_request_is_handled_next() -> None:
             assert receive(second).status == 200
 
 
-def test_what_is_loaded_is_frozen_its_garbage_is_gone_and_new_garbage_is_collected() -> None:
+def test_loaded_objects_are_frozen_and_old_and_new_garbage_is_collected() -> None:
     with serving("tests.worker.jobs:Garbage") as (_, req):
         is_frozen, has_old, has_new = msgpack.unpackb(ask(req, "x").value)
         assert (is_frozen, has_old, has_new) == (True, False, False)
@@ -116,7 +116,7 @@ def test_user_code_finds_a_command_line_without_options() -> None:
         assert ask(req, "x").value == msgpack.packb(["tests.worker.jobs"])
 
 
-def test_a_signal_that_is_user_codes_own_does_not_keep_an_idle_worker_busy() -> None:
+def test_a_signal_handled_by_user_code_does_not_keep_an_idle_worker_busy() -> None:
     with serving("tests.worker.jobs:listen_to_sigusr1") as (worker, req):
         assert ask(req, "x").status == 200
         worker.process.send_signal(signal.SIGUSR1)
@@ -178,7 +178,7 @@ def test_a_class_is_built_once_and_closed_at_the_end(
         assert diary.read_text().split() == ["init", "setup", "one", "two", "close"]
 
 
-def test_a_handler_may_end_itself_as_it_likes_and_its_worker_serves_on() -> None:
+def test_exit_calls_in_a_handler_give_errors_and_the_worker_serves_on() -> None:
     with serving("tests.worker.jobs:end") as (worker, req):
         for request, answer in {
             "sys.exit()": "SystemExit: sys.exit() was called without a status",
@@ -273,7 +273,7 @@ def test_an_ipc_socket_is_its_users_alone(tmp_path: Path) -> None:
             assert ask(req, "x").status == 200
 
 
-def test_a_worn_worker_says_so_once_and_goes_on_serving() -> None:
+def test_a_worker_reports_max_requests_once_and_serves_on() -> None:
     with serving("workers.demo:echo", "--max-requests", "3") as (worker, req):
         req.send_multipart(worker_messages.PING)
         assert req.recv_multipart()[-1], "a ping is no request"

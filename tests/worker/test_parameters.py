@@ -180,7 +180,7 @@ def test_the_items_of_a_request_are_the_arguments(name, request_):
         *("patched", "filled"),
     ],
 )
-def test_what_can_take_one_argument_gets_the_whole_request(name):
+def test_a_handler_that_can_take_one_argument_gets_the_whole_request(name):
     assert call(name, [1, 2]) == [[1, 2], "own"]
 
 
@@ -255,7 +255,7 @@ def test_a_call_takes_several_arguments():
             cluster.call.subtract("3", 1)
 
 
-def test_so_does_that_of_an_async_client():
+def test_a_call_of_an_async_client_takes_several_arguments():
     async def ask(address):
         async with AsyncClient(address) as client:
             chunks = [one async for one in client.stream.subtract(5, 1)]

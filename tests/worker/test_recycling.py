@@ -40,25 +40,25 @@ def told(max_requests: int | None, max_rss_bytes: int | None, requests: int) -> 
     return said
 
 
-def test_it_says_so_once_and_never_after_the_last_request() -> None:
+def test_recycling_is_requested_once_and_no_later_than_max_requests() -> None:
     assert told(1, None, 1) == ["served 1 requests"]
     for _ in range(20):
         [why] = told(50, None, 500)
         assert why in {f"served {count} requests" for count in range(41, 51)}
 
 
-def test_the_processes_do_not_all_say_so_at_the_same_request() -> None:
+def test_the_request_count_for_recycling_varies_between_processes() -> None:
     assert len({why for _ in range(50) for why in told(1000, None, 1000)}) > 10
 
 
-def test_it_says_so_when_it_is_too_large() -> None:
+def test_recycling_is_requested_above_max_rss() -> None:
     rss = rss_bytes()
     assert told(None, rss + 200 * MIB, 3) == []
     [why] = told(None, rss // 2, 3)
     assert why.endswith(f"MiB of memory are above max_rss ({rss // 2 / MIB:.1f} MiB)")
 
 
-def test_without_a_limit_nothing_is_looked_at(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_max_rss_memory_is_not_measured(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(recycling, "rss_bytes", lambda: pytest.fail("it was looked at"))
     assert told(None, None, 3) == []
     assert told(5, None, 3) == []

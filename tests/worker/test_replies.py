@@ -38,7 +38,7 @@ def reply_of(handler: str, request: Any, **options: Any) -> WorkerReply:
     return decode_worker_reply(frames, MAX_BODY_BYTES, is_trusted=False)
 
 
-def test_nothing_to_say_is_told_from_falsy_answers() -> None:
+def test_none_and_empty_strings_are_distinguished_from_other_falsy_results() -> None:
     for name in ("None", "''", "b''"):
         assert frames_of("reply_with", name) == worker_messages.RETURNED_NONE_REPLY
     for name, value in {"0": 0, "False": False, "[]": [], "{}": {}}.items():
@@ -77,7 +77,7 @@ def test_an_error_is_answered_with_type_and_message_and_its_traceback_stays_in_t
 
 
 @pytest.mark.parametrize("handler", ["close_stderr_and_fail", "replace_stderr_and_fail"])
-def test_an_error_is_answered_even_where_nobody_can_write_it_down(handler: str) -> None:
+def test_an_error_is_answered_even_if_stderr_is_unusable(handler: str) -> None:
     with redirect_stderr(io.StringIO()):
         assert reply_of(handler, "now") == error(500, "ValueError: in silence")
 
@@ -93,7 +93,9 @@ def test_an_error_is_answered_even_where_nobody_can_write_it_down(handler: str) 
         ("passing", "Passing: no such user"),
     ],
 )
-def test_every_exception_of_a_handler_gets_words(request_: str, expected: str) -> None:
+def test_every_exception_of_a_handler_gets_a_readable_error_text(
+    request_: str, expected: str
+) -> None:
     reply = reply_of("fail", request_)
     assert reply.status == 500
     assert reply.error.startswith(expected)
@@ -136,7 +138,7 @@ def test_a_result_above_max_body_is_an_error_that_says_the_limit() -> None:
         [b"", b"", b""],
     ],
 )
-def test_what_cannot_be_read_is_answered_400(frames: list[bytes]) -> None:
+def test_an_unreadable_task_gets_a_400(frames: list[bytes]) -> None:
     reply = answer(frames, load("workers.demo:echo"), MAX_BODY_BYTES)
     assert decode_worker_reply(reply, MAX_BODY_BYTES, is_trusted=False).status == 400
 

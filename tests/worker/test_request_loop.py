@@ -66,7 +66,7 @@ def test_both_ways_come_to_the_same(
 
 @pytest.mark.parametrize("is_streamed", [False, True])
 @pytest.mark.parametrize("route", ["echo", "ü/chunks", "fail", "none", ""])
-def test_routes_and_streams_come_to_the_same(route, is_streamed):
+def test_the_fast_path_gives_the_same_replies_for_routes_and_streams(route, is_streamed):
     payload, expires_at = msgpack.packb(2), time.monotonic() + HOUR_S
     long_way = StreamedPayload(payload) if is_streamed else payload
     frames = worker_messages.encode_task("r-1", 2, 5.0, expires_at, long_way, route=route)
@@ -79,7 +79,7 @@ def test_routes_and_streams_come_to_the_same(route, is_streamed):
     assert (first.stream is None) == (second.stream is None)
 
 
-def test_a_usual_reply_is_whole() -> None:
+def test_the_fast_path_returns_an_ordinary_reply_as_one_encoded_message() -> None:
     carried: list[Any] = [{"x": [1, 2.5]}, {1: None}, [], 0]
     for value in carried:
         reply = answer_single(encode(task(value)), echo(), MAX_BODY_BYTES)
@@ -99,7 +99,9 @@ def test_a_large_result_is_not_copied_and_has_its_limit(
     assert (len(reply) == 1) == (size_bytes <= MAX_BODY_BYTES) == (not capsys.readouterr().err)
 
 
-def test_a_small_limit_holds(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_fast_path_refuses_a_result_above_a_small_max_body(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert frames_of(answer_single(encode(task("abc")), echo(), 4)) == worker_messages.encode_value(
         "abc"
     )
@@ -107,7 +109,7 @@ def test_a_small_limit_holds(capsys: pytest.CaptureFixture[str]) -> None:
     assert "result of 4 bytes is above max_body (3)" in capsys.readouterr().err
 
 
-def test_it_tells_of_the_current_request_while_it_is_handled() -> None:
+def test_current_works_on_the_fast_path_only_while_the_handler_runs() -> None:
     reply = frames_of(answer_single(encode(task("x")), load("tests.worker.jobs:about"), 1000))
     assert reply is not None
     id, attempt, remaining_s = msgpack.unpackb(reply[0])
@@ -130,7 +132,7 @@ def is_left_alone(message: bytes) -> bool:
     return reply is None
 
 
-def test_whatever_is_no_lone_task_for_a_worker_of_ours_is_left_alone() -> None:
+def test_the_fast_path_takes_only_a_single_valid_task_with_the_fixed_header() -> None:
     assert not is_left_alone(encode(task("x")))
     header, payload = task("x")
     entry = "r-1", 2, 5.0, time.monotonic() + HOUR_S
@@ -150,7 +152,7 @@ def test_whatever_is_no_lone_task_for_a_worker_of_ours_is_left_alone() -> None:
         assert is_left_alone(encode(frames))
 
 
-def test_chunks_and_what_is_too_long_are_left_alone() -> None:
+def test_the_fast_path_skips_incomplete_and_overlong_messages() -> None:
     message = encode(task("x"))
     for end in range(len(message)):
         assert is_left_alone(message[:end])
@@ -159,11 +161,11 @@ def test_chunks_and_what_is_too_long_are_left_alone() -> None:
     assert is_left_alone(message + message)
 
 
-def test_a_handler_that_takes_batches_is_left_alone() -> None:
+def test_the_fast_path_skips_a_handler_that_takes_batches() -> None:
     assert answer_single(encode(task(7)), load("tests.worker.jobs:Together"), 1000) is None
 
 
-def test_a_message_packed_in_one_go_is_the_same() -> None:
+def test_pack_message_equals_the_encoded_frames_of_the_task() -> None:
     for wants_time in (False, True):
         frames = worker_messages.encode_task("r-7", 3, 1.5, 1001.25, b"\x01", wants_time)
         message = pack_message("r-7", 3, 1.5, 1001.25, wants_time, b"\x01")

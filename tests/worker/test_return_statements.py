@@ -200,12 +200,12 @@ MAYBE: dict[str, Callable[..., Any]] = {
 
 
 @pytest.mark.parametrize("name", NEVER)
-def test_what_never_returns_a_value(name: str) -> None:
+def test_a_function_that_never_returns_a_value_is_recognized(name: str) -> None:
     assert never_returns_a_value(NEVER[name])
 
 
 @pytest.mark.parametrize("name", MAYBE)
-def test_what_may_return_a_value(name: str) -> None:
+def test_a_function_that_may_return_a_value_is_recognized(name: str) -> None:
     assert not never_returns_a_value(MAYBE[name])
 
 

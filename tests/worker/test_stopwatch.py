@@ -11,7 +11,7 @@ from balancer.worker.handler_calls import Stopwatch
 from tests.support.compiled import needs_plain_python
 
 
-def test_a_wait_of_its_own_accord_counts() -> None:
+def test_time_spent_sleeping_counts_as_needed() -> None:
     began_at = time.monotonic()
     watch = Stopwatch()
     time.sleep(0.02)
@@ -20,7 +20,9 @@ def test_a_wait_of_its_own_accord_counts() -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="asks the Linux kernel for waits")
 @needs_plain_python
-def test_work_counts_and_the_time_of_others_does_not(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_processor_time_counts_as_needed_and_time_lost_to_other_processes_does_not(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     usage = SimpleNamespace(ru_nvcsw=7, ru_nivcsw=0)
     clocks = SimpleNamespace(monotonic=lambda: 100.0, thread_time=lambda: 1.0)
     monkeypatch.setattr(handler_calls, "getrusage", lambda _: usage)

@@ -77,7 +77,7 @@ def expected_of(names, before, initializer, later, has_guard, method):
 )
 @settings(max_examples=30)
 @given(data=st.data())
-def test_calls_see_what_the_rule_says_unless_a_warning_names_the_global(
+def test_calls_see_the_globals_that_the_model_predicts_unless_a_warning_names_them(
     tmp_path_factory, has_guard, method, data
 ):
     program = *data.draw(whole_programs(has_guard)), has_guard
