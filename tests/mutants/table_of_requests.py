@@ -76,15 +76,15 @@ REQUESTS: dict[str, Slips] = {
         ),
         "a suspect gives way for ever": (
             "        else:\n            self.stop_deferring(request)\n",
-            "        else:\n            request.waits.is_deferred = True\n",
+            "        else:\n            request.waits = request.waits._replace(is_deferred=True)\n",
         ),
         "a suspect leaves no time for its try": (
             "        if request.last_chance_at > now:\n",
             "        if request.deadline > now:\n",
         ),
         "a suspect waits behind all for ever": (
-            "        request.waits.is_deferred = False\n        request.waits.is_last = False\n",
-            "        request.waits.is_deferred = False\n",
+            "_replace(is_deferred=False, is_last=False)",
+            "_replace(is_deferred=False)",
         ),
         "a suspect's patience does not begin anew": (
             "        for deferral in self.waiting.values():\n",

@@ -45,7 +45,7 @@ SCHEDULING: dict[str, Slips] = {
     "scheduling/wait_timers.py": {
         "a grace is not ended when somebody is alive": (
             "            core.timers.cancel(waits.grace_alarm)\n"
-            "            waits.grace_alarm = None\n",
+            "            request.waits = waits._replace(grace_alarm=None)\n",
             "            pass\n",
         ),
         "a grace begins anew with every event": (

@@ -142,12 +142,13 @@ class LaterRetries:
             detail = f"the handler asked for a later attempt: {reply.error}"
             self._requests.refuse(request, Reason.EXHAUSTED, now, detail)
         else:
-            request.waits.grace_alarm = self._core.timers.set(due_at, RetryDue(request.id))
+            alarm = self._core.timers.set(due_at, RetryDue(request.id))
+            request.waits = request.waits._replace(grace_alarm=alarm)
 
     def on_due(self, event: RetryDue, now: float) -> None:
         """Schedule a request again when the delay after its handler's ``Retry`` is over."""
         request = self._requests[event.request]
-        request.waits.grace_alarm = None
+        request.waits = request.waits._replace(grace_alarm=None)
         self._scheduler.schedule(request, now, is_new_to_queue=True)
 
 

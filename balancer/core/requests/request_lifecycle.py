@@ -46,7 +46,7 @@ from balancer.core.events import RequestArrived, RequestId, StreamId, WorkerId
 from balancer.core.limits import Limits
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.session_affinity import Affinity
-from balancer.core.requests.request_parts import NO_FAILURES, Placement, Runs, Waits
+from balancer.core.requests.request_parts import NO_FAILURES, NO_WAITS, Placement, Runs
 
 
 class Phase(StrEnum):
@@ -122,7 +122,7 @@ class Request:
         """The stream that it begins or continues, if any."""
         self.placement = Placement(pools, affinity, arrival.once or arrival.exclusive)
         """Which workers may get it."""
-        self.waits = Waits()
+        self.waits = NO_WAITS
         """What it waits for while it is QUEUED."""
         self.runs = Runs(try_timeout_s, arrival.try_timeout_s)
         """Its attempts, and which workers have it now."""

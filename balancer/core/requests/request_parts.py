@@ -52,21 +52,22 @@ class Placement:
         return is_allowed and slot not in self.excluded
 
 
-class Waits:
+class Waits(NamedTuple):
     """What a request waits for between attempts, and the timers that end these waits."""
 
-    __slots__ = ("grace_alarm", "is_deferred", "is_last", "queue_alarm")
+    queue_alarm: Alarm | None = None
+    """Ends the wait for a first worker, after ``queue_timeout_s``."""
+    grace_alarm: Alarm | None = None
+    """Ends the wait for a dead worker to come back, or the delay after a ``Retry``."""
+    is_deferred: bool = False
+    """True while the request lets others go first, because it may kill or hang workers."""
+    is_last: bool = False
+    """True while it is also queued behind all others. When this ends, the request is again ahead of
+    the untried ones of its priority, like any retry."""
 
-    def __init__(self) -> None:
-        self.queue_alarm: Alarm | None = None
-        """Ends the wait for a first worker, after ``queue_timeout_s``."""
-        self.grace_alarm: Alarm | None = None
-        """Ends the wait for a dead worker to come back, or the delay after a ``Retry``."""
-        self.is_deferred = False
-        """True while the request lets others go first, because it may kill or hang workers."""
-        self.is_last = False
-        """True while it is also queued behind all others. When this ends, the request is again
-        ahead of the untried ones of its priority, like any retry."""
+
+NO_WAITS = Waits()
+"""Most requests wait for nothing but their turn, so they share this."""
 
 
 class Try(NamedTuple):

@@ -82,7 +82,7 @@ class Suspects:
         if request.last_chance_at > now:
             deferral = Deferral(request, now + self._core.limits.hang_kill_after_s / 2)
             self.waiting[request.id] = deferral
-            request.waits.is_deferred = True
+            request.waits = request.waits._replace(is_deferred=True)
             self._begin_deferral(deferral, now)
 
     def record_failure(self, request: Request, now: float) -> list[Request]:
@@ -98,7 +98,7 @@ class Suspects:
     def _begin_deferral(self, deferral: Deferral, now: float) -> None:
         request = deferral.request
         deferral_s = self._core.limits.hang_kill_after_s + self._core.limits.grace_s
-        request.waits.is_last = True
+        request.waits = request.waits._replace(is_last=True)
         deferral.deferred_until = min(now + deferral_s, request.last_chance_at)
         self._core.timers.cancel(deferral.alarm)
         deferral.alarm = self._core.timers.set(deferral.deferred_until, DeferralEnded(request.id))
@@ -106,7 +106,7 @@ class Suspects:
     def on_deferral_ended(self, request: Request, now: float) -> None:
         """Relax the wait of a request that may kill or hang workers: it stops waiting for failed
         workers to return, and near its deadline it stops waiting altogether."""
-        request.waits.is_last = False
+        request.waits = request.waits._replace(is_last=False)
         if now < request.last_chance_at:
             deferral = self.waiting[request.id]
             deferral.alarm = self._core.timers.set(
@@ -117,8 +117,7 @@ class Suspects:
 
     def stop_deferring(self, request: Request) -> None:
         """Stop holding back a request that may kill or hang workers, until it fails again."""
-        request.waits.is_deferred = False
-        request.waits.is_last = False
+        request.waits = request.waits._replace(is_deferred=False, is_last=False)
         self.clear_troubles()
         deferral = self.waiting.pop(request.id, None)
         if deferral is not None:

@@ -27,6 +27,7 @@ from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.failed_attempts import record_slow
 from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.request_parts import NO_WAITS
 from balancer.core.requests.requests import Requests
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
@@ -121,7 +122,8 @@ class Attempts:
         tries: list[Forward] = []
         keeps = limits.keeps_slow_workers
         for request in requests:
-            self._end_waits(request)
+            if request.waits is not NO_WAITS or request.placement.affinity is not None:
+                self._end_waits(request)
             runs = request.runs
             attempt = request.begin_attempt(worker, now, was_batched)
             deadline = request.deadline
@@ -156,8 +158,7 @@ class Attempts:
         if waits.queue_alarm is not None or waits.grace_alarm is not None:
             self._core.timers.cancel(waits.queue_alarm)
             self._core.timers.cancel(waits.grace_alarm)
-            waits.queue_alarm = None
-            waits.grace_alarm = None
+            request.waits = waits._replace(queue_alarm=None, grace_alarm=None)
         affinity = request.placement.affinity
         if affinity is not None:
             self._core.timers.cancel(affinity.alarm)

@@ -20,13 +20,15 @@ def set_wait_timers(core: CoreState, request: Request, now: float, *, is_patient
     if is_patient:
         if waits.grace_alarm is not None:
             core.timers.cancel(waits.grace_alarm)
-            waits.grace_alarm = None
+            request.waits = waits._replace(grace_alarm=None)
     elif waits.grace_alarm is None:
-        waits.grace_alarm = core.timers.set(now + limits.grace_s, GraceEnded(request.id))
+        alarm = core.timers.set(now + limits.grace_s, GraceEnded(request.id))
+        request.waits = waits._replace(grace_alarm=alarm)
 
     timeout_s = limits.queue_timeout_s
     if timeout_s is not None and not request.runs.attempts and waits.queue_alarm is None:
-        waits.queue_alarm = core.timers.set(now + timeout_s, QueueTimedOut(request.id))
+        alarm = core.timers.set(now + timeout_s, QueueTimedOut(request.id))
+        request.waits = request.waits._replace(queue_alarm=alarm)
 
     affinity = request.placement.affinity
     if affinity is None or limits.sticky_wait_s is None:
