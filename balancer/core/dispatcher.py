@@ -2,6 +2,14 @@
 
 Nothing else changes the core's state. The dispatcher passes each event to one part of the core, as
 the table in its constructor says. The parts share one ``CoreState``, which collects their actions.
+Events that concern several parts, such as a reload or a drain, are handled at the end of this file.
+
+Two jobs follow a handler, because they must not run in the middle of one:
+
+1. The waiting requests are scheduled again, if a part has asked for that. A timer asks with
+   ``must_reschedule``, and ``expire`` does it once, after the last timer that is due. A worker
+   whose pause has ended asks with ``has_readmitted``, and ``step`` does it at once.
+2. If pools have ``overflow``, requests that still wait go to idle workers of their fallback pools.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -69,68 +77,47 @@ class Dispatcher:
         self._overflow = Overflow(core, requests.queue, attempts)
         self._drain_alarm: Alarm | None = None
         self._usual_handlers: dict[type[Event], Handler] = {
+            # From clients.
             ev.RequestArrived: arrivals.on_request,
             ev.RequestsArrived: arrivals.on_requests,
             ev.RequestUnreadable: self._on_request_unreadable,
-            ev.OnceIdsRestored: self._on_once_ids_restored,
             ev.RequestCancelled: cancellation.on_cancelled,
             ev.ClientGone: self._on_client_gone,
-            ev.StreamArrived: streams.on_arrived,
-            ev.ChunkAsked: streams.on_chunk_asked,
-            ev.StreamClosed: streams.on_closed,
-            ev.StreamKept: streams.on_kept,
-            ev.ChunkArrived: streams.on_chunk,
-            ev.StreamIdle: streams.on_idle,
-            ev.SlotAdded: self._on_slot_added,
-            ev.SlotRemoved: self._on_slot_removed,
-            ev.SlotRetired: self._on_slot_retired,
-            ev.Reconfigured: self._on_reconfigured,
+            # From workers.
             ev.WorkerConnected: workers.on_connected,
             ev.WorkerReady: workers.on_ready,
             ev.WorkerLost: workers.on_lost,
             ev.ReplyArrived: replies.on_reply,
             ev.BatchReplied: replies.on_batch_reply,
+            # From the launcher.
+            ev.SlotAdded: self._on_slot_added,
+            ev.SlotRemoved: self._on_slot_removed,
+            ev.SlotRetired: self._on_slot_retired,
+            ev.Reconfigured: self._on_reconfigured,
+            ev.OnceIdsRestored: self._on_once_ids_restored,
             ev.DrainStarted: self._on_drain_started,
+            # From timers.
+            ev.TryTimedOut: timeouts.on_try_timed_out,
+            ev.HangConfirmed: timeouts.on_hang_confirmed,
             ev.DeadlinePassed: waits.on_deadline_passed,
             ev.QueueTimedOut: waits.on_queue_timed_out,
             ev.GraceEnded: waits.on_grace_ended,
-            ev.RetryDue: failover.later.on_due,
             ev.DeferralEnded: waits.on_deferral_ended,
             ev.StickyWaitEnded: waits.on_sticky_wait_ended,
-            ev.TryTimedOut: timeouts.on_try_timed_out,
-            ev.HangConfirmed: timeouts.on_hang_confirmed,
-            ev.EjectionEnded: workers.on_ejection_ended,
             ev.BatchWaitEnded: waits.on_batch_wait_ended,
+            ev.RetryDue: failover.later.on_due,
+            ev.EjectionEnded: workers.on_ejection_ended,
             ev.HedgeDue: self._hedging.on_due,
             ev.DrainTimedOut: self._on_drain_timed_out,
+            # About streams.
+            ev.StreamArrived: streams.on_arrived,
+            ev.ChunkAsked: streams.on_chunk_asked,
+            ev.ChunkArrived: streams.on_chunk,
+            ev.StreamKept: streams.on_kept,
+            ev.StreamClosed: streams.on_closed,
+            ev.StreamIdle: streams.on_idle,
         }
         self._handlers = self._choose_handlers()
-
-    def _choose_handlers(self) -> dict[type[Event], Handler]:
-        """Map each type of event to the method that handles it."""
-        if not self._core.pools.have_overflow:
-            return self._usual_handlers
-        return {
-            event: self._with_overflow(handle) for event, handle in self._usual_handlers.items()
-        }
-
-    def _with_overflow(self, handle: Handler) -> Handler:
-        def handle_and_overflow(event: Any, now: float) -> None:
-            handle(event, now)
-            # Else ``_reschedule`` comes first.
-            if not (self._scheduler.must_reschedule or self._spoilt.has_readmitted):
-                self._overflow.serve(now)
-
-        return handle_and_overflow
-
-    @property
-    def pools(self) -> Pools:
-        """Return the pools and their workers, for reading only."""
-        return self._core.pools
-
-    def pools_for(self, route: str | None) -> tuple[Pool, ...]:
-        """Return the pools that serve this route, those that match it most closely first."""
-        return self._requests.routes.serving(route)
 
     # --- events in, actions out ----------------------------------------------------------------
 
@@ -161,6 +148,12 @@ class Dispatcher:
                 self._core.actions.clear()
         return actions
 
+    def next_deadline(self) -> float | None:
+        """Return when the next timer is due and ``expire`` must be called, or None."""
+        return self._core.timers.next()
+
+    # --- the two jobs that follow a handler -------------------------------------------------------
+
     def _reschedule(self, now: float) -> None:
         """Schedule the waiting requests again. Each that begins may end the pause of a worker."""
         while self._spoilt.has_readmitted or self._scheduler.must_reschedule:
@@ -168,9 +161,34 @@ class Dispatcher:
             self._scheduler.reschedule_all(now)
             self._overflow.serve(now)
 
-    def next_deadline(self) -> float | None:
-        """Return when the next timer is due and ``expire`` must be called, or None."""
-        return self._core.timers.next()
+    def _choose_handlers(self) -> dict[type[Event], Handler]:
+        """Return the table of handlers. If pools have ``overflow``, each handler also serves that.
+        Other clusters do not pay for the check."""
+        if not self._core.pools.have_overflow:
+            return self._usual_handlers
+        return {
+            event: self._with_overflow(handle) for event, handle in self._usual_handlers.items()
+        }
+
+    def _with_overflow(self, handle: Handler) -> Handler:
+        def handle_and_overflow(event: Any, now: float) -> None:
+            handle(event, now)
+            # If ``_reschedule`` is about to run, it serves the overflow itself.
+            if not (self._scheduler.must_reschedule or self._spoilt.has_readmitted):
+                self._overflow.serve(now)
+
+        return handle_and_overflow
+
+    # --- what the main loop and the status read ---------------------------------------------------
+
+    @property
+    def pools(self) -> Pools:
+        """Return the pools and their workers, for reading only."""
+        return self._core.pools
+
+    def pools_for(self, route: str | None) -> tuple[Pool, ...]:
+        """Return the pools that serve this route, those that match it most closely first."""
+        return self._requests.routes.serving(route)
 
     @property
     def has_no_idle_worker(self) -> bool:

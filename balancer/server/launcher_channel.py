@@ -5,8 +5,9 @@ import socket
 from collections.abc import Callable, Iterable
 from typing import cast
 
-from balancer.control.balancer_protocol import Command, LogLine, Pulse, Report
+from balancer.control.balancer_protocol import AboutWorker, Command, LogLine, Pulse, Report
 from balancer.control.channel import Channel, Message
+from balancer.core.events import WorkerId
 from balancer.server.reports.log_messages import LogMessage
 
 PERSIST_ONCE_ID_TIMEOUT_S = 0.25
@@ -65,3 +66,8 @@ class LauncherChannel:
             self._channel.send(message)
         else:
             self._on_command(message)
+
+
+def worker_of(message: AboutWorker) -> WorkerId:
+    """Return the core's id of the worker process that a message names."""
+    return WorkerId(message["slot"], message["incarnation"])

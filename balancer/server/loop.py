@@ -1,4 +1,17 @@
-"""Run the balancer's main loop and exchange messages with the launcher."""
+"""The balancer's main loop, and the launcher's commands to it.
+
+Each event passes four parts in this order, which is ``_handle``:
+
+1. ``Transport`` reads the sockets of clients and workers, and makes the event.
+2. ``Dispatcher``, the core, decides what to do, and returns actions.
+3. ``Transport`` performs the actions.
+4. ``Monitoring`` counts them, and makes lines for the log.
+
+The processes belong to the launcher (``control/balancer_protocol.py``). It sends commands, which
+``_on_command`` follows; most become events, too. ``WorkerChanges`` tells it which workers are
+ready, lost or to be killed. For workers at ``endpoints``, which no launcher starts,
+``EndpointSlots`` adds and removes the slots.
+"""
 
 # mypy: enable-error-code="exhaustive-match"
 
@@ -10,34 +23,29 @@ from collections.abc import Iterable
 
 from balancer.config.cluster import Config, from_json
 from balancer.config.value_types_and_ranges import WORKERS_MAX
-from balancer.control.balancer_protocol import AboutWorker, Command, Dial, Figures, RestartRequest
+from balancer.control.balancer_protocol import Command, Dial, Figures
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     DrainStarted,
     Event,
-    Kill,
     OnceIdsRestored,
     Reconfigured,
-    Released,
-    Replace,
     SlotAdded,
     SlotRemoved,
     SlotRetired,
-    Spoilt,
     WorkerConnected,
-    WorkerId,
     WorkerLost,
     WorkerReady,
 )
 from balancer.net.listener import CannotBind
 from balancer.process.descriptor_limit import descriptors_for_clients, raise_descriptor_limit
-from balancer.server.launcher_channel import LauncherChannel
+from balancer.server.launcher_channel import LauncherChannel, worker_of
 from balancer.server.links.endpoint_slots import EndpointSlots
-from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.server.reports import log_messages
 from balancer.server.reports.monitoring import Monitoring
 from balancer.server.transport import Transport
+from balancer.server.worker_changes import WorkerChanges
 
 SOCKETS_MAX = 64 + 2 * 3 * WORKERS_MAX
 """Most ZeroMQ sockets at a time. Each worker needs three: a REQ, its monitor, and the other end of
@@ -45,6 +53,7 @@ the monitor. A reload links old and new workers at the same time. The number can
 and an unused place costs eight bytes."""
 
 _LINK_EVENTS = {WorkerConnected, WorkerReady, WorkerLost}
+"""The events that concern ``WorkerChanges``. For all others, one look-up is the whole cost."""
 
 
 class LauncherGone(Exception):
@@ -90,25 +99,35 @@ class Server:
         self._launcher: LauncherChannel = LauncherChannel(
             launcher, self._transport.selector, self._on_command, self._on_launcher_gone
         )
-        self._transport.add_action_listener(Kill, self._report_hung)
-        self._transport.add_action_listener(Released, self._report_released)
-        self._transport.add_action_listener(Replace, self._report_busy)
-        self._transport.add_action_listener(Spoilt, self._report_spoilt)
         self._transport.emit(OnceIdsRestored(tuple(once_ids)))
-        self._endpoints = EndpointSlots(self._transport)
+        self._endpoint_slots = EndpointSlots(self._transport)
+        self._changes = WorkerChanges(
+            self._transport,
+            self._dispatcher,
+            self._monitoring,
+            self._launcher,
+            self._endpoint_slots,
+        )
         for slot, pool_name, _ in config.worker_slots():
             self._transport.emit(SlotAdded(slot, pool_name))
 
     def run(self) -> None:
         """Serve requests until the shutdown is complete. Raise CannotBind for an unusable
         address."""
+        self._bind()
+        self._serve()
+        self._shut_down()
+
+    def _bind(self) -> None:
         try:
             self._transport.frontend.bind(self._config.bind, self._config.ipc_mode)
         except CannotBind as error:
             self._launcher.send({"op": "cannot_bind", "error": str(error)})
             raise
         self._launcher.send({"op": "bound"})
-        self._endpoints.follow(self._config)
+        self._endpoint_slots.follow(self._config)
+
+    def _serve(self) -> None:
         gc.freeze()  # what exists now lives as long as the process
         transport = self._transport
         dispatcher = self._dispatcher
@@ -119,16 +138,12 @@ class Server:
                 self._handle(event)
             if due_at is not None and due_at <= clock():
                 self._expire(clock())
-        transport.flush()  # the last reply does not wait for the launcher
-        self._launcher.log(self._monitoring.last_lines())
-        self._launcher.finish(timeout_s=1.0)
-        transport.close()
 
     def _handle(self, event: Event) -> None:
         now = time.monotonic()
         is_link_event = type(event) in _LINK_EVENTS
         if is_link_event and isinstance(event, WorkerLost):
-            self._report_loss(event)
+            self._changes.before_loss(event)
         actions = self._dispatcher.step(event, now)
         if actions:
             self._transport.perform(actions)
@@ -136,15 +151,7 @@ class Server:
         if messages:
             self._launcher.log(messages)
         if is_link_event:
-            self._after_link_event(event)
-
-    def _after_link_event(self, event: Event) -> None:
-        """Follow up on a worker that has connected, become ready or been lost: update the
-        connections and tell the launcher."""
-        if isinstance(event, WorkerReady):
-            self._on_worker_ready(event)
-        elif isinstance(event, WorkerConnected):
-            self._on_worker_connected(event)
+            self._changes.after_link_event(event)
 
     def _expire(self, now: float) -> None:
         actions = self._dispatcher.expire(now)
@@ -152,92 +159,11 @@ class Server:
             self._transport.perform(actions)
             self._launcher.log(self._monitoring.record(now, None, actions))
 
-    # --- reports to the launcher ------------------------------------------------------------------
-
-    def _on_worker_connected(self, event: WorkerConnected) -> None:
-        member = self._dispatcher.pools.find(event.worker)
-        if member is not None:
-            self._transport.links.set_pool(event.worker, member.pool.name)
-        else:
-            # The worker has been replaced meanwhile: when descriptors are short, connecting takes
-            # seconds. Its process would wait forever for permission to stop.
-            self._transport.perform([Released(event.worker)])
-
-    def _on_worker_ready(self, event: WorkerReady) -> None:
-        slot, incarnation = event.worker
-        self._transport.links.endpoints.on_ready(event.worker)
-        self._launcher.send({"op": "ready", "slot": slot, "incarnation": incarnation})
-        self._endpoints.on_ready(event.worker)
-        if slot in self._endpoints.addresses:
-            self._launcher.log([log_messages.in_rotation(slot)])
-
-    def _report_loss(self, event: WorkerLost) -> None:
-        """Report a lost worker. This must happen before the core handles the event, because the
-        core then forgets which requests the worker held."""
-        member = self._dispatcher.pools.find(event.worker)
-        held = member.held if member is not None else None
-        names = self._monitoring.names(held.requests) if held is not None else None
-        self._launcher.send(
-            {
-                "op": "lost",
-                "slot": event.worker.slot,
-                "incarnation": event.worker.incarnation,
-                "cause": event.cause,
-                "request": names,
-            }
-        )
-        if event.cause is LossCause.ASKED_FOR_REPLACEMENT:
-            self._endpoints.await_restart(event.worker)
-        self._endpoints.on_gone(event.worker)
-        self._log_loss(event, was_in_use=member is not None or event.cause is LossCause.GIVEN_UP)
-
-    def _log_loss(self, event: WorkerLost, *, was_in_use: bool) -> None:
-        """Log the loss of a worker at an endpoint. The launcher logs that of its own workers."""
-        slot = event.worker.slot
-        is_new = self._transport.links.endpoints.record_problem(event)
-        if was_in_use and slot in self._endpoints.addresses:
-            self._launcher.log([log_messages.lost(slot, event.cause)])
-        elif is_new:
-            address = self._endpoints.addresses[slot]
-            self._launcher.log([log_messages.unusable(slot, address, event.cause)])
-
-    def _report_hung(self, action: Kill) -> None:
-        self._ask_for_restart(
-            {
-                "op": "unneeded" if action.is_unneeded else "hung",
-                "slot": action.worker.slot,
-                "incarnation": action.worker.incarnation,
-                "request": self._monitoring.names(action.requests),
-                "task_timeout_s": action.task_timeout_s,
-            }
-        )
-        self._endpoints.await_restart(action.worker)
-        self._endpoints.on_gone(action.worker)
-
-    def _report_busy(self, action: Replace) -> None:
-        slot, incarnation = action.worker
-        names = self._monitoring.names(action.requests)
-        self._ask_for_restart(
-            {"op": "replace", "slot": slot, "incarnation": incarnation, "request": names}
-        )
-
-    def _report_spoilt(self, action: Spoilt) -> None:
-        if action.is_ours and not action.is_repeat:
-            slot, incarnation = action.worker
-            why = f"its handler failed {action.errors} requests in a row while others succeeded"
-            self._ask_for_restart(
-                {"op": "recycle", "slot": slot, "incarnation": incarnation, "why": why}
-            )
-
-    def _ask_for_restart(self, report: RestartRequest) -> None:
-        if address := self._endpoints.address_of(_worker_of(report)):
-            report["address"] = address
-        self._launcher.send(report)
-
-    def _report_released(self, action: Released) -> None:
-        slot, incarnation = action.worker
-        self._launcher.send({"op": "released", "slot": slot, "incarnation": incarnation})
-        self._endpoints.on_gone(action.worker)
+    def _shut_down(self) -> None:
+        self._transport.flush()  # the last reply does not wait for the launcher
+        self._launcher.log(self._monitoring.last_lines())
+        self._launcher.finish(timeout_s=1.0)
+        self._transport.close()
 
     def _log_full(self, connections: int) -> None:
         self._launcher.log([log_messages.full(connections)])
@@ -261,7 +187,7 @@ class Server:
             case "dial":
                 self._dial(command)
             case "exited":
-                self._transport.links.record_exit(_worker_of(command), command["cause"])
+                self._transport.links.record_exit(worker_of(command), command["cause"])
             case "status":
                 self._launcher.send({"op": "status", "id": command["id"], **self._figures()})
             case "trace":
@@ -269,12 +195,12 @@ class Server:
                 traces = self._monitoring.trace(self._dispatcher, command, now, time.time())
                 self._launcher.send({"op": "trace", "id": command["id"], "requests": traces})
             case "in_use":
-                used = self._endpoints.addresses_in_use()
+                used = self._endpoint_slots.addresses_in_use()
                 self._launcher.send({"op": "in_use", "round": command["round"], "addresses": used})
 
     def _dial(self, command: Dial) -> None:
         target = Target(
-            _worker_of(command),
+            worker_of(command),
             command["endpoint"],
             stream_path="" if self._config.req_rep_only else command["stream_path"],
             is_ours=True,
@@ -301,12 +227,8 @@ class Server:
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
         settings = {pool.name: pool.settings for pool in config.pools}
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))
-        self._endpoints.follow(config)
+        self._endpoint_slots.follow(config)
 
     def _on_launcher_gone(self) -> None:
         if not self._dispatcher.drained:
             raise LauncherGone
-
-
-def _worker_of(message: AboutWorker) -> WorkerId:
-    return WorkerId(message["slot"], message["incarnation"])

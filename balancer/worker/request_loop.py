@@ -7,6 +7,7 @@ request to another worker.
 Each turn of ``serve`` has four steps:
 
 1. **Receive.** The inbox returns frames, or bytes if the message comes from the Unix stream.
+   Bytes may be only a part of a message; ``assemble`` then keeps them for the rest.
 2. **Answer.** ``answer`` in ``handler_calls.py`` makes the reply to any message: a request, a
    batch, a step of a stream, or a ping. An exception of the handler becomes an error reply. Bytes
    first go to ``answer_single``, a faster way to the same reply, which a first reading can skip.
@@ -55,18 +56,20 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
     inbox, _, max_body_bytes, recycle_limits = setup
     receive = inbox.receive
     ping_reply = pong(handler)
-    while (message := receive()) is not None:
+    while (message := receive()) is not None:  # 1. receive
+        # 2. answer
         reply: bytes | list[bytes] | None = None
         request_count = 1
         if isinstance(message, bytes):
             reply = answer_single(message, handler, max_body_bytes)
-        if reply is None:
+        if reply is None:  # the message is frames, or the fast path has not taken it
             frames = cast(Inbox, inbox).assemble(message) if isinstance(message, bytes) else message
             if frames is None:
                 continue  # the rest of the message has not arrived yet
             request_count = requests_in(frames, has_stream=handler.stream is not None)
             reply = answer(frames, handler, max_body_bytes)
 
+        # 3. send
         if not fork_guard.is_original[0]:
             os._exit(0)  # the handler returned in a child that it forked; only the parent replies
         is_being_replaced = current_request.spoilt_because is not None
@@ -75,6 +78,7 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
             return
         inbox.send(reply)
 
+        # 4. count
         if recycle_limits is not None and reply != ping_reply:
             recycle_limits.record_requests(request_count)
 

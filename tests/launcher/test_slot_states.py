@@ -19,7 +19,7 @@ def test_each_signal_leads_to_one_state_from_wherever_it_changes_something() -> 
         (SlotSignal.TAKEN_OVER, SlotState.SUPERVISED),
         (SlotSignal.RETRIED, SlotState.SUPERVISED),
         (SlotSignal.NOT_RESTARTED, SlotState.VACANT),
-        (SlotSignal.FILLED, SlotState.VACANT),
+        (SlotSignal.START_ASKED, SlotState.VACANT),
         (SlotSignal.GIVEN_UP, SlotState.FAILED),
         (SlotSignal.DRAINED, SlotState.DRAINED),
         (SlotSignal.RETIRED, SlotState.RETIRED),
@@ -32,7 +32,7 @@ def test_every_slot_can_be_retired_and_then_stays_so() -> None:
 
 
 def test_a_drained_slot_stays_so_until_it_is_filled_or_retired() -> None:
-    assert ways_out(SlotState.DRAINED).keys() == {SlotSignal.FILLED, SlotSignal.RETIRED}
+    assert ways_out(SlotState.DRAINED).keys() == {SlotSignal.START_ASKED, SlotSignal.RETIRED}
 
 
 def test_a_supervised_slot_is_never_given_up() -> None:

@@ -17,7 +17,7 @@ def slot(*, is_retired: bool = False, **fields: Any) -> WorkerSlot:
     death_record = SimpleNamespace(restarts=2, last_death="killed by SIGKILL", died_at=NOW - 3)
     usual = SimpleNamespace(
         name="a-1",
-        why="",
+        status_note="",
         restart_at=None,
         death_record=death_record,
         state=SlotState.RETIRED if is_retired else SlotState.SUPERVISED,
@@ -49,9 +49,9 @@ def test_a_retired_worker_shows_that_it_leaves_its_pool() -> None:
 
 
 def test_a_slot_that_is_given_up_or_never_died_shows_its_own_text() -> None:
-    given_up = slot(why="killed by SIGKILL: not restarted", state=SlotState.VACANT)
+    given_up = slot(status_note="killed by SIGKILL: not restarted", state=SlotState.VACANT)
     assert why_not(given_up, "down", {}, NOW) == "killed by SIGKILL: not restarted"
-    fresh = slot(why="starting")
+    fresh = slot(status_note="starting")
     fresh.death_record.last_death = ""
     assert why_not(fresh, "starting", {}, NOW) == "starting"
 
@@ -80,9 +80,9 @@ def test_a_dead_worker_shows_the_time_of_its_death_and_its_next_restart(
 
 def test_a_restarting_worker_shows_its_progress() -> None:
     assert why_not(slot(), "starting", {}, NOW).endswith("2nd restart under way")
-    assert why_not(slot(why=""), "connecting", {}, NOW).endswith("2nd restart under way")
-    assert why_not(slot(why="connecting"), "connecting", {}, NOW).endswith(", connecting")
+    assert why_not(slot(status_note=""), "connecting", {}, NOW).endswith("2nd restart under way")
+    assert why_not(slot(status_note="connecting"), "connecting", {}, NOW).endswith(", connecting")
 
 
 def test_a_failed_slot_shows_the_command_that_tries_again() -> None:
-    assert why_not(slot(why="no luck"), "failed", {}, NOW) == "no luck: 'ready a-1' tries once more"
+    assert why_not(slot(status_note="no luck"), "failed", {}, NOW) == "no luck: 'ready a-1' tries once more"

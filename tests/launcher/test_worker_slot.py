@@ -122,7 +122,7 @@ def test_a_late_report_does_not_put_an_ending_process_into_rotation(
     process = slot.processes.current = Mock(**state)
     slot.on_ready(process)
     process.on_in_rotation.assert_not_called()
-    assert (slot.why, log.lines) == ("starting", [])
+    assert (slot.status_note, log.lines) == ("starting", [])
 
 
 def test_no_process_is_started_after_everything_was_killed(loop: Loop, log: Log) -> None:
@@ -197,4 +197,4 @@ def test_an_order_that_the_state_does_not_allow_raises_and_changes_nothing(
     slot.retire()
     with pytest.raises(KeyError):
         slot.drain()
-    assert (slot.state, slot.why) == (SlotState.RETIRED, "starting")
+    assert (slot.state, slot.status_note) == (SlotState.RETIRED, "starting")

@@ -72,8 +72,8 @@ HEDGES: dict[str, Slips] = {
     },
     "outcomes/failover_and_retry.py": {
         "a third worker is asked when one of two has failed": (
-            "        if request.runs.worker is not None:\n            return\n        choice",
-            "        choice",
+            "        if request.runs.worker is None:\n            self._fail_over(",
+            "        self._fail_over(",
         ),
     },
 }

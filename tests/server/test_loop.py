@@ -20,13 +20,13 @@ LATE_LINK = """
 import json, socket, threading
 import zmq
 from balancer.config.cluster import Config
-from balancer.config.pools import Pool
+from balancer.config.pools import PoolConfig
 from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.server.loop import LauncherGone, Server
 
 worker_socket.HANDSHAKE_IVL_MS = worker_heartbeat.HEARTBEAT_TIMEOUT_MS = 600_000
 ours, theirs = socket.socketpair()
-pool = Pool(name="w", handler="jobs:handle", workers=1)
+pool = PoolConfig(name="w", handler="jobs:handle", workers=1)
 server = Server(Config(bind="tcp://127.0.0.1:*", pools=(pool,)), theirs)
 
 def serve():

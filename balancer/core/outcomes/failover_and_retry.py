@@ -1,7 +1,11 @@
 """Decide what happens to a request when an attempt has failed, or its handler raised ``Retry``.
 
-A retry takes the same path as a new request: ``choose`` decides where it goes. If it has to wait,
-it is queued ahead of the untried requests of its priority, unless it is deferred as a suspect.
+Three events lead to ``fail_try``: an empty or invalid reply (``replies.py``), a timeout
+(``timeouts.py``) and the death of the worker (``workers.py``). The failure is recorded in the
+request, with the workers that it must now avoid (``requests/failed_attempts.py``).
+
+The request then takes the same path as a new one: ``choose`` decides where it goes. If it has to
+wait, it is queued ahead of the untried requests of its priority, unless it is a deferred suspect.
 """
 
 from collections.abc import Set
@@ -67,8 +71,13 @@ class Failover:
             request.history = replace(request.history, done=None)
         if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):
             request.placement.excluded_pools |= {member.pool.name}
-        if request.runs.worker is not None:
-            return
+        if request.runs.worker is None:
+            self._fail_over(request, why, now, is_silent)
+
+    def _fail_over(self, request: Request, why: Why, now: float, is_silent: bool) -> None:
+        """Schedule a request for its next attempt. End it instead if no worker is left, if it has
+        killed too many, or if too many attempts have failed lately."""
+        limits = self._core.limits
         choice = choose(request)
         if isinstance(choice, GiveUp):
             self._requests.give_up(request, now)

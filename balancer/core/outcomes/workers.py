@@ -11,8 +11,9 @@ ways:
 A *successor* is a process that connects while the older one of its slot still works. It takes over
 the slot when it is ready, which retires the older one, or as soon as the older one is lost.
 
-Each of these events changes which workers there are. So each handler ends by scheduling the waiting
-requests again. ``pools/worker_states.py`` has the states, and ``replies.py`` handles the replies.
+Each of these events changes which workers there are, and so does the end of an ejection. So each
+handler ends by scheduling the waiting requests again; after ``kill`` its caller does that.
+``pools/worker_states.py`` has the states, and ``replies.py`` handles the replies.
 """
 
 from balancer.core.core_state import CoreState

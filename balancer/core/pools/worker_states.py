@@ -1,7 +1,8 @@
 """The state machine of a worker process.
 
 A worker runs one request or one batch at a time. That is the loop of IDLE and BUSY, in which a
-healthy worker stays. A worker in these two states is *in rotation*: requests wait for it. ::
+healthy worker stays. ``Pools.move`` keeps the IDLE workers in ``Pool.idle``, and requests go only
+to those. A worker in these two states is *in rotation*: requests wait for it. ::
 
     DOWN --CONNECTED--> CONNECTING
                             | READY
@@ -18,19 +19,23 @@ healthy worker stays. A worker in these two states is *in rotation*: requests wa
     every state but DOWN        --LOST----->  DOWN
     CONNECTING, IDLE, EJECTED   --RETIRED-->  DOWN
     BUSY, OVERDUE, LAST_RESORT  --RETIRED-->  DRAINING --REPLIED--> DOWN
+    DRAINING                    --TIMED_OUT-> DRAINING
 
-- DOWN: there is no process. CONNECTING: a new one has not answered its first ping yet.
+- DOWN: the balancer uses no process. CONNECTING: a new one has not answered its first ping yet.
 - OVERDUE: the attempt has timed out, but the worker still runs it. It gets nothing new until it
   replies. If that takes too long, it is killed, which is the signal LOST.
-- EJECTED: the worker gets no requests for a while, after failures in a row. Only a request with no
-  other worker left goes to it, as a LAST_RESORT.
-- DRAINING: the worker is not needed any more, and finishes what it has.
+- EJECTED: the worker gets no requests for a while, after failures in a row. Its last reply has made
+  it IDLE first. Only a request with no other worker left goes to it, as a LAST_RESORT.
+- DRAINING: the worker finishes what it has, because the launcher has replaced its process, or has
+  drained or retired its slot.
 
 YIELDED is a chunk of a stream. It makes the worker BUSY until the stream ends, unless it is
 DRAINING.
 
 ``outcomes/workers.py`` gives the signals for processes that come and go, ``scheduling/attempts.py``
-gives FORWARDED, ``outcomes/replies.py`` REPLIED and ``outcomes/timeouts.py`` TIMED_OUT.
+gives FORWARDED, ``outcomes/replies.py`` REPLIED and ``outcomes/timeouts.py`` TIMED_OUT. EJECTED
+comes from ``worker_ejection.py``, READMITTED when the pause ends, and YIELDED from
+``outcomes/streams.py``.
 
 Each request has a state machine of its own (``requests/request_lifecycle.py``). FORWARDED makes the
 worker's request TRYING. REPLIED, TIMED_OUT and LOST end that attempt: the request is answered, or

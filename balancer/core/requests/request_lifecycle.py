@@ -14,9 +14,10 @@ and it ends in exactly one of three::
              v                 v                 v
           ANSWERED          REFUSED           DROPPED
 
-QUEUED means that no attempt is running within its time. The request waits in the queue, or for the
-delay after a handler's ``Retry``. A request that finds an idle worker leaves QUEUED at once.
-TRYING means that a worker has the request, and that its attempt has not timed out.
+QUEUED means that no attempt is running within its time. The request waits for a busy worker, for
+the replacement of a dead one, or for the delay after a handler's ``Retry``. A request that finds an
+idle worker leaves QUEUED at once. TRYING means that a worker has the request, and that its attempt
+has not timed out. A hedged request stays TRYING until both of its attempts have failed.
 
 The steps, and who takes them:
 
@@ -32,7 +33,8 @@ together: an attempt makes the request TRYING and the worker BUSY, and the answe
 ANSWERED and the worker IDLE. They part in two cases, because a worker cannot be interrupted:
 
 - An attempt times out. The request returns to QUEUED and goes on, but the worker is OVERDUE and
-  still runs it. If it answers first, that answer counts. So even QUEUED can lead to ANSWERED.
+  still runs it. If it answers first, that answer counts. So even QUEUED can lead to ANSWERED. With
+  ``overtime``, a request that has no other worker left waits for that answer.
 - A request ends while a worker runs it, as at its deadline. The worker gets no other request until
   it replies, and that reply is dropped.
 
@@ -157,7 +159,7 @@ class Request:
     @property
     def awaits_overdue(self) -> bool:
         """Return True if the request may not be retried until a timed-out worker that still runs it
-        has ended."""
+        has ended: it must not run twice, or as many workers run it as may."""
         overdue = self.runs.overdue
         return bool(overdue) and (self.placement.is_final or len(overdue) >= self.runs.limit)
 

@@ -57,7 +57,8 @@ class EndedWaits:
         if not isinstance(choice, Member):
             return  # it keeps its place in the queue
         if request.waits.is_deferred or self._core.limits.batch_wait_s:
-            self._scheduler.must_reschedule = True  # alone, it would lose its place
+            # Queued again by itself, it would lose its place among the waiting requests.
+            self._scheduler.must_reschedule = True
         else:
             self._requests.queue.remove(request)
             self._attempts.start(request, choice, now)

@@ -1,18 +1,23 @@
-"""Match requests with workers. There are three occasions for that, each with one way in:
+"""Match requests with workers. There are three occasions for that:
 
-- ``schedule``: a request needs a worker, because it is new or its attempt has failed. ``choose``
-  says where it belongs, and the scheduler sends it there, queues it or ends it.
-- ``serve``: a worker has become idle. It takes the first request of its pool's queue that it may
-  take, together with others if they can share a batch.
-- ``reschedule_all``: a worker has come or gone, so a waiting request may belong elsewhere. The
-  queue is emptied, and each of its requests is scheduled again.
+1. ``schedule``: a request needs a worker, because it is new or its attempt has failed. ``choose``
+   names an idle worker, a pool to wait for, or nobody. The request is then sent
+   (``attempts.start``), queued (``enqueue``) or ended with a 503 (``give_up``).
+2. ``serve``: a worker has become idle. It is sent the first request of its pool's queue that it may
+   take (``queue.first_for``, then ``attempts.start``).
+3. ``reschedule_all``: a worker has come or gone, so a waiting request may belong elsewhere. The
+   queue is emptied, and each of its requests is scheduled again.
 
-So a request waits only if ``choose`` finds no idle worker for it. There are two exceptions. A
-*deferred* request lets others go first, because it may kill or hang workers
-(``requests/suspect_requests.py``). And with ``batch_wait_s``, a request waits for a batch to fill.
+So a request waits only if no idle worker may take it. Every other branch here belongs to one of
+three additions. Each has its rules in a file of its own, and its helpers at the end of this one:
 
-The rules are elsewhere: which worker in ``worker_choice.py``, which batch in ``batches.py``, and
-what to refuse under overload in ``overload.py``. ``attempts.py`` sends the requests.
+- **Batches** (``batches.py``). An idle worker takes several requests at once. With ``batch_wait_s``
+  a request waits for its batch to fill. ``arrivals.py`` queues requests that arrive together, and
+  then calls ``serve_all``.
+- **Overload** (``overload.py``). A request is refused if the queue is full. It is *shed* if it
+  would wait too long for its answer to be of use.
+- **Suspects** (``requests/suspect_requests.py``). A request that has killed or hung workers is
+  *deferred*: it lets others go first, and leaves the last worker of a pool to them.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -60,7 +65,7 @@ class Scheduler:
         self.must_reschedule = False
         """Set to have ``reschedule_all`` called once, after all timers that are due."""
 
-    # --- a request needs a worker -----------------------------------------------------------------
+    # --- 1. a request needs a worker --------------------------------------------------------------
 
     def schedule(self, request: Request, now: float, *, is_new_to_queue: bool = False) -> None:
         """Send a request that is not in the queue to a worker, queue it or end it.
@@ -75,9 +80,9 @@ class Scheduler:
     ) -> None:
         """Do the same as ``schedule``, for a caller that has called ``choose`` already."""
         queue = self._requests.queue
-        if isinstance(choice, Member):
+        if isinstance(choice, Member):  # an idle worker
             self._send_or_hold(request, choice, now, is_new_to_queue)
-        elif isinstance(choice, GiveUp):
+        elif isinstance(choice, GiveUp):  # no worker is left to ask
             self._requests.give_up(request, now)
         elif is_new_to_queue and not request.runs.overdue and not self._has_room_for(request):
             self._divert_or_refuse(choice, request, now)
@@ -91,37 +96,6 @@ class Scheduler:
             is_patient = waits_to_deadline(request, choice, self._core.limits)
             set_wait_timers(self._core, request, now, is_patient=is_patient)
 
-    def _send_or_hold(
-        self, request: Request, member: Member, now: float, is_new_to_queue: bool
-    ) -> None:
-        """Send a request to an idle worker. Queue it instead if it is deferred or waits for a batch
-        to fill, and the queue has room."""
-        is_deferred = self._requests.suspects.should_defer(request, member.pool, now)
-        may_wait = is_deferred or may_wait_for_batch(request, member, self._core.limits)
-        if not may_wait or (is_new_to_queue and not self._has_room_for(request)):
-            self._attempts.start(request, member, now)
-            return
-        self.enqueue(member.pool, (request,), now)
-        if not is_deferred:
-            set_batch_timer(self._core, request, member.pool)
-            self.serve(member, now, skip_deferred=True)  # the batch may be full now
-
-    def _has_room_for(self, request: Request) -> bool:
-        return self._requests.queue.has_room_for(request, self._core.limits, self._core.pools)
-
-    def _divert_or_refuse(self, choice: Choice, request: Request, now: float) -> None:
-        """Refuse a request because the queue is full, unless a worker that is not its first choice
-        can take it at once: one of a fallback pool, or one that its session key does not prefer."""
-        affinity = request.placement.affinity
-        member = idle_elsewhere(request, choice) if isinstance(choice, Pool) else None
-        if member is not None:
-            self._attempts.start(request, member, now)
-        elif affinity is None or not affinity.may_wait or self._core.limits.sticky_wait_s is None:
-            self._requests.refuse(request, Reason.QUEUE_FULL, now)
-        else:
-            affinity.reset(may_wait=False)
-            self.schedule(request, now, is_new_to_queue=True)
-
     def enqueue(self, pool: Pool, requests: Sequence[Request], now: float) -> None:
         """Queue the requests for a pool, and set their timers."""
         self._requests.queue.add_all(requests, pool)
@@ -134,13 +108,14 @@ class Scheduler:
                 await_preferred(request.placement.affinity, pool)
             set_wait_timers(self._core, request, now, is_patient=True)
 
-    # --- a worker needs a request -----------------------------------------------------------------
+    # --- 2. a worker needs a request --------------------------------------------------------------
 
     def serve(self, member: Member, now: float, *, skip_deferred: bool = False) -> None:
         """Send waiting requests to this idle worker. If one is refused instead, take the next.
 
-        The end of the worker's attempt may be what a deferred request waits for. So these are
-        checked, too, unless ``skip_deferred`` is set.
+        The end of the worker's attempt may be what a deferred request waits for, so these are then
+        scheduled, too. Scheduling may serve a worker again; it sets ``skip_deferred``, which ends
+        the recursion.
         """
         queue = self._requests.queue
         pool = member.pool
@@ -162,14 +137,6 @@ class Scheduler:
         if pool.backlog and member.state is _IDLE:
             end_backlog_if_idle(pool, queue, self._core.limits)
 
-    def serve_all(self, pool: Pool, now: float) -> None:
-        """Serve the idle workers of the pool, for as long as requests wait for them."""
-        while pool.idle and self._requests.queue.count_in(pool):
-            member = next(iter(by_preference(pool)))
-            self.serve(member, now)
-            if member.state is _IDLE:
-                break  # what waits is for none of the idle workers
-
     def _next_for(self, member: Member, now: float) -> Request | None:
         """Return the waiting request whose turn it is at this worker. It stays in the queue."""
         if self._core.limits.batch_wait_s:
@@ -177,47 +144,11 @@ class Scheduler:
         queue = self._requests.queue
         request = queue.first_for(member)
         if request is not None and may_kill_last_worker(request, member.pool):
+            # It is a suspect, and this is the last worker. Another request goes first if one waits.
             return first_for_last_worker(queue.all_for(member), member.pool, now) or request
         return request
 
-    def _next_after_batch_wait(self, member: Member, now: float) -> Request | None:
-        """Return the first request for this worker once a batch is full or its wait is over. Until
-        then, return None and set the timer for that."""
-        queue = self._requests.queue
-        first: Request | None = None
-        for request in queue.all_for(member):
-            if request.waits.is_deferred:
-                continue
-            first = first or request
-            if not should_wait_for_batch(request, member, queue, self._core.limits, now):
-                return request if request.placement.must_run_alone else first
-            set_batch_timer(self._core, request, member.pool)
-        return None
-
-    def _serve_with_deferred(self, pool: Pool, now: float) -> None:
-        """Search the pool's whole queue for requests that its idle workers may take: deferred ones
-        whose turn has come, and those behind them. No request changes its pool by that."""
-        if not pool.idle:
-            return
-        queue = self._requests.queue
-        self._requests.suspects.clear_troubles()
-        for request in list(queue.all_in(pool)):
-            if self._spoilt.has_readmitted:
-                return  # all requests are about to be scheduled again, in their order
-            if request.id in queue and self._may_run_now(request, pool, now):
-                if self._core.limits.batch_wait_s:
-                    self.reschedule_all(now)  # alone, it would lose its place
-                    return
-                queue.take(request, pool)
-                self.schedule(request, now)
-                if not pool.idle:
-                    return
-
-    def _may_run_now(self, request: Request, pool: Pool, now: float) -> bool:
-        has_idle_worker = isinstance(choose(request), Member)
-        return has_idle_worker and not self._requests.suspects.should_defer(request, pool, now)
-
-    # --- a worker has come or gone ----------------------------------------------------------------
+    # --- 3. a worker has come or gone -------------------------------------------------------------
 
     def reschedule_all(self, now: float) -> None:
         """Take all requests from the queue, and schedule each again in their order."""
@@ -249,7 +180,88 @@ class Scheduler:
         else:
             self._send_or_hold(request, choice, now, is_new_to_queue=False)
             if request.runs.worker is not None:
-                self._requests.queue.pass_turn(choice.pool)
+                self._requests.queue.pass_turn(choice.pool)  # as if it had left the queue now
+
+    # --- additions: a request waits although a worker is idle, for a batch or as a suspect --------
+
+    def _send_or_hold(
+        self, request: Request, member: Member, now: float, is_new_to_queue: bool
+    ) -> None:
+        """Send a request to an idle worker. Queue it instead if it is deferred or waits for a batch
+        to fill, and the queue has room."""
+        is_deferred = self._requests.suspects.should_defer(request, member.pool, now)
+        may_wait = is_deferred or may_wait_for_batch(request, member, self._core.limits)
+        if not may_wait or (is_new_to_queue and not self._has_room_for(request)):
+            self._attempts.start(request, member, now)
+            return
+        self.enqueue(member.pool, (request,), now)
+        if not is_deferred:
+            set_batch_timer(self._core, request, member.pool)
+            self.serve(member, now, skip_deferred=True)  # the batch may be full now
+
+    def serve_all(self, pool: Pool, now: float) -> None:
+        """Serve the idle workers of the pool, for as long as requests wait for them."""
+        while pool.idle and self._requests.queue.count_in(pool):
+            member = next(iter(by_preference(pool)))
+            self.serve(member, now)
+            if member.state is _IDLE:
+                break  # what waits is for none of the idle workers
+
+    def _next_after_batch_wait(self, member: Member, now: float) -> Request | None:
+        """Return the first request for this worker once a batch is full or its wait is over. Until
+        then, return None and set the timer for that."""
+        queue = self._requests.queue
+        first: Request | None = None
+        for request in queue.all_for(member):
+            if request.waits.is_deferred:
+                continue
+            first = first or request
+            if not should_wait_for_batch(request, member, queue, self._core.limits, now):
+                return request if request.placement.must_run_alone else first
+            set_batch_timer(self._core, request, member.pool)
+        return None
+
+    def _serve_with_deferred(self, pool: Pool, now: float) -> None:
+        """Search the pool's whole queue for requests that its idle workers may take: deferred ones
+        whose turn has come, and those behind them. No request changes its pool by that."""
+        if not pool.idle:
+            return
+        queue = self._requests.queue
+        self._requests.suspects.clear_troubles()
+        for request in list(queue.all_in(pool)):
+            if self._spoilt.has_readmitted:
+                return  # all requests are about to be scheduled again, in their order
+            if request.id in queue and self._may_run_now(request, pool, now):
+                if self._core.limits.batch_wait_s:
+                    # Queued again by itself, it would wait for a batch behind later requests.
+                    self.reschedule_all(now)
+                    return
+                queue.take(request, pool)
+                self.schedule(request, now)
+                if not pool.idle:
+                    return
+
+    def _may_run_now(self, request: Request, pool: Pool, now: float) -> bool:
+        has_idle_worker = isinstance(choose(request), Member)
+        return has_idle_worker and not self._requests.suspects.should_defer(request, pool, now)
+
+    # --- additions: the queue is full -------------------------------------------------------------
+
+    def _has_room_for(self, request: Request) -> bool:
+        return self._requests.queue.has_room_for(request, self._core.limits, self._core.pools)
+
+    def _divert_or_refuse(self, choice: Choice, request: Request, now: float) -> None:
+        """Refuse a request because the queue is full, unless a worker that is not its first choice
+        can take it at once: one of a fallback pool, or one that its session key does not prefer."""
+        affinity = request.placement.affinity
+        member = idle_elsewhere(request, choice) if isinstance(choice, Pool) else None
+        if member is not None:
+            self._attempts.start(request, member, now)
+        elif affinity is None or not affinity.may_wait or self._core.limits.sticky_wait_s is None:
+            self._requests.refuse(request, Reason.QUEUE_FULL, now)
+        else:
+            affinity.reset(may_wait=False)
+            self.schedule(request, now, is_new_to_queue=True)
 
 
 def _going_to(member: Member, requests: Iterable[Request]) -> Iterator[Request]:

@@ -3,8 +3,10 @@
 The order of the pools is a preference. A pool with busy workers is waited for, and a pool with no
 worker up is skipped. Within a pool the worker that became idle last is asked first, because its
 memory is in the caches: of 64 workers under the load of 4, that costs a third less than taking
-turns. A pool can have another policy, and a request with a key prefers the worker of that key. No
-worker is asked twice. An ejected worker is asked only if no worker in rotation is left.
+turns. A pool can have another policy, and a request with a key prefers the worker of that key.
+
+A worker that has declined, sent an invalid reply or timed out is not asked again. The process that
+replaces a dead one may be. An ejected worker is asked only if no worker in rotation is left.
 
 A request that must wait for a pool may go to another one instead: see ``overflow``.
 """

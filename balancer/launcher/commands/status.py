@@ -190,12 +190,12 @@ def why_not(slot: WorkerSlot, state: str, figures: WorkerFigures, now: float) ->
     if state in _UP:
         return _why_not_up(state, figures)
     if state == "failed":
-        return f"{slot.why}: 'ready {slot.name}' tries once more"
+        return f"{slot.status_note}: 'ready {slot.name}' tries once more"
     if slot.state is SlotState.RETIRED:
         return "leaves its pool after its current request"
     deaths = slot.death_record
     if slot.state is not SlotState.SUPERVISED or not deaths.last_death:
-        return slot.why
+        return slot.status_note
     return f"{deaths.last_death} {now - deaths.died_at:.1f} s ago, {_next_step(slot, now)}"
 
 
@@ -225,7 +225,7 @@ def _next_step(slot: WorkerSlot, now: float) -> str:
     restart = f"{_ordinal(deaths.restarts)} restart"
     if slot.restart_at is not None:
         return f"{restart} in {max(0.0, slot.restart_at - now):.1f} s"
-    return slot.why or f"{restart} under way"
+    return slot.status_note or f"{restart} under way"
 
 
 def _ordinal(number: int) -> str:

@@ -9,24 +9,30 @@ question: who starts its next process?
     DRAINED     Only the command ``ready``. A user has emptied the slot.
     RETIRED     Nobody. The slot has left its pool, and is forgotten when its processes have ended.
 
-    first configuration                   added by a reload or ``scale``
-            |                                   |
-            v            NOT_RESTARTED          v          FILLED
-      +------------+ --------------------> +--------+ <------------- +---------+
-      | SUPERVISED |                       | VACANT |                | DRAINED |
-      +------------+ <-------------------- +--------+                +---------+
-            ^         TAKEN_OVER, RETRIED    |    ^                       ^
-            |                       GIVEN_UP |    | FILLED                | DRAINED
-            |                                v    |                SUPERVISED, VACANT, FAILED
-            |         TAKEN_OVER, RETRIED  +--------+
-            +----------------------------- | FAILED |                +---------+  RETIRED
-                                           +--------+                | RETIRED | <-------- any
-                                                                     +---------+
+    first configuration                added by a reload or ``scale``
+            |                                |
+            v          NOT_RESTARTED         v        START_ASKED
+      +------------+ ------------------> +--------+ <------------- DRAINED
+      | SUPERVISED |                     | VACANT |
+      +------------+ <------------------ +--------+
+            ^       TAKEN_OVER, RETRIED    |    ^
+            |                     GIVEN_UP |    | START_ASKED
+            |                              v    |
+            |       TAKEN_OVER, RETRIED  +--------+
+            +--------------------------- | FAILED |
+                                         +--------+
+
+    the command ``drain`` moves each of these three to DRAINED
+    a configuration without the worker moves every state to RETIRED
+
+The commonest event changes no state: when its process dies, a slot stays SUPERVISED, waits for its
+delay and starts the next one. The *current* process is the one that gets the requests. A
+*successor* is one that starts beside it, or in an empty slot, and takes over when it is ready.
 
 Rule 1: every change of a slot's state is a row of SLOT_TRANSITIONS; a missing row is our bug.
 Rule 2: only ``WorkerSlot`` changes its state. Others tell it what has happened.
-Rule 3: only a SUPERVISED slot has a current process. A VACANT or FAILED slot gets one in the way
-that a running worker is replaced: a successor starts, and takes over when it is ready.
+Rule 3: only a SUPERVISED slot has a current process. Any other gets one through a successor, so a
+slot is VACANT from the request for a start until the new process is ready.
 
 Two things are not states of a slot. What its process is doing, such as being busy, is known to the
 balancer (``core/pools/worker_states.py``). The end of the cluster concerns all slots at once, so
@@ -53,7 +59,7 @@ class SlotSignal(Enum):
     """A successor could not start. Its handler is known to work, so the slot tries again."""
     GIVEN_UP = auto()
     """A successor could not start and is not tried again, or the reload stopped before it."""
-    FILLED = auto()
+    START_ASKED = auto()
     """A user has asked for a process, with ``ready``."""
     DRAINED = auto()
     """A user has asked for no process, with ``drain``."""
@@ -69,17 +75,17 @@ SLOT_TRANSITIONS: dict[tuple[SlotState, SlotSignal], SlotState] = {
     (SlotState.VACANT, SlotSignal.TAKEN_OVER): SlotState.SUPERVISED,
     (SlotState.VACANT, SlotSignal.RETRIED): SlotState.SUPERVISED,
     (SlotState.VACANT, SlotSignal.GIVEN_UP): SlotState.FAILED,
-    (SlotState.VACANT, SlotSignal.FILLED): SlotState.VACANT,
+    (SlotState.VACANT, SlotSignal.START_ASKED): SlotState.VACANT,
     (SlotState.VACANT, SlotSignal.DRAINED): SlotState.DRAINED,
     (SlotState.VACANT, SlotSignal.RETIRED): SlotState.RETIRED,
     (SlotState.FAILED, SlotSignal.TAKEN_OVER): SlotState.SUPERVISED,
     (SlotState.FAILED, SlotSignal.RETRIED): SlotState.SUPERVISED,
     (SlotState.FAILED, SlotSignal.GIVEN_UP): SlotState.FAILED,
-    (SlotState.FAILED, SlotSignal.FILLED): SlotState.VACANT,
+    (SlotState.FAILED, SlotSignal.START_ASKED): SlotState.VACANT,
     (SlotState.FAILED, SlotSignal.DRAINED): SlotState.DRAINED,
     (SlotState.FAILED, SlotSignal.RETIRED): SlotState.RETIRED,
     (SlotState.DRAINED, SlotSignal.GIVEN_UP): SlotState.DRAINED,  # a start from before the drain
-    (SlotState.DRAINED, SlotSignal.FILLED): SlotState.VACANT,
+    (SlotState.DRAINED, SlotSignal.START_ASKED): SlotState.VACANT,
     (SlotState.DRAINED, SlotSignal.RETIRED): SlotState.RETIRED,
     (SlotState.RETIRED, SlotSignal.RETIRED): SlotState.RETIRED,  # by a second reload
 }

@@ -37,7 +37,7 @@ class ProcessObserver(Protocol):
     def on_booted(self, process: "WorkerProcess") -> None: ...
     def on_boot_error(self, process: "WorkerProcess", report: Report) -> None: ...
     def on_recycle_requested(self, process: "WorkerProcess") -> None: ...
-    def on_link_lost(self, process: "WorkerProcess") -> None: ...
+    def on_survived_loss(self, process: "WorkerProcess") -> None: ...
     def on_ended(self, process: "WorkerProcess") -> None: ...
 
 
@@ -250,7 +250,7 @@ class WorkerProcess:
         """Handle the balancer's report that it has disconnected from this worker, which has no
         request and gets no new one."""
         self.link.is_open = False
-        self._observer.on_link_lost(self)
+        self._observer.on_survived_loss(self)
 
     def on_hung(self, request: str | None, task_timeout_s: float | None = None) -> None:
         """Handle the balancer's report that the worker hangs: log its stack, then kill it."""
@@ -303,7 +303,7 @@ class WorkerProcess:
         else:
             # The request was lost with the link, not because the worker died.
             self.end.held_request = None
-            self._observer.on_link_lost(self)
+            self._observer.on_survived_loss(self)
 
     # --- the end ----------------------------------------------------------------------------------
 

@@ -1,14 +1,27 @@
 """Keep one worker of a pool running: decide when it gets a new process.
 
-``slot_states.py`` explains the states of a slot; read it first. A new process comes in two ways:
+``slot_states.py`` explains the states of a slot; read it first. A process of a slot has one of
+three roles. At most one is *current*, and gets the requests. At most one is its *successor*. Any
+number are *leaving*: they finish their request and exit. A slot without a successor and without a
+leaving process is *settled*.
 
-    restart      the process dies -> a delay -> a new one boots -> it is ready
-    replacement  a successor boots beside it -> is ready -> takes over -> the old one leaves
+Every process reports the same steps. What follows depends on its role:
 
-``WorkerSlot`` has five parts, in this order: the orders that it takes, the events in the life of a
-process, the restart, the replacement, and what the balancer is told. It only decides. Its
-``SlotProcesses`` start and connect the processes, its ``DeathRecord`` computes the delays, and its
-``WorkerLog`` writes the lines.
+    started -> on_booted (it has loaded its handler) -> on_ready (the balancer uses it) -> on_ended
+
+    role       on_ready                               on_ended
+    current    it serves                              restart: after a delay, ``start`` again
+    successor  it takes over, and the old one leaves  the replacement has failed
+    leaving    -                                      the slot may be settled now
+
+``WorkerSlot`` has five parts, in this order: the orders that it takes, the steps of a process, the
+restart, the replacement, and what the balancer is told. It only decides. Its ``SlotProcesses``
+start and connect the processes, its ``DeathRecord`` computes the delays, and its ``WorkerLog``
+writes the lines.
+
+It reports to two others. ``WorkerSupervisor`` learns what concerns the whole cluster, such as a
+handler that cannot start. ``RollingRestart`` waits until one slot is settled before it replaces the
+next. A report that may lead to a new order is put off to the next turn of the event loop.
 """
 
 from time import monotonic
@@ -80,7 +93,7 @@ class WorkerSlot:
         self.processes = SlotProcesses(identity, context, self)
         self.death_record = DeathRecord()
         self.log = WorkerLog(self.name, context.console)
-        self.why = "starting"
+        self.status_note = "starting"
         """For the status: why no process is in rotation. Empty if one is, or if the death record
         says it all."""
         self.failed_replacement = Replacement()
@@ -92,6 +105,7 @@ class WorkerSlot:
         self._restart_timer = ResettableTimer(context.loop)
         self._latest_replacement = Replacement()
         self._has_ever_booted = False
+        """Only for the log: the first death of a handler that cannot load needs no line."""
         self._is_removed_until_boot = False
         """True if the balancer must not wait for this worker until a process of it has booted."""
 
@@ -147,7 +161,7 @@ class WorkerSlot:
 
     def fill(self, handler: str, why: str) -> None:
         """Start a process, with the code on disk, in a slot that starts none by itself."""
-        self._change_state(SlotSignal.FILLED)
+        self._change_state(SlotSignal.START_ASKED)
         self._supervisor.templates.renew([self.pool])
         self.replace(handler, why, has_new_code=True)
 
@@ -158,14 +172,16 @@ class WorkerSlot:
     def drain(self) -> None:
         """Let the processes finish their requests and exit, and start no other until ``fill``."""
         self._change_state(SlotSignal.DRAINED)
-        self.why = "drained by hand"
+        self.status_note = "drained by hand"
         self._release_processes()
 
     def retire(self) -> None:
         """Leave the pool, and let the processes finish their requests and exit.
         ``RollingRestart.on_settled`` follows when the last one has ended."""
         if self._state in _WAITS_FOR_ORDER:
-            self._is_removed_until_boot = True  # a new balancer must still learn that
+            # The balancer expects no worker here. RETIRED does not say that, so the flag must, in
+            # case a new balancer starts.
+            self._is_removed_until_boot = True
         self._change_state(SlotSignal.RETIRED)
         self._release_processes()
 
@@ -195,7 +211,7 @@ class WorkerSlot:
             self._add_to_balancer()
         if process is self.processes.current:
             self._has_ever_booted = True
-            self.why = "connecting"
+            self.status_note = "connecting"
         self._supervisor.on_booted(self.pool, process)
         self.processes.connect(process)
 
@@ -213,7 +229,7 @@ class WorkerSlot:
         if process is self.processes.successor:
             self._take_over(process)
         elif process is self.processes.current:
-            self.why = ""
+            self.status_note = ""
             self.death_record.forget_stack()
             self.log.write_ready(process, self.death_record, was_in_rotation=was_in_rotation)
 
@@ -223,15 +239,15 @@ class WorkerSlot:
         if process is self.processes.current:
             self._rolling_restart.on_recycle_requested(self)
 
-    def on_lost(self, process: WorkerProcess, cause: str, request: str | None) -> None:
-        """Handle the balancer's report that it has lost its link to a process. ``on_link_lost``
-        follows if the process can go on, and ``on_ended`` if it cannot."""
+    def on_loss_reported(self, process: WorkerProcess, cause: str, request: str | None) -> None:
+        """Handle the balancer's report that it has lost its link to a process. If the process can
+        go on, ``on_survived_loss`` follows, and else ``on_ended``."""
         is_current = process is self.processes.current
         if process.is_alive and is_current and not self._supervisor.is_stopping:
-            self.why = f"unresponsive: {cause}"
+            self.status_note = f"unresponsive: {cause}"
         process.on_lost(request)
 
-    def on_link_lost(self, process: WorkerProcess) -> None:
+    def on_survived_loss(self, process: WorkerProcess) -> None:
         """Connect a process again that runs without a link, or stop it if it is leaving."""
         if process in self.processes.leaving:
             process.stop()  # it cannot receive requests any more
@@ -260,7 +276,7 @@ class WorkerSlot:
             return
         deaths = self.death_record
         deaths.record_death(process)
-        next_step = self._restart(is_asked_for=process.end.is_spoilt)
+        next_step = self._decide_after_death(is_asked_for=process.end.is_spoilt)
         if deaths.stack:
             self.log.publish_stack(deaths.stack, process.end.held_request)
         # The error of a handler that cannot start is in the log already. How its first process
@@ -271,19 +287,19 @@ class WorkerSlot:
 
     def _restart_after_start_error(self, trouble: str) -> None:
         self.death_record.record_start_error(trouble)
-        next_step = self._restart()
+        next_step = self._decide_after_death()
         if self.death_record.policy.must_log:
             self.log.write(f"{trouble}; {next_step}", "warning", event="died")
 
-    def _restart(self, *, is_asked_for: bool = False) -> str:
+    def _decide_after_death(self, *, is_asked_for: bool = False) -> str:
         """Decide what follows the death that was just recorded. Return that as text for the log."""
-        self.why = ""
+        self.status_note = ""
         if self.processes.successor is not None:
             return "its successor is on its way"
         if self._context.config.restart or is_asked_for:
             return self._schedule_start()
         self._change_state(SlotSignal.NOT_RESTARTED)
-        self.why = f"{self.death_record.last_death}; restart is off"
+        self.status_note = f"{self.death_record.last_death}; restart is off"
         self._remove_from_balancer()
         self._report_failing()
         return f"not restarted (--no-restart): 'ready {self.name}' starts a new process"
@@ -314,7 +330,7 @@ class WorkerSlot:
         self._change_state(SlotSignal.TAKEN_OVER)
         old = self.processes.hand_over()
         self.handler = successor.handler
-        self.why = ""
+        self.status_note = ""
         self._has_ever_booted = True
         self.death_record.forget_failures()
         self.death_record.forget_stack()
@@ -332,15 +348,19 @@ class WorkerSlot:
         if self._supervisor.is_stopping or self._state is SlotState.RETIRED:
             return
         if self.processes.current is not None:
+            # It goes on. If it has lost its link meanwhile, it got no new one beside the successor.
             self.processes.connect(self.processes.current)
         elif self._state is SlotState.SUPERVISED:
+            # The current process has died, and its restart was left to the successor.
             self.start()
         elif self._state is not SlotState.DRAINED and self._supervisor.keeps_trying(self):
+            # The slot was empty, and its handler is known to work. It is restarted from now on.
             self._change_state(SlotSignal.RETRIED)
             self._restart_after_start_error(trouble)
         else:
+            # The slot stays empty until a reload or a command.
             self._change_state(SlotSignal.GIVEN_UP)
-            self.why = trouble
+            self.status_note = trouble
             self._remove_from_balancer()
             self._supervisor.on_failing(self, trouble)
         self.failed_replacement = self._latest_replacement._replace(trouble=trouble)
@@ -351,7 +371,7 @@ class WorkerSlot:
         """Give up if the slot still waits for a successor, because the reload starts no more."""
         if self._state in (SlotState.VACANT, SlotState.FAILED) and self.processes.is_settled:
             self._change_state(SlotSignal.GIVEN_UP)
-            self.why = f"not started: the reload stopped at {failed_worker}"
+            self.status_note = f"not started: the reload stopped at {failed_worker}"
 
     def _on_left(self, process: WorkerProcess) -> None:
         """Handle the end of a process that was replaced, drained or retired."""

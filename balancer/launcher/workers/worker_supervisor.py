@@ -239,7 +239,7 @@ class WorkerSupervisor:
             case "released":
                 process.on_released()
             case "lost":
-                slot.on_lost(process, message["cause"], message["request"])
+                slot.on_loss_reported(process, message["cause"], message["request"])
             case "hung":
                 process.on_hung(message["request"], message["task_timeout_s"])
             case "unneeded":

@@ -79,7 +79,8 @@ class Frontend:
         """Some client has sent a request with a priority other than the default."""
         self._request_ids = cast("Iterator[RequestId]", count(1))
 
-        # What the current ``read`` has found so far.
+        # What the current ``read`` has found so far. Arrivals are kept apart to become one event,
+        # and departures to come last.
         self._events: list[Event] = []
         self._arrivals: list[RequestArrived] = []
         self._departures: list[ClientGone] = []
@@ -156,7 +157,7 @@ class Frontend:
             self.recent.keep(request, header.caller_id, payload)
         # This takes half the time of ClientRequest(…), which runs Python code.
         kept = tuple.__new__(ClientRequest, (connection, envelope, header, payload))
-        if header.hello:
+        if header.hello:  # all control messages have this key
             self._on_control_message(request, kept, frames)
             return
         self.open_requests[request] = kept
@@ -204,6 +205,7 @@ class Frontend:
         header = client_request.Header(id=message.id)
         self.open_requests[request] = ClientRequest(connection, envelope, header, b"")
         if message.is_too_large:
+            # The payload was dropped unread. The core refuses any size above the limit.
             above_max_bytes = self.limits.max_body_bytes + 1
             self._arrivals.append(RequestArrived(request, connection.id, above_max_bytes))
         else:
@@ -240,6 +242,8 @@ class Frontend:
             )
         ends_at = kept_until(self.limits, action.arrived_at, header.timeout_s)
         self._queue_reply(connection, envelope, body, ends_at)
+
+    # ``answer`` is the third ending. It is set in ``__init__``, which saves a call for each reply.
 
     def forget(self, action: Forget) -> None:
         """End a request without a reply."""

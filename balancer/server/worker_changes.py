@@ -1,0 +1,143 @@
+"""Tell the launcher which workers are ready, lost or released, and which it must restart.
+
+For a worker at an endpoint, two parts of the balancer are told as well: ``EndpointSlots`` keeps its
+place in the pool, and ``endpoint_reconnect.py`` connects to it again.
+"""
+
+from balancer.control.balancer_protocol import RestartRequest
+from balancer.core.dispatcher import Dispatcher
+from balancer.core.events import (
+    Event,
+    Kill,
+    Released,
+    Replace,
+    Spoilt,
+    WorkerConnected,
+    WorkerLost,
+    WorkerReady,
+)
+from balancer.server.launcher_channel import LauncherChannel, worker_of
+from balancer.server.links.endpoint_slots import EndpointSlots
+from balancer.server.links.loss_causes import LossCause
+from balancer.server.reports import log_messages
+from balancer.server.reports.monitoring import Monitoring
+from balancer.server.transport import Transport
+
+
+class WorkerChanges:
+    """Follows the events of links, and the core's actions that concern a worker's process."""
+
+    def __init__(
+        self,
+        transport: Transport,
+        dispatcher: Dispatcher,
+        monitoring: Monitoring,
+        launcher: LauncherChannel,
+        endpoint_slots: EndpointSlots,
+    ) -> None:
+        self._transport = transport
+        self._dispatcher = dispatcher
+        self._monitoring = monitoring
+        self._launcher = launcher
+        self._endpoint_slots = endpoint_slots
+        self._reconnects = transport.links.endpoints
+        transport.add_action_listener(Kill, self._report_hung)
+        transport.add_action_listener(Released, self._report_released)
+        transport.add_action_listener(Replace, self._ask_for_replacement)
+        transport.add_action_listener(Spoilt, self._report_spoilt)
+
+    # --- the events of links ----------------------------------------------------------------------
+
+    def after_link_event(self, event: Event) -> None:
+        """Follow up on a worker that has connected or become ready, once the core knows that."""
+        if isinstance(event, WorkerReady):
+            self._on_worker_ready(event)
+        elif isinstance(event, WorkerConnected):
+            self._on_worker_connected(event)
+
+    def _on_worker_connected(self, event: WorkerConnected) -> None:
+        member = self._dispatcher.pools.find(event.worker)
+        if member is not None:
+            self._transport.links.set_pool(event.worker, member.pool.name)
+        else:
+            # The worker has been replaced meanwhile: when descriptors are short, connecting takes
+            # seconds. Its process would wait forever for permission to stop.
+            self._transport.perform([Released(event.worker)])
+
+    def _on_worker_ready(self, event: WorkerReady) -> None:
+        slot, incarnation = event.worker
+        self._reconnects.on_ready(event.worker)
+        self._launcher.send({"op": "ready", "slot": slot, "incarnation": incarnation})
+        self._endpoint_slots.on_ready(event.worker)
+        if slot in self._endpoint_slots.addresses:
+            self._launcher.log([log_messages.in_rotation(slot)])
+
+    def before_loss(self, event: WorkerLost) -> None:
+        """Report a lost worker. This must happen before the core handles the event, because the
+        core then forgets which requests the worker held."""
+        member = self._dispatcher.pools.find(event.worker)
+        held = member.held if member is not None else None
+        names = self._monitoring.names(held.requests) if held is not None else None
+        self._launcher.send(
+            {
+                "op": "lost",
+                "slot": event.worker.slot,
+                "incarnation": event.worker.incarnation,
+                "cause": event.cause,
+                "request": names,
+            }
+        )
+        if event.cause is LossCause.ASKED_FOR_REPLACEMENT:
+            self._endpoint_slots.await_restart(event.worker)
+        self._endpoint_slots.on_gone(event.worker)
+        self._log_loss(event, was_in_use=member is not None or event.cause is LossCause.GIVEN_UP)
+
+    def _log_loss(self, event: WorkerLost, *, was_in_use: bool) -> None:
+        """Log the loss of a worker at an endpoint. The launcher logs that of its own workers."""
+        slot = event.worker.slot
+        is_new = self._reconnects.record_problem(event)
+        if was_in_use and slot in self._endpoint_slots.addresses:
+            self._launcher.log([log_messages.lost(slot, event.cause)])
+        elif is_new:
+            address = self._endpoint_slots.addresses[slot]
+            self._launcher.log([log_messages.unusable(slot, address, event.cause)])
+
+    # --- the core's actions -----------------------------------------------------------------------
+
+    def _report_hung(self, action: Kill) -> None:
+        self._ask_for_restart(
+            {
+                "op": "unneeded" if action.is_unneeded else "hung",
+                "slot": action.worker.slot,
+                "incarnation": action.worker.incarnation,
+                "request": self._monitoring.names(action.requests),
+                "task_timeout_s": action.task_timeout_s,
+            }
+        )
+        self._endpoint_slots.await_restart(action.worker)
+        self._endpoint_slots.on_gone(action.worker)
+
+    def _ask_for_replacement(self, action: Replace) -> None:
+        slot, incarnation = action.worker
+        names = self._monitoring.names(action.requests)
+        self._ask_for_restart(
+            {"op": "replace", "slot": slot, "incarnation": incarnation, "request": names}
+        )
+
+    def _report_spoilt(self, action: Spoilt) -> None:
+        if action.is_ours and not action.is_repeat:
+            slot, incarnation = action.worker
+            why = f"its handler failed {action.errors} requests in a row while others succeeded"
+            self._ask_for_restart(
+                {"op": "recycle", "slot": slot, "incarnation": incarnation, "why": why}
+            )
+
+    def _ask_for_restart(self, report: RestartRequest) -> None:
+        if address := self._endpoint_slots.address_of(worker_of(report)):
+            report["address"] = address
+        self._launcher.send(report)
+
+    def _report_released(self, action: Released) -> None:
+        slot, incarnation = action.worker
+        self._launcher.send({"op": "released", "slot": slot, "incarnation": incarnation})
+        self._endpoint_slots.on_gone(action.worker)
