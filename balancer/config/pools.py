@@ -86,7 +86,7 @@ class PoolConfig:
         """The names of the pool's workers. A worker keeps its name when its process is replaced."""
         places = len(self.endpoints) if self.handler is None else self.workers
         numbers = self.slot_numbers or range(1, places + 1)
-        return tuple(f"{self.name}-{number}" for number in numbers)
+        return tuple(slot_name(self.name, number) for number in numbers)
 
     @property
     def awaits_endpoints(self) -> bool:
@@ -299,3 +299,8 @@ def with_names_as_routes(pools: Sequence[PoolConfig]) -> tuple[PoolConfig, ...]:
     if len(pools) == 1:
         return (*pools,)
     return tuple(replace(pool, routes=pool.routes or (pool.name, NO_ROUTE)) for pool in pools)
+
+
+def slot_name(pool: str, number: int) -> str:
+    """Return the name of a pool's worker. Its number counts from 1."""
+    return f"{pool}-{number}"

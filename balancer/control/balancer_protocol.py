@@ -15,9 +15,10 @@ balancer    ``released`` or ``lost``: it is disconnected; or a ``RestartRequest`
 launcher    ``exited``: the process has ended
 ==========  ========================================================================================
 
-To read a message, use ``match message["op"]`` and ``message["field"]``. mypy checks these. It does
-not check the keys of a mapping pattern, and checks ``get`` only if the result must have a type. The
-files that dispatch switch on ``exhaustive-match``, so a new kind is an error until it is handled.
+To read a message, use ``match message["op"]`` and ``message["field"]``. mypy checks these. It
+checks neither ``in`` nor the keys of a mapping pattern, and ``get`` only if the result must have a
+type. The files that dispatch switch on ``exhaustive-match``, so a new kind is an error until it is
+handled.
 """
 
 from collections.abc import Mapping, Sequence

@@ -20,7 +20,7 @@ from balancer.control.channel import LINE_BYTES_MAX, Message, read_first_message
 from balancer.control.dask_commands import DaskCommand, EngineSettings, KillWorker
 from balancer.dask_engine.hosts import Host, SchedulerWatch
 from balancer.dask_engine.launcher_link import LauncherLink
-from balancer.dask_engine.placement import PlacedWorker, Placement
+from balancer.dask_engine.placement import PlacedWorker, PoolPlacement
 from balancer.dask_engine.project_code import pack
 from balancer.launcher.context import BAD_CONFIGURATION
 from balancer.process.parent_death import attach_to_launcher
@@ -46,7 +46,10 @@ class Restart:
         self._hosts_timeout_s = hosts_timeout_s
 
     def is_complete(
-        self, pools: Iterable[Placement], workers: Iterable[PlacedWorker], hosts: Collection[Host]
+        self,
+        pools: Iterable[PoolPlacement],
+        workers: Iterable[PlacedWorker],
+        hosts: Collection[Host],
     ) -> bool:
         """Return True if the old workers have ended, and the balancer uses a replacement for each.
         Raise RestartFailed if a new one cannot start."""
@@ -77,7 +80,7 @@ class Engine:
         self._launcher = launcher
         self._settings = settings
         self._workers: dict[int, PlacedWorker] = {}
-        self._pools: dict[str, Placement] = {}
+        self._pools: dict[str, PoolPlacement] = {}
         self._restarts: list[Restart] = []
         self._watch = SchedulerWatch(
             settings["config"]["on"],
@@ -161,7 +164,7 @@ class Engine:
                     if worker.address == command["address"]:
                         _change(worker, command)
 
-    def _slots_named(self, name: str) -> list[tuple[Placement, int]]:
+    def _slots_named(self, name: str) -> list[tuple[PoolPlacement, int]]:
         """Return the pool and the number of the slot with this name. The list has one or none."""
         return [(pool, pool.slots[name]) for pool in self._pools.values() if name in pool.slots]
 
@@ -181,7 +184,7 @@ class Engine:
         else:
             shared = (version, self._watch.hosts, self._workers, self._launcher)
             for pool in config.pools:
-                new = Placement(pool.name, *shared, had_workers=settings["had_workers"])
+                new = PoolPlacement(pool.name, *shared, had_workers=settings["had_workers"])
                 self._pools.setdefault(pool.name, new).use(version)
         self._scale(config)
         return trouble

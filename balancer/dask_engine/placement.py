@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any
 
+from balancer.config.pools import slot_name
 from balancer.control.channel import Message
 from balancer.dask_engine.hosts import Host
 from balancer.dask_engine.launcher_link import LauncherLink
@@ -75,7 +76,7 @@ class PlacedWorker:
             self.send("stop")
 
 
-class Placement:
+class PoolPlacement:
     """Keep all workers of one pool running, spread evenly over the Dask hosts.
 
     A replaced worker stops only after its replacement is ready and the balancer has released it.
@@ -114,7 +115,7 @@ class Placement:
     @property
     def slots(self) -> dict[str, int]:
         """The number of each of the pool's slots, by its name."""
-        return {f"{self.name}-{number}": number for number in range(1, self.size + 1)}
+        return {slot_name(self.name, number): number for number in range(1, self.size + 1)}
 
     def use(self, version: ProjectVersion) -> None:
         """Make this version of the code the current one. Workers with another are then replaced."""

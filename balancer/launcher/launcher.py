@@ -211,7 +211,8 @@ class Launcher:
                 self._supervisor.on_balancer_message(message)
             case "hung" | "unneeded" | "replace" | "recycle":
                 # A worker is restarted by the process that has started it.
-                if "address" in message:
+                address: str | None = message.get("address")
+                if address is not None:
                     self._dask.send(message)
                 else:
                     self._supervisor.on_balancer_message(message)

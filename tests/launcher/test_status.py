@@ -85,4 +85,7 @@ def test_a_restarting_worker_shows_its_progress() -> None:
 
 
 def test_a_failed_slot_shows_the_command_that_tries_again() -> None:
-    assert why_not(slot(status_note="no luck"), "failed", {}, NOW) == "no luck: 'ready a-1' tries once more"
+    assert (
+        why_not(slot(status_note="no luck"), "failed", {}, NOW)
+        == "no luck: 'ready a-1' tries once more"
+    )

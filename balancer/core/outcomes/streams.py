@@ -40,7 +40,7 @@ ENDED_KEPT_MAX = 64
 """How many streams may be kept that have ended without a word of their client."""
 
 
-class Stream:
+class HeldStream:
     """The state of a result that a worker is sending to a client chunk by chunk."""
 
     __slots__ = ("alarm", "held", "member")
@@ -73,7 +73,7 @@ class Streams:
         self._scheduler = scheduler
         self._attempts = attempts
         self._replies = replies
-        self._streams: dict[tuple[ClientId, StreamId], Stream] = {}
+        self._streams: dict[tuple[ClientId, StreamId], HeldStream] = {}
         """May have some that are not open any more."""
         self._alarms = 0
         """How many streams wait for their clients."""
@@ -140,7 +140,7 @@ class Streams:
             if stream.is_open:
                 self._close(stream.member, now)
 
-    def _stop_waiting(self, stream: Stream) -> None:
+    def _stop_waiting(self, stream: HeldStream) -> None:
         self._core.timers.cancel(stream.alarm)
         stream.alarm = None
         self._alarms -= 1
@@ -178,7 +178,9 @@ class Streams:
             if request is None or stream is None:
                 self._close(member, now)
             else:
-                self._wait_for_client((request.arrival.client, stream), Stream(member, held), now)
+                self._wait_for_client(
+                    (request.arrival.client, stream), HeldStream(member, held), now
+                )
                 self._requests.answer(request, event.worker, event.reply, held.started_at)
             if enters_rotation:  # waiting requests may belong elsewhere now
                 self._scheduler.reschedule_all(now)
@@ -203,7 +205,9 @@ class Streams:
         member.pool.learned_timeout.learn_from(held, now)
         self._core.pools.move(member, Signal.YIELDED)
 
-    def _wait_for_client(self, key: tuple[ClientId, StreamId], stream: Stream, now: float) -> None:
+    def _wait_for_client(
+        self, key: tuple[ClientId, StreamId], stream: HeldStream, now: float
+    ) -> None:
         self._end_other(key, stream, now)
         idle = StreamIdle(*key)
         stream.alarm = self._core.timers.set(now + self._core.limits.stream_idle_s, idle)
@@ -214,7 +218,7 @@ class Streams:
             for old in [old for old, one in self._streams.items() if not one.is_open]:
                 self._end(old, now)
 
-    def _end_other(self, key: tuple[ClientId, StreamId], stream: Stream, now: float) -> None:
+    def _end_other(self, key: tuple[ClientId, StreamId], stream: HeldStream, now: float) -> None:
         """End an earlier stream for which the client has used the same id."""
         earlier = self._streams.get(key)
         if earlier is not None and earlier.member is not stream.member:

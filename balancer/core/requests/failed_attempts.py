@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from balancer.core.events import FailedTry, Why, WorkerId
 from balancer.core.requests.request_lifecycle import Request
-from balancer.core.requests.request_parts import Done, History, Try
+from balancer.core.requests.request_parts import Done, History, RunningTry
 
 MAY_HAVE_RUN = {Why.GARBLED, Why.TIMEOUT, Why.DIED}
 STRIKES = {Why.TIMEOUT, Why.DIED}
@@ -62,7 +62,7 @@ def record_failure(
 
 def record_slow(request: Request, worker: WorkerId, slow_s: float) -> None:
     """Record that this worker is slow with the request, so a second one gets it, too."""
-    request.runs.beside = Try(worker, request.runs.started_at)
+    request.runs.beside = RunningTry(worker, request.runs.started_at)
     tried = (*request.history.tried, FailedTry(worker.slot, Why.HEDGED, slow_s))
     request.history = replace(request.history, tried=tried)
 

@@ -70,7 +70,7 @@ NO_WAITS = Waits()
 """Most requests wait for nothing but their turn, so they share this."""
 
 
-class Try(NamedTuple):
+class RunningTry(NamedTuple):
     """The worker and start time of an attempt, for a request that two workers run at once."""
 
     worker: WorkerId
@@ -106,7 +106,7 @@ class Runs:
         """When the current or latest attempt began; 0.0 before the first."""
         self.was_batched = False
         """True if that attempt was part of a batch, so that its failure has no known cause."""
-        self.beside: Try | None = None
+        self.beside: RunningTry | None = None
         """The other one of two attempts at the same time, if the request was hedged."""
         self.overdue: tuple[WorkerId, ...] = ()
         """Workers that may still answer, although their attempts have timed out."""
@@ -126,7 +126,7 @@ class Runs:
     def select_try(self, worker: WorkerId) -> None:
         """If two workers run the request at once, make this worker's attempt the current one."""
         if self.beside is not None and self.beside.worker == worker and self.worker is not None:
-            other = Try(self.worker, self.started_at)
+            other = RunningTry(self.worker, self.started_at)
             self.end_current()
             self.beside = other
 

@@ -49,7 +49,7 @@ from balancer.server.clients.control_messages import ControlMessages
 from balancer.server.clients.open_requests import ClientRequest, once_id_digest
 from balancer.server.clients.recent_requests import RecentRequests
 from balancer.server.clients.refusal_log import RefusalLog
-from balancer.server.clients.returning_clients import ReturningClients, kept_until
+from balancer.server.clients.returning_clients import ReturningClients
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request, reply_encoding
 from balancer.wire.encoding import Blob
@@ -213,7 +213,7 @@ class Frontend:
 
     def _on_ended(self, connection: ClientConnection) -> None:
         """Note a client's departure, unless it may reconnect: then its requests go on."""
-        resend_until = kept_until(self.limits, monotonic(), None)
+        resend_until = self.limits.deadline(monotonic(), None)
         may_return = self._returning.remove_connection(connection, resend_until)
         if connection.is_known_to_core and not may_return:
             self._departures.append(ClientGone(connection.id))
@@ -240,7 +240,7 @@ class Frontend:
             body = reply_encoding.encode_unread(
                 "", action.attempts, id, may_have_run=action.may_have_run
             )
-        ends_at = kept_until(self.limits, action.arrived_at, header.timeout_s)
+        ends_at = self.limits.deadline(action.arrived_at, header.timeout_s)
         self._queue_reply(connection, envelope, body, ends_at)
 
     # ``answer`` is the third ending. It is set in ``__init__``, which saves a call for each reply.
@@ -264,7 +264,7 @@ class Frontend:
                 continue
             if not connection.has_ended:  # too much is unread: a short error replaces the result
                 body = reply_encoding.encode_unread(slot, action.attempts, header.id)
-            ends_at = kept_until(self.limits, action.arrived_at, header.timeout_s)
+            ends_at = self.limits.deadline(action.arrived_at, header.timeout_s)
             self._queue_reply(connection, envelope, body, ends_at)
         if to_flush:
             self.connections.flush()

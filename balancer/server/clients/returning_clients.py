@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable
 from time import monotonic
 
 from balancer.core.events import ClientId
-from balancer.core.limits import Limits
 from balancer.server.clients.client_connection import SMALL_ANSWER_BYTES, ClientConnection
 from balancer.wire import reply_encoding
 
@@ -197,11 +196,6 @@ class ReturningClients:
         while client.answers:
             self._take(client)
             self.lost += 1
-
-
-def kept_until(limits: Limits, arrived_at: float, timeout_s: float | None) -> float:
-    """Return the deadline of a request, from its arrival and the timeout that it asked for."""
-    return limits.deadline(arrived_at, timeout_s)
 
 
 def _has_hung_up(connection: ClientConnection) -> bool:
