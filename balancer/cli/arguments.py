@@ -19,7 +19,10 @@ from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, s
 from balancer.text.run_and_install_commands import PROGRAM, PYTHON, TO_TYPE, how_to_install
 
 VERSION = "0.1.0"
-OK, FAILED, BAD_CONFIGURATION, INTERRUPTED = 0, 1, 2, 130
+OK = 0
+FAILED = 1
+BAD_CONFIGURATION = 2
+INTERRUPTED = 130
 CLUSTER_FLAGS = ("name", "config", "runtime_dir")
 """The options with which a command selects a running cluster."""
 
@@ -40,7 +43,8 @@ def parse_cluster(argv: Sequence[str], command: str = "") -> ClusterArguments:
     """
     namespace, unknown = _cluster_parser(command).parse_known_intermixed_args(argv)
     flags = vars(namespace)
-    handlers, print_config = flags.pop("handlers", []), flags.pop("print_config", False)
+    handlers = flags.pop("handlers", [])
+    print_config = flags.pop("print_config", False)
     _refuse_unknown(unknown)
     for word in handlers:
         _refuse_stray_word(word)

@@ -51,7 +51,8 @@ def show_traces(name: str, words: Mapping[str, Any], as_json: bool) -> int:
 
 def format_trace(trace: Mapping[str, Any]) -> Iterator[str]:
     """Yield the lines that show one request's history: its result, then each attempt's times."""
-    arrived_at, request = time_of_day(trace["arrived_at"]), printable_line(trace["request"])
+    arrived_at = time_of_day(trace["arrived_at"])
+    request = printable_line(trace["request"])
     http = f" ({printable_line(trace['http'])})" if trace.get("http") else ""
     yield f"{arrived_at} request {request}  {_end(trace)}{http}"
     if trace["queued_ms"] is not None:
@@ -63,7 +64,8 @@ def format_trace(trace: Mapping[str, Any]) -> Iterator[str]:
     if trace.get("sticky"):
         yield f"                 {_STICKY[trace['sticky']]}"
     for one in trace["tries"]:
-        worker, ended = printable_line(one["worker"]), _ENDED.get(one["ended"], one["ended"])
+        worker = printable_line(one["worker"])
+        ended = _ENDED.get(one["ended"], one["ended"])
         yield (
             f"    {one['after_ms']:8.1f} ms  attempt {one['attempt']}: {worker} {ended} "
             f"after {one['took_ms']:g} ms"

@@ -200,7 +200,8 @@ def _with_app_defaults(settings: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _limits(settings: Mapping[str, Any]) -> Limits:
-    chosen, default = _chosen(settings, Limits), Limits()
+    chosen = _chosen(settings, Limits)
+    default = Limits()
     are_unset = settings.keys().isdisjoint(_SLOW_WORKER_OPTIONS)
     chosen["keeps_slow_workers"] = are_unset and settings.get("app") is not None
     # Both options already say what happens to a worker that takes too long.
@@ -297,7 +298,9 @@ def _check_app(config: Config) -> None:
 
 def _check_web_access(config: Config) -> None:
     """Raise ConfigError if a web server beyond loopback lacks usable TLS files or a token."""
-    tls_cert, tls_key, token = config.tls_cert, config.tls_key, config.token
+    tls_cert = config.tls_cert
+    tls_key = config.tls_key
+    token = config.token
     for flag, address in (("--http", config.http), ("--dashboard", config.dashboard)):
         host, _, port = (address or "").rpartition(":")
         missing = " ".join(f"{name} FILE" for name in config.missing_protection(flag))

@@ -202,7 +202,8 @@ def _join_by_name(drafts: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]
 
 
 def _join(tables: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
-    name, handlers = tables[0]["name"], {table.get("handler") for table in tables}
+    name = tables[0]["name"]
+    handlers = {table.get("handler") for table in tables}
     if len(handlers) > 1 or None in handlers:
         raise ConfigError(f"two pools are called {name!r}; give each a name of its own")
     joined: dict[str, Any] = {}

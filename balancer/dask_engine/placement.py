@@ -231,7 +231,8 @@ class PoolPlacement:
             case {"event": "ready"} if self._starting.get(worker.number) is worker:
                 self._on_ready(worker, report)
             case {"event": "worn"}:
-                worker.needs_successor = worker.is_blameless = True
+                worker.needs_successor = True
+                worker.is_blameless = True
             case {"event": "interrupted"}:
                 worker.is_blameless = True
             case {"event": "boot_error" | "unknown_handler" as event, "error": error}:

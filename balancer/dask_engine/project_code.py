@@ -31,7 +31,9 @@ class ProjectVersion:
 def pack(config: Config, directory: str) -> ProjectVersion:
     """Zip the Python files in the directory, for the hosts. Raise ValueError if they are too large,
     or OSError."""
-    root, packed, size_bytes = Path(directory).resolve(), io.BytesIO(), 0
+    root = Path(directory).resolve()
+    packed = io.BytesIO()
+    size_bytes = 0
     with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as archive:
         for path in _python_files(root):
             size_bytes += path.stat().st_size

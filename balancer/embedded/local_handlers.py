@@ -87,11 +87,13 @@ class LocalHandlers:
 
     def _send(self, request: PackedRequest, payload: bytes) -> tuple[Reply, Handler | None]:
         """Ask the handlers in turn. Return the reply, and the handler that answered, if any."""
-        reply, hint = None, ""
+        reply = None
+        hint = ""
         pools = self._routes.assign(request.route)
         for pool in pools:
             # A copy for each request, because each has one stream, and these may be nested.
-            name, handler = pool.name, copy(self._handlers[pool.name])
+            name = pool.name
+            handler = copy(self._handlers[pool.name])
             found = self._try(request, payload, handler, name in self._pools_keeping_empty)
             if found.outcome is Outcome.ANSWER:
                 return self._to_reply(found, name), handler
@@ -147,7 +149,8 @@ class LocalHandlers:
 
             return call_and_watch
 
-        handler.call, handler.take_chunk = watched(handler.call), watched(handler.take_chunk)
+        handler.call = watched(handler.call)
+        handler.take_chunk = watched(handler.take_chunk)
         if handler.begin_stream is not None:
             handler.begin_stream = watched(handler.begin_stream)
 
@@ -160,7 +163,8 @@ class LocalHandlers:
 
     def _to_reply(self, found: WorkerReply, name: str) -> Reply:
         reply = decode_reply(reply_encoding.encode_answer(found, name, 1, (), None), unpack_typed)
-        traceback, self._traceback = self._traceback, None
+        traceback = self._traceback
+        self._traceback = None
         if traceback is None:
             return reply
         fields = {name: getattr(reply, name) for name in Reply.__dataclass_fields__}

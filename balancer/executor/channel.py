@@ -120,7 +120,8 @@ class ExecutorChannel:
 
     def _complete_messages(self) -> list[Message]:
         messages: list[Message] = []
-        received, at = self._received, 0
+        received = self._received
+        at = 0
         while (begin := at + _SIZE.size) <= len(received):
             (size,) = _SIZE.unpack_from(received, at)
             if begin + size > len(received):
@@ -142,7 +143,8 @@ def _map(descriptor: int) -> memoryview:
     import ctypes
     from ctypes import c_int, c_long, c_size_t, c_void_p
 
-    libc, size = ctypes.CDLL(None, use_errno=True), os.fstat(descriptor).st_size
+    libc = ctypes.CDLL(None, use_errno=True)
+    size = os.fstat(descriptor).st_size
     libc.mmap.argtypes = c_void_p, c_size_t, c_int, c_int, c_int, c_long
     libc.mmap.restype = c_void_p
     access = mmap.PROT_READ | mmap.PROT_WRITE

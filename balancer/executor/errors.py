@@ -36,9 +36,11 @@ def error_of(
     """Return the WorkerDied or CallTimedOut for a call whose last attempt has failed. ``abort`` is
     the reason if the Executor has ended all workers."""
     tries = call.failed_tries
-    kind, text = WorkerDied, f"the worker process that ran the call {cause}"
+    kind = WorkerDied
+    text = f"the worker process that ran the call {cause}"
     if tries[-1][1] == "timeout":
-        kind, text = CallTimedOut, f"the call did not end within {call.timeout_s:g} s"
+        kind = CallTimedOut
+        text = f"the call did not end within {call.timeout_s:g} s"
     elif call.is_killed or abort is not None:
         text = str(abort or "the program killed the call")
     error = kind(f"{text}{f' (try {len(tries)})' if tries[1:] else ''}\n{stack}".rstrip())

@@ -94,11 +94,9 @@ class _Worker:
             end.settimeout(None)
             os.register_at_fork(after_in_child=end.close)  # a call may fork
         os.register_at_fork(after_in_child=faulthandler.disable)
-        self._channel, self._sender, self._pid = (
-            ExecutorChannel(calls),
-            Sender(reducers),
-            os.getpid(),
-        )
+        self._channel = ExecutorChannel(calls)
+        self._sender = Sender(reducers)
+        self._pid = os.getpid()
         self._received: deque[Message] = deque()
 
     def serve(self, get_initializer: Callable[[], Any]) -> None:

@@ -126,7 +126,9 @@ class SupervisedProcess(Generic[Sent, Received]):
         assert self._channel is not None
         process = self.process
         self._channel.read_rest()
-        self.process = self._channel = self.ping_s = None
+        self.process = None
+        self._channel = None
+        self.ping_s = None
         self._heartbeat_timer.cancel()
         self._on_ended(process)
         if self.is_wanted:

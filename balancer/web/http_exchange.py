@@ -126,7 +126,8 @@ class HttpExchange:
             self._notify()
             # A cancelled task keeps its frames, and so the response. In a reference cycle with this
             # object, they would stay until the next full garbage collection.
-            task, self.task = self.task, None
+            task = self.task
+            self.task = None
             if task is not None:
                 task.cancel()
                 task.add_done_callback(self._connection.state.tasks.discard)
@@ -183,7 +184,8 @@ class HttpExchange:
             if self._missing_bytes is None:  # the first chunk of a stream may take long
                 self.flush_head()
             return
-        connection, body = self._connection, message.get("body", b"") if self._has_body else b""
+        connection = self._connection
+        body = message.get("body", b"") if self._has_body else b""
         has_more = message.get("more_body", False)
         if len(body) > WRITE_BYTES:
             body = memoryview(body)  # its slices are not copied
@@ -234,7 +236,9 @@ class HttpExchange:
 
     def _head(self, start: Message) -> bytes:
         """Return the head of the response, and choose the framing of its body."""
-        status, length, has_date = start["status"], None, False
+        status = start["status"]
+        length = None
+        has_date = False
         lines = [_status_line(status, start.get("status_text"))]
         for name, value in start.get("headers", ()):
             name, line = _header_line(name, value)

@@ -200,7 +200,8 @@ class HttpProtocol(asyncio.Protocol):
 
     def write(self, data: bytes | memoryview) -> None:
         if self._written_ahead_bytes:
-            data, self._written_ahead_bytes = data[self._written_ahead_bytes :], 0
+            data = data[self._written_ahead_bytes :]
+            self._written_ahead_bytes = 0
         if not self._transport.is_closing():
             self._written_bytes += len(data)
             self._transport.write(data)

@@ -108,14 +108,16 @@ class RequestParser:
         self._target = b""
         self._headers: list[tuple[bytes, bytes]] = []
         self._head_bytes = 0
-        self._expects_continue = self._has_host = False
+        self._expects_continue = False
+        self._has_host = False
 
     def on_url(self, part: bytes) -> None:
         self._target += part
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if self.is_in_head:  # else it follows a body in chunks
-            name, value = name.lower(), value.rstrip(b" \t")
+            name = name.lower()
+            value = value.rstrip(b" \t")
             self._headers.append((name, value))
             self._head_bytes += len(name) + len(value) + 4
             if name == b"host":
@@ -129,11 +131,13 @@ class RequestParser:
 
     def on_headers_complete(self) -> None:
         if self._is_resuming:
-            self._is_resuming = self.is_in_head = False
+            self._is_resuming = False
+            self.is_in_head = False
             return
         if self._head_bytes + len(self._target) > HEAD_BYTES_MAX:
             raise self._too_large()
-        parser, scope = self._parser, {**self._scope}
+        parser = self._parser
+        scope = {**self._scope}
         scope["method"] = method = parser.get_method().decode()
         scope["headers"] = self._headers
         _add_target(scope, self._target)

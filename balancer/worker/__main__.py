@@ -184,7 +184,8 @@ def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace
     parent_death.die_with_parent(options.launcher_pid)
     built, arguments, fd = serve_as_template(partial(_build, options), options.launcher_fd)
     own = _parse_arguments([*arguments, f"--launcher-fd={fd}"])
-    own.launcher_pid, own.template = options.launcher_pid, True
+    own.launcher_pid = options.launcher_pid
+    own.template = True
     _handle_signals(own)  # a fork resets them
     return own, built
 
@@ -206,12 +207,15 @@ def _freeze_what_is_loaded() -> None:
 
 
 def _check(options: argparse.Namespace, launcher: LauncherPipe) -> None:
-    began_at, spec, fields = time.monotonic(), options.handler, {}
+    began_at = time.monotonic()
+    spec = options.handler
+    fields = {}
     if options.template:
         from balancer.worker.template_process import Template
 
         template = Template(partial(_build, options))
-        took_s, fields = template.load_s, {"hazard": template.hazard, "left_out": template.left_out}
+        took_s = template.load_s
+        fields = {"hazard": template.hazard, "left_out": template.left_out}
     else:
         _build(options) if options.app else import_handler(spec)
         took_s = time.monotonic() - began_at

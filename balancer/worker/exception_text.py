@@ -11,7 +11,8 @@ TRACEBACK_CHARS_MAX = 8_000
 
 def describe(error: BaseException) -> str:
     """Return ``TypeName: message``, limited in length and valid as UTF-8."""
-    name, message = type(error).__name__, message_of(error)
+    name = type(error).__name__
+    message = message_of(error)
     return _bounded(f"{name}: {message}" if message else name)
 
 
@@ -49,7 +50,8 @@ def format_traceback(error: BaseException) -> str:
 def _indent_messages(parts: list[str]) -> str:
     """Join the parts of a traceback. Indent the further lines of each message and its notes: they
     may repeat a request, which must not pass for a line of the log."""
-    text, is_in_message = "", False
+    text = ""
+    is_in_message = False
     for part in parts:
         if part.startswith("\n") and part.endswith("\n\n"):  # between two exceptions of a chain
             is_in_message = False

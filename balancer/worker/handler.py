@@ -106,7 +106,8 @@ def current() -> Current:
     make_current = own_request.get() or current_request.make_current
     if make_current is None:
         raise RuntimeError("current() can only be called while a handler works on a request")
-    found, ends_at = make_current(), current_request.task_ends_at
+    found = make_current()
+    ends_at = current_request.task_ends_at
     return found if ends_at is None else found._replace(deadline=min(found.deadline, ends_at))
 
 
@@ -181,7 +182,8 @@ class Handler:
 
     def end_stream(self) -> None:
         """Close the handler's generator, if it is in the middle of a streamed result."""
-        stream, self.stream = self.stream, None
+        stream = self.stream
+        self.stream = None
         if stream is not None:
             stream.close()
 

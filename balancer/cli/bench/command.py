@@ -78,9 +78,11 @@ def _key_file(arguments: BenchArguments, environ: Mapping[str, str]) -> str | No
 
 def _measure(plan: BenchPlan, address: str, cluster: str | None, key: str | None) -> Result | str:
     """Run the load and return its result, or an error text if no connection was established."""
-    started_at, wall_time = monotonic(), datetime.now(UTC).isoformat(timespec="milliseconds")
+    started_at = monotonic()
+    wall_time = datetime.now(UTC).isoformat(timespec="milliseconds")
     load = LoadGenerator(address, plan, started_at, key)
-    progress, killer = Progress(plan.duration_s), None
+    progress = Progress(plan.duration_s)
+    killer = None
 
     def on_tick(now_s: float) -> None:
         if killer is not None:
@@ -119,7 +121,8 @@ class Progress:
         since_s = now_s - self._drawn_at_s
         if self._is_shown and since_s >= DRAW_EVERY_S:
             rate_per_s = (stats.answered - self._answered_then) / since_s
-            self._drawn_at_s, self._answered_then = now_s, stats.answered
+            self._drawn_at_s = now_s
+            self._answered_then = stats.answered
             line = progress_line(now_s, self._duration_s, stats, rate_per_s)
             print(_CLEAR + line[: self._columns() - 1], end="", file=sys.stderr, flush=True)
 

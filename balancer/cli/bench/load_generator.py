@@ -45,7 +45,9 @@ class LoadGenerator:
 
         ``on_tick`` is called about ten times a second.
         """
-        connection, stats, schedule = self._connection, self.stats, self.schedule
+        connection = self._connection
+        stats = self.stats
+        schedule = self.schedule
         while not (self.is_interrupted or self.is_unreachable or self.refusal is not None):
             now = monotonic()
             now_s = now - self._started_at

@@ -211,7 +211,8 @@ def result(run: Run, plan: BenchPlan, schedule: Schedule, stats: RunStats) -> Re
     """
     # The time until the last answer counts. Waiting for requests that were never answered does not.
     measured_s = max(min(run.took_s, plan.duration_s), stats.last_answer_at_s)
-    by_status, by_reason = Counter[str](), Counter[str]()
+    by_status = Counter[str]()
+    by_reason = Counter[str]()
     for (status, reason), count in sorted(stats.answers.items()):
         by_status[str(status)] += count
         by_reason[reason] += count

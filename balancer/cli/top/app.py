@@ -41,13 +41,16 @@ class App:
     """The event loop of ``top``: handles cluster messages and key presses, and draws the screen."""
 
     def __init__(self, model: Model, terminal: Terminal, loop: Loop) -> None:
-        self._model, self._terminal, self._loop = model, terminal, loop
+        self._model = model
+        self._terminal = terminal
+        self._loop = loop
         self._channel: Channel | None = None
         self._keys = KeyDecoder()
         self._console = Console(
             file=StringIO(), force_terminal=True, legacy_windows=False, highlight=False
         )
-        self._escape_timer, self._draw_timer = ResettableTimer(loop), ResettableTimer(loop)
+        self._escape_timer = ResettableTimer(loop)
+        self._draw_timer = ResettableTimer(loop)
         self._may_draw_at = 0.0
         self._exit_code: int | None = None
 
@@ -155,7 +158,9 @@ class App:
 
     def _draw(self) -> None:
         """Draw the screen, or wait until the terminal has accepted the earlier output."""
-        terminal, selector, now = self._terminal, self._loop.selector, monotonic()
+        terminal = self._terminal
+        selector = self._loop.selector
+        now = monotonic()
         if self._exit_code is None and not terminal.is_behind:
             self._may_draw_at = now + DRAW_EVERY_S
             # The displayed ages grow even if nothing happens. While the cluster responds, its

@@ -53,7 +53,8 @@ def processes(model: Model, width: int) -> list[Text]:
     """Return the lines that show how many workers can serve, and the launcher and balancer pids."""
     if model.status is None:
         return []
-    cluster, workers = model.status["cluster"], model.workers
+    cluster = model.status["cluster"]
+    workers = model.workers
     working = sum(worker["state"] in IN_ROTATION for worker in workers)
     style = "" if working == len(workers) else WARNING
     balancer = "down" if cluster["balancer_pid"] is None else str(cluster["balancer_pid"])
@@ -73,7 +74,8 @@ def figures(model: Model, width: int) -> list[Text]:
     """Return the lines with queue length, request rate, latency, failovers and status codes."""
     if model.status is None:
         return []
-    queue, totals = model.status["queue"], model.status["totals"]
+    queue = model.status["queue"]
+    totals = model.status["totals"]
     if not totals:
         return [Text(" " * MARGIN + "no figures: the balancer does not answer", TROUBLE)]
     is_full = queue["length"] >= queue["limit"]

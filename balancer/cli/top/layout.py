@@ -14,7 +14,9 @@ from balancer.text.number_format import age
 from balancer.text.run_and_install_commands import TO_TYPE
 
 ROWS_MIN = 4
-EVENTS_MIN, EVENTS_ENOUGH, EVENTS_MAX = 3, 6, 12
+EVENTS_MIN = 3
+EVENTS_ENOUGH = 6
+EVENTS_MAX = 12
 GRAPHS = 2
 GRAPH_LINES_MAX = 4
 GAPS = 5
@@ -48,7 +50,8 @@ def divide_lines(
     First each part gets its minimum if there is room for all of it. Then the parts grow while lines
     are left.
     """
-    plan, left = SectionHeights(), height
+    plan = SectionHeights()
+    left = height
     for part, lines, cost in (
         ("title", 1, 1),
         ("rows", min(1, workers), min(1, workers)),

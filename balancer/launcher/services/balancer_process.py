@@ -34,7 +34,8 @@ class BalancerProcess(SupervisedProcess[Configure | Command, Report]):
     another id.
     """
 
-    name = log_event = "balancer"
+    name = "balancer"
+    log_event = "balancer"
     module = "balancer.server"
     effect_of_restart = "the workers go on"
     missed_pings_max = 5  # no turn of its loop is long, and every request waits for it

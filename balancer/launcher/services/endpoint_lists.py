@@ -33,7 +33,8 @@ class EndpointLists:
     def configure(self, config: Config) -> None:
         """Apply the worker addresses of a new configuration. A pool whose list is unchanged there
         keeps the addresses that a user's command has set."""
-        before, after = _lists_of(self._config), _lists_of(config)
+        before = _lists_of(self._config)
+        after = _lists_of(config)
         self._config = config
         for name in before.keys() - after.keys():
             del self.entries[name], self._numbers[name]

@@ -36,7 +36,8 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
     ) -> None:
         super().__init__(context)
         self.name = self.pool = pool.name
-        self.handler, self.environment = str(pool.handler), environment
+        self.handler = str(pool.handler)
+        self.environment = environment
         self.why_unusable = ""
         self.created_at = time.monotonic()
         self.is_loaded = False
@@ -58,7 +59,8 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
     def try_again(self) -> None:
         """Start a template again that was usable once and then failed, as in an outage."""
         if self.why_unusable and self._was_ever_loaded:
-            self.is_wanted, self.why_unusable = True, ""
+            self.is_wanted = True
+            self.why_unusable = ""
             self.start()
 
     def hand_over(self, newer: "TemplateProcess | None") -> None:
@@ -75,7 +77,8 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
         return (self.handler, self.environment) == (handler, environment)
 
     def _take_waiting(self) -> list[ForkedProcess]:
-        waiting, self.waiting = self.waiting, []
+        waiting = self.waiting
+        self.waiting = []
         return [one for one in waiting if one.exit_code is None]
 
     def _request_fork(self, worker: ForkedProcess, descriptors: list[int]) -> None:
@@ -105,7 +108,8 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
             case {"op": "unusable", "why": why} if self.is_wanted:
                 self._give_up(why)
             case {"op": "loaded", "left_out": left_out} if self.is_wanted:
-                self.is_loaded = self._was_ever_loaded = True
+                self.is_loaded = True
+                self._was_ever_loaded = True
                 loaded = f"has loaded {self.handler} (pid {self.pid})"
                 self._log(f"{loaded}; {left_out}" if left_out else loaded)
                 for worker in self._take_waiting():
@@ -121,7 +125,8 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
         self._give_up(f"its template failed again and again: {cause}")
 
     def _give_up(self, why: str) -> None:
-        self.is_wanted, self.why_unusable = False, why
+        self.is_wanted = False
+        self.why_unusable = why
         self._log(f"is not used, so each worker loads {self.handler} itself: {why}", "warning")
         for worker in self._take_waiting():
             self.start_worker(worker)
@@ -156,7 +161,8 @@ class Templates:
         """Return the template to fork a worker from, or None if it needs a new interpreter."""
         if not self._context.config.preloads(pool):
             return None
-        name, shared = pool.name, template_environment(environment)
+        name = pool.name
+        shared = template_environment(environment)
         if name not in self._in_use:
             self._in_use[name] = TemplateProcess(self._context, pool, shared)
             self._outdated.discard(name)

@@ -68,7 +68,8 @@ class ReturningClients:
         """Clients that will get their replies even if they disconnect first."""
         self._by_id: dict[ClientId, IdentifiedClient] = {}
         """The same clients by their id in the core."""
-        self._kept = self._kept_bytes = 0
+        self._kept = 0
+        self._kept_bytes = 0
         """Number and total size of the kept replies."""
         self._is_check_scheduled = False
         self.lost = 0
@@ -84,7 +85,8 @@ class ReturningClients:
         if not all(map(_has_hung_up, others)):
             self._clients.pop(key, None)
         elif client is not None:
-            connection.id, connection.is_known_to_core = client.id, True
+            connection.id = client.id
+            connection.is_known_to_core = True
             client.connection = connection
             # Wait for the next turn, because the rest of the greeting has to be sent first.
             self._after(0.0, lambda: self._send_kept(client))

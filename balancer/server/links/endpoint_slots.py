@@ -32,15 +32,18 @@ class EndpointSlots:
     def follow(self, config: Config) -> None:
         """Apply a configuration: connect to new addresses, and let the workers at removed ones
         finish their requests."""
-        before, endpoints = self.addresses, self._transport.links.endpoints
-        self.addresses, self._pools = {}, {}
+        before = self.addresses
+        endpoints = self._transport.links.endpoints
+        self.addresses = {}
+        self._pools = {}
         # Only a worker with a key has a supervisor.
         self._restart_timeout_s = config.startup_timeout_s if config.key else 0.0
         # Add new workers first. If a pool had no worker in between, its waiting requests would be
         # refused.
         for pool in config.pools:
             for slot, address in zip(pool.slots, pool.endpoints, strict=False):
-                self.addresses[slot], self._pools[slot] = address, pool
+                self.addresses[slot] = address
+                self._pools[slot] = pool
                 if slot not in before:
                     is_ours = pool.handler is not None
                     self._transport.emit(SlotAdded(slot, pool.name, is_ours=is_ours))
@@ -93,7 +96,8 @@ class EndpointSlots:
     def _update_placeholders(self) -> None:
         served = {self._pools[one.slot].name for one in self._ready if one.slot in self._pools}
         restarting = {self._pools[slot].name for slot in self._restarting if slot in self._pools}
-        before, wanted = self._pools_with_placeholder, (self._changing_pools | restarting) - served
+        before = self._pools_with_placeholder
+        wanted = (self._changing_pools | restarting) - served
         self._pools_with_placeholder = wanted
         for pool in sorted(wanted - before):
             self._transport.emit(SlotAdded(f"{pool}-0", pool))

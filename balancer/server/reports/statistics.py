@@ -90,7 +90,8 @@ class Counters:
     """The request counters of all workers and pools. Removed ones stay, so totals never fall."""
 
     def __init__(self) -> None:
-        self.requests = self.first_tries = 0
+        self.requests = 0
+        self.first_tries = 0
         self._unsettled = 0
         """Upper bound for the number of unsettled durations in each histogram."""
         self.totals: Counter[str] = Counter()
@@ -120,10 +121,13 @@ class Counters:
         last_ended_at = 0.0
         for _, replied, arrived_at, started_at, ended_at, _ in answers:
             if replied is not last_replied or ended_at != last_ended_at:
-                last_replied, last_ended_at = replied, ended_at
+                last_replied = replied
+                last_ended_at = ended_at
                 worker = self.workers.get(replied.slot) or self.worker(replied.slot)
-                record_took, pool = worker.took.record, worker.pool
-                record_latency, record_queue_time = pool.latency.record, pool.queue_time.record
+                record_took = worker.took.record
+                pool = worker.pool
+                record_latency = pool.latency.record
+                record_queue_time = pool.queue_time.record
                 # An inlined ``record_busy``: this loop runs for every successful reply.
                 busy_until = worker.busy_until
                 worker.busy_s += ended_at - (started_at if started_at > busy_until else busy_until)
@@ -136,7 +140,8 @@ class Counters:
 
     def count_answer(self, answer: Answer, ended_at: float) -> None:
         """Count a reply that followed failed attempts, is an error, or has a routing key."""
-        worker, reply = self.worker(answer.worker.slot), answer.reply
+        worker = self.worker(answer.worker.slot)
+        reply = answer.reply
         worker.took.record(ended_at - answer.started_at)
         worker.pool.latency.record(ended_at - answer.arrived_at)
         if not answer.tried:
@@ -152,7 +157,8 @@ class Counters:
     def count_failed_try(self, failed: TryFailed, ended_at: float, *, is_follower: bool) -> None:
         """Count a worker's failed attempt at a request. ``is_follower`` is True for all requests of
         a batch but the first: the pool counts each attempt, the worker each death once."""
-        worker, why = self.worker(failed.worker.slot), failed.why.value
+        worker = self.worker(failed.worker.slot)
+        why = failed.why.value
         if not (is_follower and failed.why is Why.DIED):
             worker.failures[why] += 1
         worker.pool.failures[why] += 1
@@ -165,7 +171,8 @@ class Counters:
     def count_hedge(self, hedge: Hedge, now: float) -> None:
         """Count a request that was sent to a second worker, because this one was slow."""
         self.totals["hedged"] += 1
-        worker, started_at = self.worker(hedge.slow_worker.slot), now - hedge.slow_s
+        worker = self.worker(hedge.slow_worker.slot)
+        started_at = now - hedge.slow_s
         worker.failures[Why.HEDGED.value] += 1
         worker.pool.failures[Why.HEDGED.value] += 1
         if hedge.forward.attempt == 2:

@@ -100,7 +100,8 @@ def _page_routes() -> Sequence[Route]:
 
 
 def _page_route(path: str, file: Path) -> Route:
-    content, media_type = file.read_bytes(), _TYPES[file.suffix]
+    content = file.read_bytes()
+    media_type = _TYPES[file.suffix]
 
     async def serve(_: Request) -> Response:
         return Response(content, media_type=media_type)

@@ -75,7 +75,8 @@ class AppRequests:
 
     async def _pass_on(self, scope: Scope, receive: Receive, send: Send) -> ASGIApp | None:
         """Send the application's response. Return one of the gateway if there is none to send."""
-        headers, paths = read_headers(scope), self._paths
+        headers = read_headers(scope)
+        paths = self._paths
         if b"sec-websocket-key" in headers:
             self._log.warn("a request was refused", NO_WEBSOCKETS)
             return PlainTextResponse(f"{NO_WEBSOCKETS}\n", 501)
@@ -99,7 +100,8 @@ class AppRequests:
         self, scope: Scope, headers: RawHeaders, body: bytearray | BodyFile, files: RequestFiles
     ) -> tuple[GatewayStream, Reply]:
         """Send the request. Return its stream, which the caller closes, and the first reply."""
-        paths, request = self._paths, _request_of(scope)
+        paths = self._paths
+        request = _request_of(scope)
         if paths.has_only_local_workers:
             request["files"] = self._directory, files.token
         if not isinstance(body, BodyFile):
@@ -148,7 +150,8 @@ class AppRequests:
         """Send a whole response, or its chunks as fast as the client reads them."""
         content = first.body.pop(2)  # only ``UnsentBodies`` may keep large bytes
         status, headers, *more = first.body
-        text, has_ended = more[0] if more else b"", len(more) == 2
+        text = more[0] if more else b""
+        has_ended = len(more) == 2
         start = {"type": "http.response.start", "status": status, "headers": headers}
         await send({**start, "status_text": text} if text else start)
         if first.status == ONE:
@@ -156,18 +159,21 @@ class AppRequests:
                 files.upload.close()
             if type(content) is bytes and len(content) <= PIECE_BYTES:
                 return await send({"type": "http.response.body", "body": content})
-            part, content = files.part_of(content), None
+            part = files.part_of(content)
+            content = None
             return await self._unsent.send(part, send, is_last=True)
         if has_ended or not isinstance(content, bytes):
             # The body is complete, so its worker need not wait for the client.
-            part, content = files.part_of(content), None
+            part = files.part_of(content)
+            content = None
             async with asyncio.TaskGroup() as group:
                 group.create_task(_read_to_end(stream))
                 await self._unsent.send(part, send, is_last=has_ended)
             return await send({"type": "http.response.body"})  # ignored if it has ended
         status = CHUNK
         while status == CHUNK and content is not None:
-            part, content = files.part_of(content), None
+            part = files.part_of(content)
+            content = None
             await self._unsent.send(part, send, is_last=False)
             status, content = _status_and_body(await stream.next_reply())
         if status not in (CHUNK, END):

@@ -41,7 +41,8 @@ class FunctionRequests:
         self._memory = BodyMemory()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        headers, response = read_headers(scope), None
+        headers = read_headers(scope)
+        response = None
         if request_id := headers.get(b"x-request-id") or headers.get(b"idempotency-key"):
             send = with_request_id(send, request_id)
         try:
@@ -62,7 +63,8 @@ class FunctionRequests:
         self, scope: Scope, headers: RawHeaders, receive: Receive, send: Send
     ) -> Reply | None:
         """Call the function, and return its reply. Return None after a streamed response."""
-        paths, path = self._paths, scope["path"]
+        paths = self._paths
+        path = scope["path"]
         paths.refuse_if_draining()
         options = read_options(
             headers, default_timeout_s=paths.deadline_s, max_s=paths.deadline_max_s

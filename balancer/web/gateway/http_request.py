@@ -188,7 +188,8 @@ def _is_gzip(headers: RawHeaders) -> bool:
 
 async def _unpacked(packed: bytearray, share: BodyShare) -> bytearray:
     """Unpack gzip in steps, so that the limits hold, and in a thread, so that others are served."""
-    body, file = bytearray(), gzip.GzipFile(fileobj=io.BytesIO(packed))
+    body = bytearray()
+    file = gzip.GzipFile(fileobj=io.BytesIO(packed))
     try:
         while chunk := await asyncio.to_thread(file.read, UNPACK_STEP_BYTES):
             share.grow_to(len(body) + len(chunk))

@@ -91,7 +91,8 @@ class StreamedResponse:
 
     async def _send_unsent(self, send: Send) -> None:
         """Send the pending chunk to the HTTP client. Wait while the client has too much unread."""
-        chunk, self._unsent = self._unsent, b""
+        chunk = self._unsent
+        self._unsent = b""
         await send({"type": "http.response.body", "body": chunk, "more_body": True})
 
     def _encode(self, reply: Reply) -> Reply | None:

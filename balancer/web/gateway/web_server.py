@@ -62,7 +62,8 @@ def _for_app(
 ) -> ASGIApp:
     """Leave origins, methods and headers to the application. Check only what options ask for."""
     health = Health(configuration["name"], paths)
-    directory, retry_post = configuration["runtime_directory"], configuration["retry_post"]
+    directory = configuration["runtime_directory"]
+    retry_post = configuration["retry_post"]
     app: ASGIApp = AppRequests(clients, paths, health, access.log, retry_post, directory)
     if proxies := configuration["trusted_proxies"]:
         app = TrustedProxies(app, proxies)

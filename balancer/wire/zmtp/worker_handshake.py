@@ -139,7 +139,8 @@ def _examine_2() -> Generator[HandshakeStep, bytes, Capabilities]:
 def _examine_3() -> Generator[HandshakeStep, bytes, Capabilities]:
     ours = GREETING[_SIGNATURE_BYTES + 1 :]
     greeting, unsent = yield from _read_first(len(ours), ours)
-    minor, mechanism = greeting[0], greeting[1:21].rstrip(b"\0")
+    minor = greeting[0]
+    mechanism = greeting[1:21].rstrip(b"\0")
     if mechanism == b"CURVE":
         raise WireError("it requires CURVE security: start the cluster with --key and its key file")
     if mechanism != b"NULL":

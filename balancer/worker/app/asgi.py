@@ -20,14 +20,16 @@ from balancer.worker.handler import current_request
 from balancer.worker.request_loop import Listen, WorkerSetup
 from balancer.worker.sockets.polls import DescriptorSet
 
-TASKS_SHARE_OF_GRACE, CLEANUP_SHARE_OF_GRACE = 0.8, 0.1
+TASKS_SHARE_OF_GRACE = 0.8
+CLEANUP_SHARE_OF_GRACE = 0.1
 """The shares of ``stop_grace`` for background tasks, and for the ``finally`` blocks of those that
 are then cancelled. The rest is for the application's shutdown."""
 
 
 async def serve(app: AsgiApp, listen: Listen, stop_grace_s: float) -> None:
     """Run the application's startup, answer HTTP requests until the worker stops, and shut down."""
-    lifespan, descriptors = Lifespan(app), DescriptorSet()
+    lifespan = Lifespan(app)
+    descriptors = DescriptorSet()
     calls: set[asyncio.Task[None]] = set()
     await lifespan.announce("startup")
     try:
@@ -61,7 +63,9 @@ class AsgiLane:
         descriptor: int,
     ) -> None:
         """``calls`` gets the tasks of the calls that have not ended."""
-        self._app, self._state, self._calls = app, state, calls
+        self._app = app
+        self._state = state
+        self._calls = calls
         self._loop = asyncio.get_running_loop()
         self._context = copy_context()
         """Each call gets a copy, so that none sees the context variables of another."""
@@ -110,7 +114,8 @@ class AsgiLane:
         if self._call is not None:
             self._call.advance()
         if lane.exchange is None and (self._call is None or self._call.has_released_worker):
-            self._call = current_request.make_current = None
+            self._call = None
+            current_request.make_current = None
             if (exchange := lane.begin_exchange(0)) is not None:
                 self._start(exchange)
             elif lane.is_stopped:

@@ -36,13 +36,16 @@ class AppResponse:
             raise ValueError(f"the status of a response must be from 200 to 999, not {status}")
         if text and _has_control_character(text):
             raise ValueError(f"the status {text!r} has a character that HTTP does not allow")
-        length_bytes, head_bytes = None, _FRAMING_BYTES + len(text)
+        length_bytes = None
+        head_bytes = _FRAMING_BYTES + len(text)
         for name, value in headers:
             if (found := _check_header(name, value)) is not None:
                 length_bytes = found
             head_bytes += len(name) + len(value) + _FRAMING_BYTES
-        self.status, self.status_text = status, text
-        self.headers, self.head_bytes = headers, head_bytes
+        self.status = status
+        self.status_text = text
+        self.headers = headers
+        self.head_bytes = head_bytes
         has_no_body = self._method == "HEAD" or status in (204, 304)
         self._missing_bytes = 0 if has_no_body else length_bytes
 
@@ -71,7 +74,8 @@ class AppResponse:
     def take(self, size_bytes: int) -> list[bytes | memoryview]:
         """Remove the oldest unsent parts, up to this size, and return them."""
         if self.unsent_bytes <= size_bytes:
-            parts, self.unsent_bytes = [*self._unsent], 0
+            parts = [*self._unsent]
+            self.unsent_bytes = 0
             self._unsent.clear()
             return parts
         parts = []

@@ -128,8 +128,10 @@ def _encode_header(name: str, value: str) -> tuple[bytes, bytes] | None:
 
 def environ_of(request: HttpRequest, body: BinaryIO) -> WSGIEnvironment:
     """Return the WSGI variables of a request."""
-    client, server = request["client"] or ("", 0), request["server"] or ("localhost", 0)
-    raw_path, query = request["raw_path"].decode("latin-1"), request["query_string"]
+    client = request["client"] or ("", 0)
+    server = request["server"] or ("localhost", 0)
+    raw_path = request["raw_path"].decode("latin-1")
+    query = request["query_string"]
     path = unquote_to_bytes(request["raw_path"]).decode("latin-1") if "%" in raw_path else raw_path
     prefix = request.get("root_path", _SCRIPT_NAME).rstrip("/")
     if prefix and f"{path}/".startswith(f"{prefix}/"):

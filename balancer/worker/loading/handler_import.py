@@ -277,5 +277,6 @@ def _count_required(function: FunctionType) -> int:
 
 _APP_PARAMETERS = ({"environ", "start_response"}, {"scope", "receive", "send"})
 _CHOICES_MAX = 10
-_CO_VARARGS, _CO_ASYNC_GENERATOR = 0x4, 0x200
+_CO_VARARGS = 0x4
+_CO_ASYNC_GENERATOR = 0x200
 """The flags of these names in ``inspect``, without the slow import."""
