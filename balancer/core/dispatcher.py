@@ -4,11 +4,12 @@ Nothing else changes the core's state. The dispatcher passes each event to one p
 the table in its constructor says. The parts share one ``CoreState``, which collects their actions.
 Events that concern several parts, such as a reload or a drain, are handled at the end of this file.
 
-Two jobs follow a handler, because they must not run in the middle of one:
+Two jobs may follow a handler:
 
-1. The waiting requests are scheduled again, if a part has asked for that. A timer asks with
-   ``must_reschedule``, and ``expire`` does it once, after the last timer that is due. A worker
-   whose pause has ended asks with ``has_readmitted``, and ``step`` does it at once.
+1. The waiting requests are scheduled again. A handler that changes which workers there are usually
+   does that itself. Two flags put it off. With ``must_reschedule``, ``expire`` does it once, after
+   the last timer that is due. ``has_readmitted`` is set if scheduling itself has ended a worker's
+   pause early; ``step`` then does it when the handler has returned.
 2. If pools have ``overflow``, requests that still wait go to idle workers of their fallback pools.
 """
 

@@ -1,11 +1,13 @@
 """The balancer's main loop, and the launcher's commands to it.
 
-Each event passes four parts in this order, which is ``_handle``:
+``_serve`` waits for events. Each passes four parts:
 
 1. ``Transport`` reads the sockets of clients and workers, and makes the event.
 2. ``Dispatcher``, the core, decides what to do, and returns actions.
 3. ``Transport`` performs the actions.
 4. ``Monitoring`` counts them, and makes lines for the log.
+
+``_handle`` takes steps 2 to 4. ``_expire`` takes them when a timer of the core is due.
 
 The processes belong to the launcher (``control/balancer_protocol.py``). It sends commands, which
 ``_on_command`` follows; most become events, too. ``WorkerChanges`` tells it which workers are

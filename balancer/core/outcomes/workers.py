@@ -1,8 +1,8 @@
 """Handle worker processes that come and go.
 
 A *slot* is a worker's place in its pool, and one process after another fills it. A process comes in
-two steps: it connects, and it is ready when it has answered a first ping. It goes in one of two
-ways:
+two steps: it connects, and its link reports it ready, usually after a first ping. It goes in one of
+two ways:
 
 - It is *retired*, because it is not needed any more. It finishes its requests, and is released.
 - It is *lost*, because it has died or we kill it. Its attempts fail, and ``failover_and_retry.py``
@@ -39,8 +39,9 @@ from balancer.core.scheduling.scheduler import Scheduler
 
 
 class Workers:
-    """Adds worker processes to their pools, and removes them. A ``Member`` is the record of one
-    process, and its ``held`` says which requests it runs."""
+    """Adds worker processes to their pools, and removes them. A ``Member`` is the record of a
+    slot's process, and is reused for the next one. A successor has its own. Its ``held`` says which
+    requests the process runs."""
 
     def __init__(
         self, core: CoreState, requests: Requests, scheduler: Scheduler, failover: Failover
@@ -53,7 +54,8 @@ class Workers:
     # --- a worker comes ---------------------------------------------------------------------------
 
     def on_connected(self, event: WorkerConnected, now: float) -> None:
-        """Record a new process, in its slot or as a successor, and limit its time to get ready."""
+        """Record a new process, in its slot or as a successor. If it is ours, limit its time to get
+        ready."""
         pools = self._core.pools
         member = pools.find_slot_for(event.worker)
         if member is None:

@@ -15,9 +15,10 @@ and it ends in exactly one of three::
           ANSWERED          REFUSED           DROPPED
 
 QUEUED means that no attempt is running within its time. The request waits for a busy worker, for
-the replacement of a dead one, or for the delay after a handler's ``Retry``. A request that finds an
-idle worker leaves QUEUED at once. TRYING means that a worker has the request, and that its attempt
-has not timed out. A hedged request stays TRYING until both of its attempts have failed.
+the replacement of a dead one, or for the delay after a handler's ``Retry``. It takes an idle worker
+at once, unless it waits for a batch to fill or is deferred as a suspect. TRYING means that a worker
+has the request, and that its attempt has not timed out. A hedged request stays TRYING until both of
+its attempts have failed.
 
 The steps, and who takes them:
 

@@ -8,8 +8,9 @@
 3. ``reschedule_all``: a worker has come or gone, so a waiting request may belong elsewhere. The
    queue is emptied, and each of its requests is scheduled again.
 
-So a request waits only if no idle worker may take it. Every other branch here belongs to one of
-three additions. Each has its rules in a file of its own, and its helpers at the end of this one:
+So a request waits only if no idle worker may take it. The other branches belong to additions,
+each with its rules in a file of its own. Session keys, overflow and ejection take a line or two.
+Three take more, and have their helpers at the end of this file:
 
 - **Batches** (``batches.py``). An idle worker takes several requests at once. With ``batch_wait_s``
   a request waits for its batch to fill. ``arrivals.py`` queues requests that arrive together, and
@@ -144,7 +145,7 @@ class Scheduler:
         queue = self._requests.queue
         request = queue.first_for(member)
         if request is not None and may_kill_last_worker(request, member.pool):
-            # It is a suspect, and this is the last worker. Another request goes first if one waits.
+            # It has killed a worker, and this is the last. Another request goes first if one waits.
             return first_for_last_worker(queue.all_for(member), member.pool, now) or request
         return request
 

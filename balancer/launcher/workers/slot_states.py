@@ -32,7 +32,7 @@ delay and starts the next one. The *current* process is the one that gets the re
 Rule 1: every change of a slot's state is a row of SLOT_TRANSITIONS; a missing row is our bug.
 Rule 2: only ``WorkerSlot`` changes its state. Others tell it what has happened.
 Rule 3: only a SUPERVISED slot has a current process. Any other gets one through a successor, so a
-slot is VACANT from the request for a start until the new process is ready.
+slot stays VACANT or FAILED until that is ready.
 
 Two things are not states of a slot. What its process is doing, such as being busy, is known to the
 balancer (``core/pools/worker_states.py``). The end of the cluster concerns all slots at once, so

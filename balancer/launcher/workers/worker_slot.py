@@ -15,13 +15,12 @@ Every process reports the same steps. What follows depends on its role:
     leaving    -                                      the slot may be settled now
 
 ``WorkerSlot`` has five parts, in this order: the orders that it takes, the steps of a process, the
-restart, the replacement, and what the balancer is told. It only decides. Its ``SlotProcesses``
-start and connect the processes, its ``DeathRecord`` computes the delays, and its ``WorkerLog``
-writes the lines.
+restart, the replacement, and what the balancer is told. Its ``SlotProcesses`` start and connect the
+processes, its ``DeathRecord`` computes the delays, and its ``WorkerLog`` writes the lines.
 
 It reports to two others. ``WorkerSupervisor`` learns what concerns the whole cluster, such as a
 handler that cannot start. ``RollingRestart`` waits until one slot is settled before it replaces the
-next. A report that may lead to a new order is put off to the next turn of the event loop.
+next.
 """
 
 from time import monotonic

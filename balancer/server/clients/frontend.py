@@ -1,7 +1,7 @@
 """The balancer's side towards clients: messages become events, and actions become replies.
 
 The core decides what happens to a request, but sees neither its payload nor its socket. The
-frontend keeps both in ``open_requests`` until the core ends the request::
+frontend keeps both in ``open_requests`` until the request has ended::
 
     a client's message --read--> open_requests, and a RequestArrived for the core
 
@@ -76,7 +76,7 @@ class Frontend:
         self.open_requests: dict[RequestId, ClientRequest] = {}
         """Requests that are not answered yet, each with its connection and payload."""
         self.has_priorities = False
-        """Some client has sent a request with a priority other than the default."""
+        """Some client has sent an ordinary request with a priority other than the default."""
         self._request_ids = cast("Iterator[RequestId]", count(1))
 
         # What the current ``read`` has found so far. Arrivals are kept apart to become one event,
