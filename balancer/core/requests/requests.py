@@ -1,5 +1,6 @@
 """All open requests: accept or refuse new ones, and end each exactly once."""
 
+from collections import defaultdict
 from collections.abc import Set
 
 from balancer.core.core_state import CoreState
@@ -44,7 +45,7 @@ class Requests:
 
     def __init__(self, core: CoreState) -> None:
         self._core = core
-        self._clients: dict[ClientId, dict[RequestId, Request]] = {}
+        self._clients: defaultdict[ClientId, dict[RequestId, Request]] = defaultdict(dict)
         self.queue = Queue()
         self.routes = Routes(core.pools.order)
         self.budget = RetryBudget(core)
@@ -129,7 +130,7 @@ class Requests:
         deadline = limits.deadline(now, event.timeout_s)
         request = Request(event, now, deadline, limits.try_timeout_s, pools, affinity)
         self._core.open_requests[request.id] = request
-        self._clients.setdefault(event.client, {})[request.id] = request
+        self._clients[event.client][request.id] = request
         self._core.timers.set_deadline(request.id, deadline)
         return request
 

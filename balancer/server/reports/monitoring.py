@@ -15,6 +15,7 @@ from balancer.core.events import (
     STATUS,
     Action,
     Answer,
+    BatchReplied,
     ChunkArrived,
     ChunkAsked,
     Ejected,
@@ -102,7 +103,9 @@ class Monitoring:
         the log messages. ``event`` is None if a timer caused the reactions."""
         if type(event) is RequestArrived or type(event) is StreamArrived:  # quicker than a pattern
             self._counters.requests += 1
-        elif type(event) is not ReplyArrived:
+        elif type(event) is RequestsArrived:
+            self._counters.requests += len(event.arrivals)
+        elif type(event) is not ReplyArrived and type(event) is not BatchReplied:
             self._count_event(event)
         if self._method_and_path is not None:
             actions = [with_app_status(one) if type(one) is Answer else one for one in actions]
@@ -111,7 +114,7 @@ class Monitoring:
         messages: list[LogMessage] = []
         uncounted = self._uncounted
         for number, action in enumerate(actions):
-            # Almost all actions are of these two kinds, which are usually not logged.
+            # Almost all actions are of these three kinds, which are usually not logged.
             if (
                 type(action) is Answer
                 and action.reply.status == 200
@@ -127,6 +130,8 @@ class Monitoring:
                     messages.append(self._reply_message(now, action, is_logged=True))
             elif type(action) is Forward and action.attempt == 1:
                 self._counters.first_tries += 1
+            elif type(action) is ForwardBatch:
+                self._count_batch(action.tries)
             else:
                 following = actions[number + 1 :]
                 messages += self._throttled(now, self._record_action(now, action, following))
@@ -136,12 +141,18 @@ class Monitoring:
 
     def _count_event(self, event: Event | None) -> None:
         match event:
-            case RequestsArrived(arrivals):
-                self._counters.requests += len(arrivals)
             case RequestUnreadable():
                 self._counters.requests += 1
             case SlotAdded(slot, pool):
                 self._counters.add(slot, pool)
+
+    def _count_batch(self, batch: Sequence[Forward]) -> None:
+        totals = self._counters.totals
+        first_tries = [one.attempt for one in batch].count(1)
+        self._counters.first_tries += first_tries
+        totals["batches"] += 1
+        totals["batched"] += len(batch)
+        totals["failovers"] += len(batch) - first_tries
 
     def _count(self) -> None:
         """Add the successful requests collected since the last call to counters and traces."""
@@ -178,12 +189,6 @@ class Monitoring:
         match action:
             case Forward():
                 totals["failovers"] += 1
-            case ForwardBatch(_, batch):
-                totals["batches"] += 1
-                totals["batched"] += len(batch)
-                first_tries = [one.attempt for one in batch].count(1)
-                self._counters.first_tries += first_tries
-                totals["failovers"] += len(batch) - first_tries
             case Hedge():
                 self._record_hedge(now, action)
             case TryFailed():
