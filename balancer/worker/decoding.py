@@ -16,8 +16,9 @@ class TaskRefused(Exception):
         self.reply = reply
 
 
-def request_of(task: Task) -> Any:
-    """Return the request for the handler. Raise TaskRefused if it is unreadable or has expired."""
+def request_of(task: Task) -> tuple[Any, float]:
+    """Return the request for the handler, and the time at which its call begins. Raise TaskRefused
+    if it is unreadable or has expired."""
     try:
         request = encoding.unpack(task.payload, strict_map_key=False)
     except Exception:  # rare; the line above saves plain values two calls
@@ -26,7 +27,8 @@ def request_of(task: Task) -> Any:
         except encoding.WireError as error:
             raise TaskRefused(worker_messages.encode_error(400, str(error))) from None
     # This comes second, because a large request takes time to decode.
+    now = time.monotonic()
     expires_at = task.expires_at
-    if expires_at is not None and time.monotonic() >= expires_at:
+    if expires_at is not None and now >= expires_at:
         raise TaskRefused(worker_messages.EXPIRED_REPLY)
-    return request
+    return request, now

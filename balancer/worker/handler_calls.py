@@ -96,13 +96,13 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
 
 def _respond(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
     try:
-        request = request_of(task)
+        request, now = request_of(task)
     except TaskRefused as refused:
         return refused.reply
     if task.route is not None:
         handler = handler.for_route(task.route)
     try:
-        result = handler.handle(request, partial(current_for, task, time.monotonic()))
+        result = handler.handle(request, partial(current_for, task, now))
     except BaseException as error:
         return reply_to_error(task, error)
     return encode_reply(task, result, handler, max_body_bytes)
@@ -121,7 +121,7 @@ def _respond_to_batch(
     """By their number in the batch, without those that were refused."""
     for number, task in enumerate(batch):
         try:
-            requests[number] = request_of(task)
+            requests[number], _ = request_of(task)
         except TaskRefused as refused:
             replies[number] = refused.reply
     if requests:

@@ -103,10 +103,10 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
     if chosen.begin_stream is None:
         return None
     try:
-        request = request_of(task)
+        request, now = request_of(task)
     except TaskRefused as refused:
         return refused.reply
-    current_request.make_current = partial(current_for, task, time.monotonic())
+    current_request.make_current = partial(current_for, task, now)
     try:
         result = chosen.begin_stream(request)
     except BaseException as error:
