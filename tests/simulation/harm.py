@@ -27,7 +27,10 @@ _JOBS = 1200
 _LENGTHS = ((1,), (0.5, 1, 1.5), (0.1, 0.2, 0.5, 1, 3), (0.1,) * 19 + (5,))
 """The lengths of a client's jobs, as multiples of its usual one."""
 _NO_SHEDDING = Mutant(
-    "no shedding", "dispatcher.py", "record_missed_deadline(request, self._requests, now)", "pass"
+    "no shedding",
+    "scheduling/ended_waits.py",
+    "record_missed_deadline(request, self._core, self._requests.queue, now)",
+    "pass",
 )
 
 
