@@ -72,6 +72,15 @@ def expected_of(names, before, initializer, later, has_guard, method):
     return [(step, cells) for step, cells in taken if step.who != "caller"]
 
 
+def may_reuse_an_address(name, later):
+    """Return True if the caller assigns the global after it has replaced a value that the Executor
+    does not keep alive. The new object can then seem to be shared with the old one."""
+    assigned = [step.name for step in later if (step.who, step.action) == ("caller", "set")]
+    return any(
+        KINDS[one].may_warn and name in assigned[at + 1 :] for at, one in enumerate(assigned)
+    )
+
+
 @pytest.mark.parametrize(
     ("has_guard", "method"), [(True, "spawn"), (False, "spawn"), (True, "fork")]
 )
@@ -87,7 +96,8 @@ def test_calls_see_the_globals_that_the_model_predicts_unless_a_warning_names_th
 
     warned = re.findall(r"the global '([\w.]+)'.*initargs", errors)
     assert len(set(warned)) == len(warned) == len(errors.splitlines()), errors
-    assert all(KINDS[name].may_warn for name in warned), errors
+    for name in warned:
+        assert KINDS[name].may_warn or may_reuse_an_address(name, program[3]), errors
     for cells, (step, expected) in zip(seen, expected_of(*program, method), strict=True):
         if step.name not in warned:
             known = [
