@@ -4,13 +4,14 @@ Nothing else changes the core's state. The dispatcher passes each event to one p
 the table in its constructor says. The parts share one ``CoreState``, which collects their actions.
 Events that concern several parts, such as a reload or a drain, are handled at the end of this file.
 
-Two jobs may follow a handler:
+Three jobs may follow a handler:
 
 1. The waiting requests are scheduled again. A handler that changes which workers there are usually
    does that itself. Two flags put it off. With ``must_reschedule``, ``expire`` does it once, after
    the last timer that is due. ``has_readmitted`` is set if scheduling itself has ended a worker's
    pause early; ``step`` then does it when the handler has returned.
 2. If pools have ``overflow``, requests that still wait go to idle workers of their fallback pools.
+3. If suspects wait for a process of their own, ``isolation.py`` reserves one and sends them to it.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -22,6 +23,7 @@ from balancer.core.events import Action, Event, Reason
 from balancer.core.limits import Limits
 from balancer.core.outcomes.cancellation import Cancellation
 from balancer.core.outcomes.failover_and_retry import Failover
+from balancer.core.outcomes.lane_faults import LaneFaults
 from balancer.core.outcomes.replies import Replies
 from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
 from balancer.core.outcomes.streams import Streams
@@ -36,6 +38,7 @@ from balancer.core.scheduling.arrivals import Arrivals
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.ended_waits import EndedWaits
 from balancer.core.scheduling.hedging import Hedging
+from balancer.core.scheduling.isolation import Isolation
 from balancer.core.scheduling.overflow import Overflow
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.timers import Alarm
@@ -62,10 +65,12 @@ class Dispatcher:
         scheduler = Scheduler(core, requests, attempts, spoilt)
         arrivals = Arrivals(core, requests, scheduler)
         waits = EndedWaits(core, requests, scheduler, attempts)
-        failover = Failover(core, requests, scheduler)
-        workers = Workers(core, requests, scheduler, failover)
+        isolation = Isolation(core, requests, scheduler, attempts)
+        failover = Failover(core, requests, scheduler, isolation)
+        workers = Workers(core, requests, scheduler, failover, isolation)
         replies = Replies(core, requests, scheduler, failover, workers, spoilt)
         timeouts = Timeouts(core, requests, scheduler, failover, workers)
+        lane_faults = LaneFaults(core, requests, scheduler, isolation, workers, timeouts)
         cancellation = Cancellation(core, requests, scheduler, workers)
         streams = Streams(core, requests, scheduler, attempts, replies)
         self._core = core
@@ -74,6 +79,7 @@ class Dispatcher:
         self._scheduler = scheduler
         self._workers = workers
         self._streams = streams
+        self._isolation = isolation
         self._hedging = Hedging(core, requests, scheduler, attempts)
         self._overflow = Overflow(core, requests.queue, attempts)
         self._drain_alarm: Alarm | None = None
@@ -117,6 +123,13 @@ class Dispatcher:
             ev.StreamKept: streams.on_kept,
             ev.StreamClosed: streams.on_closed,
             ev.StreamIdle: streams.on_idle,
+            # About workers with lanes.
+            ev.WorkerBlocked: lane_faults.on_blocked,
+            ev.WorkerUnblocked: lane_faults.on_unblocked,
+            ev.BlockConfirmed: lane_faults.on_block_confirmed,
+            ev.CancelIgnored: lane_faults.on_cancel_ignored,
+            ev.WorkerClosing: lane_faults.on_closing,
+            ev.IsolationEnded: isolation.on_ended,
         }
         self._handlers = self._choose_handlers()
 
@@ -125,7 +138,7 @@ class Dispatcher:
     def step(self, event: Event, now: float) -> list[Action]:
         """Handle an event, such as a worker's reply, and return what the balancer must do."""
         self._handlers[type(event)](event, now)
-        if self._spoilt.has_readmitted:
+        if self._spoilt.has_readmitted or self._isolation.is_active:
             self._reschedule(now)
         actions = self._core.actions
         self._core.actions = []
@@ -153,14 +166,16 @@ class Dispatcher:
         """Return when the next timer is due and ``expire`` must be called, or None."""
         return self._core.timers.next()
 
-    # --- the two jobs that follow a handler -------------------------------------------------------
+    # --- the jobs that follow a handler -----------------------------------------------------------
 
     def _reschedule(self, now: float) -> None:
         """Schedule the waiting requests again. Each that begins may end the pause of a worker."""
+        self._isolation.serve(now)
         while self._spoilt.has_readmitted or self._scheduler.must_reschedule:
             self._spoilt.has_readmitted = False
             self._scheduler.reschedule_all(now)
             self._overflow.serve(now)
+            self._isolation.serve(now)
 
     def _choose_handlers(self) -> dict[type[Event], Handler]:
         """Return the table of handlers. If pools have ``overflow``, each handler also serves that.

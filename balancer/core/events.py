@@ -20,6 +20,8 @@ class WorkerId(NamedTuple):
 
     slot: str
     incarnation: int
+    lane: int = 0
+    """From 1, one of the lanes of a worker with ``--concurrency``. 0 is the process itself."""
 
 
 class Outcome(StrEnum):
@@ -294,6 +296,8 @@ class WorkerReady:
     batching: Batching = Batching.NONE
     task_timeouts_s: Mapping[str, float] | None = None
     """The ``try_timeout`` of its tasks by method. The name is empty for a plain function."""
+    lanes: int = 1
+    """How many requests it takes at once."""
 
 
 @record
@@ -307,6 +311,32 @@ class WorkerLost:
     """True if the worker's current attempt certainly never reached it."""
     is_silent: bool = False
     """True if its host has stopped answering. That is no evidence against its request."""
+    undelivered_lanes: tuple[int, ...] = ()
+    """The same as ``undelivered``, for a worker with lanes."""
+
+
+@record
+class WorkerBlocked:
+    """Event: the event loop of a worker with lanes has not answered for ``blocked_s``."""
+
+    worker: WorkerId
+    lane: int = 0
+    """The lane whose request blocks the loop; 0 if that is not known."""
+    blocked_s: float = 0.0
+
+
+@record
+class WorkerUnblocked:
+    """Event: the blocked event loop of a worker runs again."""
+
+    worker: WorkerId
+
+
+@record
+class WorkerClosing:
+    """Event: a worker with lanes takes no further request, and ends after those that it has."""
+
+    worker: WorkerId
 
 
 @record
@@ -401,6 +431,28 @@ class HangConfirmed:
 
 
 @record
+class BlockConfirmed:
+    """Timer: the event loop of a worker has been blocked for a whole ``try_timeout``."""
+
+    worker: WorkerId
+
+
+@record
+class CancelIgnored:
+    """Timer: a lane has not replied to its ``Cancel``."""
+
+    worker: WorkerId
+    is_unneeded: bool
+
+
+@record
+class IsolationEnded:
+    """Timer: a suspect has waited long enough for a process of its own."""
+
+    request: RequestId
+
+
+@record
 class EjectionEnded:
     worker: WorkerId
     after_errors: bool = False
@@ -442,6 +494,9 @@ Timer = (
     | StickyWaitEnded
     | TryTimedOut
     | HangConfirmed
+    | BlockConfirmed
+    | CancelIgnored
+    | IsolationEnded
     | EjectionEnded
     | BatchWaitEnded
     | HedgeDue
@@ -466,6 +521,9 @@ Event = (
     | WorkerConnected
     | WorkerReady
     | WorkerLost
+    | WorkerBlocked
+    | WorkerUnblocked
+    | WorkerClosing
     | ReplyArrived
     | ChunkArrived
     | BatchReplied
@@ -594,6 +652,19 @@ class Kill:
     cancelled, or others took as long."""
     task_timeout_s: float | None = None
     """Set if the worker has exceeded this ``try_timeout`` of its task."""
+    is_blocked: bool = False
+    """True for a worker with lanes whose event loop is blocked."""
+
+
+@record
+class Cancel:
+    """Action: cancel the request in a lane, where a worker without lanes would be killed. The lane
+    is taken until the worker replies in it, and that reply is dropped."""
+
+    worker: WorkerId
+    requests: tuple[RequestId, ...]
+    is_unneeded: bool = False
+    task_timeout_s: float | None = None
 
 
 @record
@@ -679,6 +750,7 @@ Action = (
     | Refuse
     | Forget
     | Kill
+    | Cancel
     | Replace
     | Spoilt
     | Released

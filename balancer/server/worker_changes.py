@@ -65,7 +65,7 @@ class WorkerChanges:
             self._transport.perform([Released(event.worker)])
 
     def _on_worker_ready(self, event: WorkerReady) -> None:
-        slot, incarnation = event.worker
+        slot, incarnation, _ = event.worker
         self._reconnects.on_ready(event.worker)
         self._launcher.send({"op": "ready", "slot": slot, "incarnation": incarnation})
         self._endpoint_slots.on_ready(event.worker)
@@ -76,8 +76,8 @@ class WorkerChanges:
         """Report a lost worker. This must happen before the core handles the event, because the
         core then forgets which requests the worker held."""
         member = self._dispatcher.pools.find(event.worker)
-        held = member.held if member is not None else None
-        names = self._monitoring.names(held.requests) if held is not None else None
+        held = [one.held for one in member.at_work()] if member is not None else []
+        names = self._monitoring.names([id for one in held if one for id in one.requests])
         self._launcher.send(
             {
                 "op": "lost",
@@ -118,7 +118,7 @@ class WorkerChanges:
         self._endpoint_slots.on_gone(action.worker)
 
     def _ask_for_replacement(self, action: Replace) -> None:
-        slot, incarnation = action.worker
+        slot, incarnation, _ = action.worker
         names = self._monitoring.names(action.requests)
         self._ask_for_restart(
             {"op": "replace", "slot": slot, "incarnation": incarnation, "request": names}
@@ -126,7 +126,7 @@ class WorkerChanges:
 
     def _report_spoilt(self, action: Spoilt) -> None:
         if action.is_ours and not action.is_repeat:
-            slot, incarnation = action.worker
+            slot, incarnation, _ = action.worker
             why = f"its handler failed {action.errors} requests in a row while others succeeded"
             self._ask_for_restart(
                 {"op": "recycle", "slot": slot, "incarnation": incarnation, "why": why}
@@ -138,6 +138,6 @@ class WorkerChanges:
         self._launcher.send(report)
 
     def _report_released(self, action: Released) -> None:
-        slot, incarnation = action.worker
+        slot, incarnation, _ = action.worker
         self._launcher.send({"op": "released", "slot": slot, "incarnation": incarnation})
         self._endpoint_slots.on_gone(action.worker)

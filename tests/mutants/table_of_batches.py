@@ -85,8 +85,8 @@ BATCHES: dict[str, Slips] = {
             "expires_at = min([one.expires_at for one in tries])",
         ),
         "company is forgotten": (
-            "begin_attempt(worker, now, was_batched)",
-            "begin_attempt(worker, now, was_batched and request is not first)",
+            "begin_attempt(worker, now, was_shared)",
+            "begin_attempt(worker, now, was_shared and request is not first)",
         ),
     },
     "scheduling/wait_timers.py": {

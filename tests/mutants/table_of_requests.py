@@ -187,7 +187,7 @@ REQUESTS: dict[str, Slips] = {
     },
     "requests/retry_budget.py": {
         "company costs budget": (
-            "    if request.runs.was_batched:\n        return False\n",
+            "    if request.runs.was_shared:\n        return False\n",
             "",
         ),
         "a first death costs budget": (

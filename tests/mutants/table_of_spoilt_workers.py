@@ -45,8 +45,8 @@ SPOILT_WORKERS: dict[str, Slips] = {
     },
     "requests/failed_attempts.py": {
         "a lost host is a strike": (
-            "not runs.was_batched and not is_silent",
-            "not runs.was_batched",
+            "not runs.was_shared and not is_silent",
+            "not runs.was_shared",
         ),
     },
     "scheduling/worker_choice.py": {

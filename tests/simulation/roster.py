@@ -136,7 +136,7 @@ class Roster:
     # --- workers come and go ------------------------------------------------------------------
 
     def note_connected(self, now: float, event: ev.WorkerConnected) -> None:
-        slot, incarnation = event.worker
+        slot, incarnation, _ = event.worker
         pool = next((pool for pool, slots in self.slots.items() if slot in slots), None)
         if pool is None or incarnation <= self._latest.get(slot, 0):
             return

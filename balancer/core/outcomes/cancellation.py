@@ -1,13 +1,14 @@
 """Cancel requests: forget them, and kill the workers that are busy with nothing else.
 
 A worker that is busy with a batch continues, because the other requests of the batch need it. So
-does a worker that cannot be killed.
+does a worker that cannot be killed. In a worker with lanes, only the request is cancelled.
 """
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import RequestCancelled, Why
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.pool import Member
+from balancer.core.pools.worker_states import State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.scheduler import Scheduler
@@ -53,4 +54,6 @@ class Cancellation:
 
 def _can_be_killed_for(member: Member, request: Request) -> bool:
     held = member.held
+    if member.state is State.CANCELLED:
+        return False
     return member.can_be_killed and held is not None and held.requests == (request.id,)

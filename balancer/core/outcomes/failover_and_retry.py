@@ -14,6 +14,7 @@ from dataclasses import replace
 from balancer.core.core_state import CoreState
 from balancer.core.events import Reason, RetryDue, RetryLater, Why, WorkerId
 from balancer.core.pools.pool import Member
+from balancer.core.pools.worker_states import State
 from balancer.core.requests.failed_attempts import (
     MAY_HAVE_RUN,
     is_late_strike,
@@ -22,6 +23,7 @@ from balancer.core.requests.failed_attempts import (
 from balancer.core.requests.request_lifecycle import Phase, Request, Step
 from balancer.core.requests.requests import Requests
 from balancer.core.requests.retry_budget import costs_budget
+from balancer.core.scheduling.isolation import Isolation
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.worker_choice import GiveUp, choose
 
@@ -33,10 +35,13 @@ DELAY_MAX_S = 5.0
 class Failover:
     """Retry, answer or refuse requests after a failed attempt."""
 
-    def __init__(self, core: CoreState, requests: Requests, scheduler: Scheduler) -> None:
+    def __init__(
+        self, core: CoreState, requests: Requests, scheduler: Scheduler, isolation: Isolation
+    ) -> None:
         self._core = core
         self._requests = requests
         self._scheduler = scheduler
+        self._isolation = isolation
         self.later = LaterRetries(core, requests, scheduler)
 
     def fail_try(
@@ -57,9 +62,13 @@ class Failover:
         lost, which costs the request nothing.
         """
         limits = self._core.limits
+        if member.is_lane and not is_silent:
+            self._isolation.record_failure(request, member, why, now)
         self._requests.record_failed_try(
             request, member.worker, why, now, is_overdue=is_overdue, is_silent=is_silent
         )
+        if member.is_lane:
+            _avoid_running_lane(request, member, is_overdue=is_overdue)
         if request.runs.worker is None:
             request.move(Step.TRY_FAILED)
         if request.history.is_suspect:
@@ -72,9 +81,11 @@ class Failover:
         if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):
             request.placement.excluded_pools |= {member.pool.name}
         if request.runs.worker is None:
-            self._fail_over(request, why, now, is_silent)
+            self._fail_over(request, member, why, now, is_silent)
 
-    def _fail_over(self, request: Request, why: Why, now: float, is_silent: bool) -> None:
+    def _fail_over(
+        self, request: Request, member: Member, why: Why, now: float, is_silent: bool
+    ) -> None:
         """Schedule a request for its next attempt. End it instead if no worker is left, if it has
         killed too many, or if too many attempts have failed lately."""
         limits = self._core.limits
@@ -96,7 +107,7 @@ class Failover:
             request.runs.limit = len(request.runs.overdue)
             self._scheduler.schedule(request, now, is_new_to_queue=True)
         else:
-            if request.history.is_suspect:
+            if request.history.is_suspect and not member.is_lane:
                 self._requests.suspects.add(request, now)
             self._scheduler.schedule(request, now, is_new_to_queue=True)
 
@@ -159,6 +170,15 @@ class LaterRetries:
         request = self._requests[event.request]
         request.waits = request.waits._replace(grace_alarm=None)
         self._scheduler.schedule(request, now, is_new_to_queue=True)
+
+
+def _avoid_running_lane(request: Request, lane: Member, *, is_overdue: bool) -> None:
+    """Keep a retry away from a run that may go on. Unlike a busy worker, the process of such a lane
+    still takes requests. Unlike a killed worker, a cancelled thread does not stop."""
+    if is_overdue:
+        request.placement.excluded |= {lane.slot}
+    if lane.state is State.CANCELLED and request.arrival.exclusive:
+        request.placement.is_final = True
 
 
 def _delay_s(request: Request) -> float:

@@ -46,6 +46,7 @@ _SUCCESS = WorkerReply(Outcome.ANSWER)
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _IDLE = State.IDLE
 _OVERDUE = State.OVERDUE
+_CANCELLED = State.CANCELLED
 _REPLIED = Signal.REPLIED
 _ANSWER = Outcome.ANSWER
 _FASTEST = Policy.FASTEST
@@ -76,7 +77,9 @@ class Replies:
         if member is None or member.held is None:
             return
         held = member.held
-        if len(held.requests) == 1:
+        if member.state is _CANCELLED:
+            self.on_cancelled(member, now)
+        elif len(held.requests) == 1:
             self._handle(member, held, (event.reply,), event.took_s, now)
         else:
             self._handle(member, held, (_GARBLED,) * len(held.requests), None, now)
@@ -98,8 +101,17 @@ class Replies:
         assert held is not None
         is_late = member.state is _OVERDUE
         self._free(member, held, None, now)
-        self._spoilt.judge(member, (_SUCCESS,), now)
-        self._serve_next(member, held, is_late, now)
+        self._spoilt.judge(member.process, (_SUCCESS,), now)
+        self._serve_next(member.process, held, is_late, now)
+
+    def on_cancelled(self, lane: Member, now: float) -> None:
+        """Free a lane whose request was cancelled. Its reply may be that of unfinished work."""
+        held = lane.held
+        assert held is not None
+        self._core.timers.cancel(held.alarm)
+        lane.held = None
+        self._core.pools.move(lane, _REPLIED)
+        self._serve_next(lane.process, held, False, now)
 
     def _handle(
         self,
@@ -112,7 +124,7 @@ class Replies:
         """Take the four steps. There is one reply for each request that the worker ``held``."""
         is_late = member.state is _OVERDUE
         self._free(member, held, took_s, now)
-        self._judge(member, held, replies, is_late, now)
+        self._judge(member.process, held, replies, is_late, now)
         for place, reply in enumerate(replies):
             id = held.requests[place]
             request = self._core.open_requests.get(id)
@@ -122,7 +134,7 @@ class Replies:
                 self._requests.answer(request, member.worker, reply, held.started_at)
             else:
                 self._fail_attempt(request, member, held, reply, now)
-        self._serve_next(member, held, is_late, now)
+        self._serve_next(member.process, held, is_late, now)
 
     def _free(self, member: Member, held: Assignment, took_s: float | None, now: float) -> None:
         """Mark the worker as free, and record how long it took."""
@@ -169,7 +181,9 @@ class Replies:
         if isinstance(reply, RetryLater) and request.runs.is_tried_by(worker):
             self._failover.later.add(request, member, reply, now)
             return
-        request.placement.excluded |= {member.slot}  # it would only reply the same again
+        lanes = member.process.lanes
+        if not (reply.outcome is Outcome.EXPIRED and lanes is not None and lanes.is_closing):
+            request.placement.excluded |= {member.slot}  # it would only reply the same again
         same = pools_with_same_work(member.pool, request.placement.pools)
         is_done = reply.outcome is Outcome.DONE
         if reply.outcome in _RETURNED_NONE:

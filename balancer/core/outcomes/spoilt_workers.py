@@ -58,7 +58,7 @@ class SpoiltWorkers:
                 streak.passes_left -= 1
                 streak.may_pause = True
                 if not streak.passes_left and _is_paused(member):
-                    self._readmit(member)
+                    self.readmit(member)
 
     def shorten_pauses(self, pool: Pool, waiting: Sequence[Request], now: float) -> None:
         """End the pool's pauses before these requests have used half of their remaining time."""
@@ -97,7 +97,7 @@ class SpoiltWorkers:
             streak.lone_errors = 0
             if _is_paused(member):
                 member.pool.needless_pauses += 1
-                self._readmit(member)
+                self.readmit(member)
 
     def _eject(self, member: Member, streak: ErrorStreak, now: float) -> None:
         """Keep a failing worker from taking the requests that wait for the others."""
@@ -118,7 +118,8 @@ class SpoiltWorkers:
             return
         eject(self._core, member, duration_s, now, after_errors=True)
 
-    def _readmit(self, member: Member) -> None:
+    def readmit(self, member: Member) -> None:
+        """End the ejection of a worker before its time."""
         self._core.timers.cancel(member.alarm)
         member.alarm = None
         self._core.pools.move(member, Signal.READMITTED)

@@ -165,6 +165,10 @@ class Streams:
         member = self._core.pools.find(event.worker)
         if member is None or member.held is None:
             return
+        if member.state is State.CANCELLED:  # a chunk may have crossed the order
+            if event.reply.status == END_STATUS:
+                self._replies.on_cancelled(member, now)
+            return
         held = member.held
         request = self._requests.find(held.requests[0])
         stream = request.stream if request is not None else None
@@ -201,7 +205,8 @@ class Streams:
         self._core.timers.cancel(member.try_alarm)
         held.alarm = None
         member.try_alarm = None
-        update_record(member, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
+        member.is_streaming = member.is_lane
+        update_record(member.process, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
         member.pool.learned_timeout.learn_from(held, now)
         self._core.pools.move(member, Signal.YIELDED)
 
@@ -214,7 +219,7 @@ class Streams:
         self._streams[key] = stream
         self._alarms += 1
         self._requests.must_read_clients = True
-        if len(self._streams) > ENDED_KEPT_MAX + 2 * len(self._core.pools):
+        if len(self._streams) > ENDED_KEPT_MAX + 2 * self._core.pools.count_lanes():
             for old in [old for old, one in self._streams.items() if not one.is_open]:
                 self._end(old, now)
 

@@ -8,7 +8,7 @@ from balancer.core.events import HangConfirmed, Replace, TryTimedOut, Why
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.request_parts import Overrun
 from balancer.core.requests.requests import Requests
@@ -49,9 +49,7 @@ class Timeouts:
             self._end_task(member, held, now)
             return
         if now >= held.expires_at:
-            self._end_try(member, held, now)
-            if member.can_be_killed and held.task_timeout_s < inf:
-                member.try_alarm = self._core.timers.set(held.task_ends_at, event)
+            self.time_out(member, held, now)
             return
         look_again_at = held.expires_at
         if held.has_overtime and member.can_be_killed:
@@ -65,6 +63,14 @@ class Timeouts:
         if member.held is held:
             due_at = min(look_again_at, held.expires_at, held.task_ends_at)
             member.try_alarm = self._core.timers.set(due_at, event)
+
+    def time_out(self, member: Member, held: Assignment, now: float) -> None:
+        """Fail the attempt as timed out, now or before its time. The limit of its task stays."""
+        self._core.timers.cancel(member.try_alarm)
+        member.try_alarm = None
+        self._end_try(member, held, now)
+        if member.can_be_killed and held.task_timeout_s < inf:
+            member.try_alarm = self._core.timers.set(held.task_ends_at, TryTimedOut(member.worker))
 
     def _end_task(self, member: Member, held: Assignment, now: float) -> None:
         """Fail an attempt that exceeds its ``@task(try_timeout=…)``, and kill the worker. One that
@@ -86,7 +92,7 @@ class Timeouts:
         if member.can_be_killed:
             # If this timer fired late, our own process was paused. Extend the kill deadline by the
             # same delay, so that the worker is not killed for our pause.
-            held.timer_late_s = now - held.expires_at
+            held.timer_late_s = max(0.0, now - held.expires_at)
             held.alarm = self._core.timers.set(held.reclaim_at, HangConfirmed(member.worker))
         for request in self._requests.tried_by(member.worker, held):
             is_overdue = held.has_overtime and now < min(request.deadline, held.task_ends_at)
@@ -116,25 +122,21 @@ class Timeouts:
 
         A pool has at most one such worker for each slot. If it has that many, the second run of a
         request is given up. If none runs twice, the worker keeps its slot. So does a worker that a
-        remote supervisor runs, which has only one process at a time.
+        remote supervisor runs, which has only one process at a time. A slow lane holds up no
+        other request, so nothing is replaced for it.
         """
-        if held.is_replaced or not member.is_ours:
+        if held.is_replaced or not member.is_ours or member.is_lane:
             return
         if member.state is not State.DRAINING:
-            if not self._has_place_beside(member.pool):
+            if not self._core.pools.has_place_beside(member.pool):
                 members = [member, *self._core.pools.replaced(member.pool)]
                 second = next(filter(self._is_second_run, members), None)
                 if second is not None:
                     self._give_up_run(second, now)
-                if member.held is None or not self._has_place_beside(member.pool):
+                if member.held is None or not self._core.pools.has_place_beside(member.pool):
                     return
             self._core.actions.append(Replace(member.worker, held.requests))
         held.is_replaced = True
-
-    def _has_place_beside(self, pool: Pool) -> bool:
-        """Return True if the pool has room for one more slow worker that finishes beside its
-        replacement."""
-        return len(self._core.pools.replaced(pool)) < len(pool.members)
 
     def _is_second_run(self, member: Member) -> bool:
         """Return True if this worker only repeats requests that an earlier worker still runs."""

@@ -11,6 +11,9 @@ two ways:
 A *successor* is a process that connects while the older one of its slot still works. It takes over
 the slot when it is ready, which retires the older one, or as soon as the older one is lost.
 
+A process with lanes is lost with all of them. Where another worker is killed for one request, only
+that lane is cancelled.
+
 Each of these events changes which workers there are, and so does the end of an ejection. So each
 handler ends by scheduling the waiting requests again; after ``kill`` its caller does that.
 ``pools/worker_states.py`` has the states, and ``replies.py`` handles the replies.
@@ -18,6 +21,8 @@ handler ends by scheduling the waiting requests again; after ``kill`` its caller
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import (
+    Cancel,
+    CancelIgnored,
     EjectionEnded,
     HangConfirmed,
     Kill,
@@ -31,10 +36,12 @@ from balancer.core.events import (
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.pool_settings import Policy
 from balancer.core.pools.assignment import Assignment
+from balancer.core.pools.lanes import Lanes
 from balancer.core.pools.policies import assume_slowest
 from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.isolation import Isolation
 from balancer.core.scheduling.scheduler import Scheduler
 
 
@@ -44,12 +51,18 @@ class Workers:
     requests the process runs."""
 
     def __init__(
-        self, core: CoreState, requests: Requests, scheduler: Scheduler, failover: Failover
+        self,
+        core: CoreState,
+        requests: Requests,
+        scheduler: Scheduler,
+        failover: Failover,
+        isolation: Isolation,
     ) -> None:
         self._core = core
         self._requests = requests
         self._scheduler = scheduler
         self._failover = failover
+        self._isolation = isolation
 
     # --- a worker comes ---------------------------------------------------------------------------
 
@@ -85,12 +98,17 @@ class Workers:
         member.alarm = None
         member.batching = event.batching
         member.task_timeouts_s = event.task_timeouts_s
+        if event.lanes > 1:
+            member.lanes = Lanes(event.lanes)
         older = self._core.pools.take_over_slot(member)
         if older is not None:
             self._retire(older)
         if member.pool.settings.policy is Policy.FASTEST:
             assume_slowest(member)
+        lanes = [one.lanes for one in member.pool.members.values()]
+        member.pool.concurrency = max([one.limit for one in lanes if one is not None], default=1)
         self._core.pools.move(member, Signal.READY)
+        self._isolation.serve(now)  # before the process is filled, perhaps with streams
         self._scheduler.reschedule_all(now)
 
     def on_ejection_ended(self, event: EjectionEnded, now: float) -> None:
@@ -114,7 +132,11 @@ class Workers:
         if member.state is State.DOWN:
             return
         self._core.timers.cancel(member.alarm)
+        if member.lanes is not None:
+            self._core.pools.move(member, Signal.WITHDRAWN)  # its state does not say if it is empty
         self._core.pools.move(member, Signal.RETIRED)
+        if member.lanes is not None:
+            self._core.pools.update_room(member)
         if member.state is State.DRAINING:
             self._core.pools.keep_aside(member)
         else:
@@ -123,6 +145,7 @@ class Workers:
     def release(self, member: Member) -> None:
         """Have the balancer disconnect from a retired worker that has no request left."""
         self._core.timers.cancel(member.try_alarm)
+        self._drop_lanes(member)
         self._core.actions.append(Released(member.worker))
 
     # --- a worker is lost -------------------------------------------------------------------------
@@ -132,11 +155,12 @@ class Workers:
         member = self._core.pools.find(event.worker)
         if member is None:
             return
-        if member.host and member.held is not None:
-            for request in self._requests.open_of(member.held):
-                request.placement.lost_hosts |= {member.host}
+        if member.host:
+            for held in _held_by(member.at_work()):
+                for request in self._requests.open_of(held):
+                    request.placement.lost_hosts |= {member.host}
         why = Why.UNDELIVERED if event.undelivered else Why.DIED
-        self._lose(member, why, now, is_silent=event.is_silent)
+        self._lose(member, why, now, is_silent=event.is_silent, undelivered=event.undelivered_lanes)
         self._promote_successor(event.worker.slot)
         self._scheduler.reschedule_all(now)
 
@@ -147,18 +171,51 @@ class Workers:
         self._scheduler.reschedule_all(now)
 
     def kill(self, member: Member, why: Why, now: float, *, is_unneeded: bool) -> None:
-        """Have the worker killed, and treat it as dead from now on. The caller must then schedule
-        the waiting requests again."""
+        """Have the worker killed, and treat it as dead from now on. If it is a lane, cancel only
+        its request. The caller must then schedule the waiting requests again."""
         held = member.held
         requests = held.requests if held is not None else ()
         exceeded_s = held.task_timeout_s if held is not None and now >= held.task_ends_at else None
-        self._core.actions.append(Kill(member.worker, requests, is_unneeded, exceeded_s))
+        if member.is_lane:
+            self._core.actions.append(Cancel(member.worker, requests, is_unneeded, exceeded_s))
+            self._cancel(member, now, is_unneeded=is_unneeded)
+            return
+        lanes = member.lanes
+        if lanes is not None:
+            requests = tuple([held.requests[0] for held in _held_by(_causes_of_kill(lanes))])
+        is_blocked = lanes is not None and lanes.is_blocked
+        self._core.actions.append(
+            Kill(member.worker, requests, is_unneeded, exceeded_s, is_blocked)
+        )
         self._lose(member, why, now)
         self._promote_successor(member.slot)
 
-    def _lose(self, member: Member, why: Why, now: float, *, is_silent: bool = False) -> None:
+    def _cancel(self, lane: Member, now: float, *, is_unneeded: bool) -> None:
+        """Fail the attempt of a lane, which stays taken until the worker replies in it."""
+        held = lane.held
+        assert held is not None
+        timers = self._core.timers
+        timers.cancel(held.alarm)
+        timers.cancel(lane.try_alarm)
+        lane.try_alarm = None
+        self._core.pools.move(lane, Signal.CANCELLED)
+        ends_at = now + self._core.limits.hang_kill_after_s
+        lane.held = Assignment(held.requests, now, ends_at, held.limits, is_last_resort=False)
+        lane.held.alarm = timers.set(ends_at, CancelIgnored(lane.worker, is_unneeded))
+        self._fail_attempts(lane, held, Why.TIMEOUT, now, False)
+
+    def _lose(
+        self,
+        member: Member,
+        why: Why,
+        now: float,
+        *,
+        is_silent: bool = False,
+        undelivered: tuple[int, ...] = (),
+    ) -> None:
         """Mark a worker as dead, and cancel its timers. ``is_silent`` means that its host has
-        stopped answering, so that its requests are not to blame."""
+        stopped answering, so that its requests are not to blame. The requests of the lanes in
+        ``undelivered`` have not reached it."""
         if member.state is State.DOWN:
             return
         self._core.pools.move(member, Signal.LOST)
@@ -169,6 +226,19 @@ class Workers:
             member.held = None
             self._core.timers.cancel(held.alarm)
             self._fail_attempts(member, held, why, now, is_silent)
+        for lane in member.at_work():
+            its_why = Why.UNDELIVERED if lane.worker.lane in undelivered else why
+            self._lose(lane, its_why, now, is_silent=is_silent)
+        self._drop_lanes(member)
+
+    def _drop_lanes(self, member: Member) -> None:
+        """Forget the lanes of a process that is down, if it has any."""
+        if member.lanes is not None:
+            self._core.timers.cancel(member.lanes.block_alarm)
+            for lane in member.lanes.free:
+                self._core.timers.cancel(lane.try_alarm)
+                self._core.pools.move(lane, Signal.LOST)
+            member.lanes = None
 
     def _fail_attempts(
         self, member: Member, held: Assignment, why: Why, now: float, is_silent: bool
@@ -176,8 +246,12 @@ class Workers:
         """Fail the attempts that a lost worker was running. If one had timed out already, only end
         the wait for its late answer."""
         is_alone = len(held.requests) == 1 and not is_silent
+        if member.state is State.DOWN and member.process.load > 1:
+            is_alone = False
         for request in self._requests.open_of(held):
             if member.worker in request.runs.overdue:
+                if member.is_lane:
+                    request.placement.excluded -= {member.slot}  # this run is over
                 self._failover.end_overdue(request, member.worker, why, now, is_alone=is_alone)
             elif request.runs.is_tried_by(member.worker):
                 self._failover.fail_try(request, member, why, now, is_silent=is_silent)
@@ -190,3 +264,14 @@ class Workers:
             newest = max(pools.successors(slot), key=lambda one: one.worker, default=None)
             if newest is not None:
                 pools.take_over_slot(newest)
+
+
+def _held_by(members: list[Member]) -> list[Assignment]:
+    return [member.held for member in members if member.held is not None]
+
+
+def _causes_of_kill(lanes: Lanes) -> list[Member]:
+    """Return the lanes that the log is to name when their process is killed."""
+    if not lanes.is_blocked:
+        return [lane for lane in lanes.running if lane.state is State.CANCELLED]
+    return list(lanes.running) if lanes.blocker is None else [lanes.blocker]

@@ -13,8 +13,9 @@ _RECENT = Policy.RECENT
 
 
 def by_preference(pool: Pool) -> Iterable[Member]:
-    """Return the idle workers of the pool in the order in which its policy asks them. A worker on
-    probation comes first when its test is due, and otherwise last."""
+    """Return the idle workers of the pool in the order in which its policy asks them. With lanes,
+    those with the fewest requests come first. A worker on probation comes first when its test is
+    due, and otherwise last."""
     policy = pool.settings.policy
     idle: Iterable[Member]
     if policy is _RECENT:
@@ -24,7 +25,13 @@ def by_preference(pool: Pool) -> Iterable[Member]:
     else:
         latest_first = reversed(pool.idle.values())
         idle = sorted(latest_first, key=lambda member: member.mean_s)
+    if pool.concurrency > 1:
+        idle = sorted(idle, key=_load)
     return sorted(idle, key=_probation_rank) if pool.streaks else idle
+
+
+def _load(member: Member) -> int:
+    return member.load
 
 
 def _probation_rank(member: Member) -> int:

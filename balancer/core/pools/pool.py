@@ -11,7 +11,14 @@ from balancer.core.pools.backlog import Backlog
 from balancer.core.pools.batch_budget import ServiceTime
 from balancer.core.pools.error_streak import ErrorStreak
 from balancer.core.pools.hedge_rules import HedgeRules
-from balancer.core.pools.worker_states import IN_ROTATION, WORKER_TRANSITIONS, Signal, State
+from balancer.core.pools.lanes import Lanes
+from balancer.core.pools.worker_states import (
+    AT_WORK,
+    IN_ROTATION,
+    WORKER_TRANSITIONS,
+    Signal,
+    State,
+)
 from balancer.core.timers import Alarm
 
 LONG_FACTOR = 2
@@ -21,7 +28,8 @@ LONG_MEMORY_S = 3600.0
 
 
 class Member:
-    """The balancer's record of one worker in a pool: its process, state and running requests."""
+    """The balancer's record of one worker in a pool: its process, state and running requests.
+    A lane of a worker has such a record, too (``lanes.py``)."""
 
     __slots__ = (
         "alarm",
@@ -31,9 +39,13 @@ class Member:
         "has_supervisor",
         "held",
         "host",
+        "is_lane",
         "is_ours",
+        "is_streaming",
+        "lanes",
         "mean_s",
         "pool",
+        "process",
         "route",
         "slot",
         "state",
@@ -48,6 +60,9 @@ class Member:
         self.pool = pool
         self.is_ours = is_ours
         self.state = State.DOWN
+        self.is_lane = False
+        self.process: Member = self
+        """The record of its process, if this is a lane."""
         self.fill(WorkerId(slot, 0))
 
     def fill(self, worker: WorkerId) -> None:
@@ -61,6 +76,10 @@ class Member:
         self.route: str | None = None
         """That of its latest request."""
         self.held: Assignment | None = None
+        self.lanes: Lanes | None = None
+        """Set for a process that takes several requests at once. It then holds none itself."""
+        self.is_streaming = False
+        """True for a lane that has sent a chunk, until its stream ends."""
         self.alarm: Alarm | None = None
         """While connecting: when to stop waiting for the worker. While ejected: when that ends."""
         self.try_alarm: Alarm | None = None
@@ -78,6 +97,17 @@ class Member:
         """Return True if the launcher or a remote supervisor carries out a ``Kill``."""
         return self.is_ours or self.takes_kill_orders
 
+    @property
+    def load(self) -> int:
+        """Return how many lanes of the process are taken; 0 if it has none."""
+        return 0 if self.lanes is None else len(self.lanes.running)
+
+    def at_work(self) -> "list[Member]":
+        """Return the records that hold the requests of this process: its own, or its lanes'."""
+        if self.lanes is not None:
+            return list(self.lanes.running)
+        return [] if self.held is None else [self]
+
     def task_timeout_s(self, route: str | None) -> float:
         """Return the ``@task(try_timeout=…)`` of the function for this route, or infinity."""
         timeouts_s = self.task_timeouts_s or {}
@@ -85,6 +115,8 @@ class Member:
 
     def __repr__(self) -> str:
         held = f" on {', '.join(map(str, self.held.requests))}" if self.held else ""
+        if self.lanes is not None:
+            held = f" with {self.load} of {self.lanes.limit}"
         return f"{self.slot}#{self.worker.incarnation} {self.state.value}{held}"
 
 
@@ -144,6 +176,8 @@ class Pool:
         self.serving = 0
         """How many workers are in rotation, idle or busy."""
         self.ejected = 0
+        self.concurrency = 1
+        """How many requests a worker takes at once; the highest number if they differ."""
         self.streaks: dict[Member, ErrorStreak] = {}
         """The workers whose latest answers were errors of the handler."""
         self.needless_pauses = 0
@@ -171,6 +205,11 @@ class Pool:
                 self._in_state(State.LAST_RESORT),
             )
         return self._unavailable
+
+    def at_work(self) -> list[Member]:
+        """Return the workers and lanes whose attempts have not timed out."""
+        members = self.members.values()
+        return [one for member in members for one in member.at_work() if one.state in AT_WORK]
 
     def _in_state(self, *states: State) -> tuple[Member, ...]:
         return tuple(member for member in self.members.values() if member.state in states)
@@ -225,7 +264,12 @@ class Pools:
         return len(self._members)
 
     def serving(self) -> int:
-        return sum(pool.serving for pool in self)
+        """Return how many requests the workers in rotation take at once."""
+        return sum(pool.serving * pool.concurrency for pool in self)
+
+    def count_lanes(self) -> int:
+        """Return how many requests all workers take at once, those that are down included."""
+        return sum([len(pool.members) * pool.concurrency for pool in self.order])
 
     def arrange(self, names: Iterable[str], settings: Mapping[str, PoolSettings]) -> None:
         """Apply the configured order and settings of the pools. A pool that is no longer configured
@@ -333,9 +377,71 @@ class Pools:
         busy = [one for one in members if one.pool is pool and one.held is not None]
         return [one for one in busy if one.held is not None and one.held.is_replaced]
 
+    def has_place_beside(self, pool: Pool) -> bool:
+        """Return True if the pool has room for one more worker that finishes its requests beside
+        its replacement. It has one for each slot."""
+        members = [*pool.members.values(), *self._aside.values()]
+        with_lanes = [one for one in members if one.lanes is not None and one.lanes.is_replaced]
+        count = len(self.replaced(pool)) + len([one for one in with_lanes if one.pool is pool])
+        return count < len(pool.members)
+
+    # --- lanes ------------------------------------------------------------------------------------
+
+    def free_lane(self, member: Member) -> Member:
+        """Return an idle lane of a process that has room."""
+        lanes = member.lanes
+        assert lanes is not None
+        if not lanes.free:
+            lane = Member(member.slot, member.pool, is_ours=True)  # any lane can be cancelled
+            lane.worker = WorkerId(member.slot, member.worker.incarnation, len(lanes.running) + 1)
+            lane.is_lane = True
+            lane.process = member
+            lane.state = _IDLE
+            lane.task_timeouts_s = member.task_timeouts_s
+            lanes.free.append(lane)
+            self._up[lane.worker] = lane
+        return lanes.free[-1]
+
+    def update_room(self, member: Member) -> None:
+        """Move a process to the state that its lanes call for."""
+        lanes = member.lanes
+        assert lanes is not None
+        if member.state is _IDLE:
+            if not lanes.has_room:
+                self.move(member, Signal.FORWARDED)
+        elif member.state is _BUSY:
+            if lanes.has_room:
+                self.move(member, _REPLIED)
+        elif member.state is State.DRAINING and not lanes.running:
+            self.move(member, _REPLIED)
+
+    def _move_lane(self, lane: Member, signal: Signal) -> None:
+        member = lane.process
+        lanes = member.lanes
+        assert lanes is not None
+        before = lane.state
+        lane.state = WORKER_TRANSITIONS[before, signal]
+        if lane.state is _DOWN:
+            del self._up[lane.worker]
+        elif before is _IDLE:
+            lanes.running[lanes.free.pop()] = None
+            self.update_room(member)
+        elif lane.state is _IDLE:
+            lane.is_streaming = False
+            del lanes.running[lane]
+            lanes.free.append(lane)
+            if member.state is _IDLE:  # it has replied last
+                member.pool.idle[member.slot] = member.pool.idle.pop(member.slot)
+            self.update_room(member)
+
+    # --- states -----------------------------------------------------------------------------------
+
     def move(self, member: Member, signal: Signal) -> None:
         """Change the worker's state as WORKER_TRANSITIONS says, and update the pool's idle list and
         counts."""
+        if member.is_lane:
+            self._move_lane(member, signal)
+            return
         before = member.state
         idle = member.pool.idle
         state = WORKER_TRANSITIONS[before, signal]
@@ -372,3 +478,5 @@ class Pools:
             self._aside.pop(member.worker, None)
         if state in _LEAVING:
             pool.streaks.pop(member, None)
+        elif state is _IDLE and member.lanes is not None:
+            self.update_room(member)

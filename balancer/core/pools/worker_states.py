@@ -32,6 +32,11 @@ to those. A worker in these two states is *in rotation*: requests wait for it. :
 YIELDED is a chunk of a stream. It makes the worker BUSY until the stream ends, unless it is
 DRAINING.
 
+With ``--concurrency`` each lane of a process (``lanes.py``) moves between IDLE, BUSY and OVERDUE
+like a worker. Where a worker is killed, a lane is CANCELLED until it replies. For the process
+itself, FORWARDED means that it has no room left, and REPLIED that it has room again. WITHDRAWN
+makes it OVERDUE while its event loop is blocked, or because it is closing.
+
 ``outcomes/workers.py`` gives the signals for processes that come and go, ``scheduling/attempts.py``
 gives FORWARDED, ``outcomes/replies.py`` REPLIED and ``outcomes/timeouts.py`` TIMED_OUT. EJECTED
 comes from ``worker_ejection.py``, READMITTED when the pause ends, and YIELDED from
@@ -62,6 +67,7 @@ class State(StrEnum):
     LAST_RESORT = "last resort"
     """Busy, although it was ejected. No other request waits for it."""
     DRAINING = "draining"
+    CANCELLED = "cancelled"
 
 
 IN_ROTATION = {State.IDLE, State.BUSY}
@@ -82,6 +88,8 @@ class Signal(StrEnum):
     READMITTED = "readmitted"
     RETIRED = "retired"
     LOST = "lost"
+    CANCELLED = "cancelled"
+    WITHDRAWN = "withdrawn"
 
 
 WORKER_TRANSITIONS: dict[tuple[State, Signal], State] = {
@@ -121,4 +129,15 @@ WORKER_TRANSITIONS: dict[tuple[State, Signal], State] = {
     (State.EJECTED, Signal.LOST): State.DOWN,
     (State.LAST_RESORT, Signal.LOST): State.DOWN,
     (State.DRAINING, Signal.LOST): State.DOWN,
+    # Only for a lane.
+    (State.BUSY, Signal.CANCELLED): State.CANCELLED,
+    (State.OVERDUE, Signal.CANCELLED): State.CANCELLED,
+    (State.CANCELLED, Signal.REPLIED): State.IDLE,
+    (State.CANCELLED, Signal.LOST): State.DOWN,
+    # Only for a process with lanes.
+    (State.IDLE, Signal.WITHDRAWN): State.OVERDUE,
+    (State.BUSY, Signal.WITHDRAWN): State.OVERDUE,
+    (State.OVERDUE, Signal.WITHDRAWN): State.OVERDUE,
+    (State.EJECTED, Signal.WITHDRAWN): State.OVERDUE,
+    (State.DRAINING, Signal.WITHDRAWN): State.DRAINING,
 }

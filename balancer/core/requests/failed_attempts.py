@@ -34,8 +34,8 @@ def record_failure(
     placement = request.placement
     runs = request.runs
 
-    # In a batch another request may be the cause.
-    is_to_blame = not runs.was_batched and not is_silent
+    # In a batch or beside other lanes, another request may be the cause.
+    is_to_blame = not runs.was_shared and not is_silent
     is_strike = is_to_blame and why in STRIKES and not is_overdue
     has_killed = is_to_blame and why is Why.DIED
     request.history = replace(

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, cycle
 
 from balancer.core.events import ClientId
+from balancer.core.pools.pool import Member
 from balancer.core.requests.request_lifecycle import Request
 
 SHARE = 16
@@ -41,21 +42,21 @@ class PoolQueue:
         for part in self.by_urgency:
             part.clear()
 
-    def all_for(self, slot: str | None) -> Iterator[Request]:
-        """Yield in order the waiting requests that the named worker may take; with None, all."""
+    def all_for(self, member: Member | None) -> Iterator[Request]:
+        """Yield in order the waiting requests that this worker may take; with None, all."""
         for part in self.order:
             if part.clients:
-                yield from part.all_for(slot)
+                yield from part.all_for(member)
 
-    def first_for(self, slot: str) -> Request | None:
-        """Return the first waiting request that the named worker may take, or None."""
+    def first_for(self, member: Member) -> Request | None:
+        """Return the first waiting request that this worker may take, or None."""
         for part in self.order:
             if part.clients:
                 for senders in part.clients.values():
                     for request in senders.values():
-                        if request.placement.may_go_to(slot):
+                        if request.placement.may_go_to(member):
                             return request
-                        return next(self.all_for(slot), None)
+                        return next(self.all_for(member), None)
         return None
 
 
@@ -83,21 +84,21 @@ class RoundRobin:
         self.clients.clear()
         self._further.clear()
 
-    def all_for(self, slot: str | None) -> Iterator[Request]:
-        """Yield in order the waiting requests that the named worker may take; with None, all."""
+    def all_for(self, member: Member | None) -> Iterator[Request]:
+        """Yield in order the waiting requests that this worker may take; with None, all."""
         if len(self.clients) == 1 and not self._further:  # quick: batches ask for this all the time
             [senders] = self.clients.values()
             requests = senders.values()
-            return iter(requests) if slot is None else _allowed(requests, slot)
+            return iter(requests) if member is None else _allowed(requests, member)
         return _in_turns(
-            _in_turns([self._line(first, slot) for first in senders.values()])
+            _in_turns([self._line(first, member) for first in senders.values()])
             for senders in self.clients.values()
         )
 
-    def _line(self, first: Request, slot: str | None) -> Iterator[Request]:
+    def _line(self, first: Request, member: Member | None) -> Iterator[Request]:
         """Yield one sender's waiting requests from ``first`` on, if the worker may take them."""
         own = chain((first,), self._further.get((first.arrival.client, first.arrival.sender), ()))
-        return own if slot is None else _allowed(own, slot)
+        return own if member is None else _allowed(own, member)
 
     def count_ahead(self, request: Request) -> int:
         """Return how many requests would have their turn before a new one, at least."""
@@ -153,10 +154,10 @@ class RoundRobin:
             clients[client] = clients.pop(client)
 
 
-def _allowed(requests: Iterable[Request], slot: str) -> Iterator[Request]:
-    """Yield those of the requests that the named worker may take."""
+def _allowed(requests: Iterable[Request], member: Member) -> Iterator[Request]:
+    """Yield those of the requests that this worker may take."""
     for request in requests:
-        if request.placement.may_go_to(slot):
+        if request.placement.may_go_to(member):
             yield request
 
 

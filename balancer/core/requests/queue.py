@@ -97,7 +97,7 @@ class Queue:
     def first_for(self, member: Member) -> Request | None:
         """Return the request that this worker should take next, or None. It stays in the queue."""
         queue = self._queues.get(member.pool.name)
-        return queue.first_for(member.slot) if queue is not None else None
+        return queue.first_for(member) if queue is not None else None
 
     def first_with_room(self, requests: list[Request], limits: Limits) -> list[Request]:
         """Return as many of these new requests as fit within the queue's limits, in order."""
@@ -118,13 +118,13 @@ class Queue:
         size_bytes = self.size_bytes + request.arrival.size_bytes
         # Retries may exceed the limits by what the workers can hold, so that a few deaths cause no
         # refusals. Without a bound, a worker that declines everything would fill the queue forever.
-        extra = len(pools) * limits.batch_max if request.runs.attempts else 0
+        extra = pools.count_lanes() * limits.batch_max if request.runs.attempts else 0
         return _is_within(limits, len(self.places) + 1, size_bytes, extra)
 
     def all_for(self, member: Member) -> Iterator[Request]:
         """Yield all requests that this worker could take, in order."""
         queue = self._queues.get(member.pool.name)
-        return queue.all_for(member.slot) if queue is not None else iter(())
+        return queue.all_for(member) if queue is not None else iter(())
 
     def all_in(self, pool: Pool | None) -> Iterator[Request]:
         """Yield the requests that wait for this pool, in order. With None, yield those that wait

@@ -136,13 +136,13 @@ class Request:
         """Change the phase as TRANSITIONS says."""
         self.phase = TRANSITIONS[self.phase, step]
 
-    def begin_attempt(self, worker: WorkerId, now: float, was_batched: bool) -> int:
+    def begin_attempt(self, worker: WorkerId, now: float, was_shared: bool) -> int:
         """Record that the request was sent to this worker. Return the number of the attempt."""
         self.move(_FORWARDED)
         runs = self.runs
         runs.worker = worker
         runs.started_at = now
-        runs.was_batched = was_batched
+        runs.was_shared = was_shared
         runs.attempts += 1
         return runs.attempts
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from balancer.core.events import FailedTry, WorkerId
-from balancer.core.pools.pool import Pool
+from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import Affinity
 from balancer.core.timers import Alarm
 
@@ -23,6 +23,7 @@ class Placement:
         "is_final",
         "lost_hosts",
         "must_run_alone",
+        "needs_own_process",
         "pools",
     )
 
@@ -36,6 +37,8 @@ class Placement:
         self.must_run_alone = must_run_alone
         """True if the request must not share a batch: it is marked ``once`` or ``exclusive``, it
         begins a stream, or its next failure must certainly be its own."""
+        self.needs_own_process = False
+        """True if a worker with lanes may run no other request beside it (``isolation.py``)."""
         self.excluded = _NONE
         """Slots that would only fail or decline again."""
         self.excluded_pools = _NONE
@@ -45,11 +48,13 @@ class Placement:
         """True if no other worker may get the request: it is marked ``once`` and may have run, or
         it is exclusive and may still run."""
 
-    def may_go_to(self, slot: str) -> bool:
-        """Return True if the named worker may take the request: it has not failed or declined it,
-        and the request's session key does not reserve it for another worker."""
-        is_allowed = self.affinity is None or self.affinity.allows(slot)
-        return is_allowed and slot not in self.excluded
+    def may_go_to(self, member: Member) -> bool:
+        """Return True if this worker may take the request from the queue: it has not failed or
+        declined it, and the request waits neither for its session's worker nor to run alone."""
+        if self.needs_own_process and member.lanes is not None:
+            return False
+        is_allowed = self.affinity is None or self.affinity.allows(member.slot)
+        return is_allowed and member.slot not in self.excluded
 
 
 class Waits(NamedTuple):
@@ -89,7 +94,7 @@ class Runs:
         "own_try_timeout_s",
         "started_at",
         "try_timeout_s",
-        "was_batched",
+        "was_shared",
         "worker",
     )
 
@@ -104,8 +109,8 @@ class Runs:
         """The worker of the current attempt."""
         self.started_at = 0.0
         """When the current or latest attempt began; 0.0 before the first."""
-        self.was_batched = False
-        """True if that attempt was part of a batch, so that its failure has no known cause."""
+        self.was_shared = False
+        """True if another request of its batch or its process may be why that attempt failed."""
         self.beside: RunningTry | None = None
         """The other one of two attempts at the same time, if the request was hedged."""
         self.overdue: tuple[WorkerId, ...] = ()
@@ -172,6 +177,10 @@ class History:
     """True if an attempt has timed out at a worker that had no other request."""
     killed_at: float = 0.0
     """When a worker died that had no other request; 0.0 if none did."""
+    lost_processes: int = 0
+    """How many workers with lanes have died with the request, whatever the cause."""
+    has_blocked: bool = False
+    """True if the request has blocked the event loop of a worker with lanes."""
     overrun: Overrun | None = None
     """The latest attempt that the limit of a task has ended. Its process ends with it, so the
     request then has the same retries as after a death."""

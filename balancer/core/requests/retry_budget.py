@@ -59,9 +59,9 @@ def costs_budget(request: Request, why: Why) -> bool:
     Timeouts count, and worker deaths except a request's first. A ``@task`` timeout is like a death.
 
     The death of one worker must never cost an answer, however many workers other requests have
-    killed lately. The requests of a failed batch are retried alone and cost no budget.
+    killed lately. A failure that several requests share, as in a batch, costs no budget.
     """
-    if request.runs.was_batched:
+    if request.runs.was_shared:
         return False
     if why is Why.TIMEOUT and request.history.overrun is None:
         return True

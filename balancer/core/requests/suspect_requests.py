@@ -168,7 +168,7 @@ class Suspects:
     def _troubles_of(self, pool: Pool, now: float) -> Troubles:
         troubles = self._troubles.get(pool.name)
         if troubles is None:
-            busy = [member.held for member in pool.members.values() if member.state in AT_WORK]
+            busy = [member.held for member in pool.at_work()]
             suspects = 0
             unusual = 0
             for held in busy:

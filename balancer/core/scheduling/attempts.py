@@ -51,6 +51,8 @@ class Attempts:
         if request.is_too_late_to_try(now, limits):
             self._requests.refuse(request, Reason.DEADLINE, now)
             return
+        if member.lanes is not None:
+            member = self._lane_of(member)
         may_batch = limits.batch_max > 1 and member.batching is _EACH
         wants_time = may_batch and member.pool.service.should_sample(limits.batch_budget_s)
         [forward] = self._begin_tries((request,), member, now, wants_time)
@@ -65,6 +67,8 @@ class Attempts:
 
     def hedge(self, request: Request, slow: Member, member: Member, now: float) -> None:
         """Send a request to a second worker, too, while the ``slow`` worker still runs it."""
+        if member.lanes is not None:
+            member = self._lane_of(member)
         slow_s = now - request.runs.started_at
         record_slow(request, slow.worker, slow_s)
         [forward] = self._begin_tries((request,), member, now)
@@ -104,13 +108,20 @@ class Attempts:
         self._core.actions.append(ForwardBatch(member.worker, tries))
         self._assign(tuple([one.request for one in tries]), member, now, expires_at, own_s)
 
+    def _lane_of(self, member: Member) -> Member:
+        """Return the lane for a new attempt. A process that is the last resort of a request returns
+        to the rotation, because that request may be a stream that never ends."""
+        if member.state is _EJECTED:
+            self._spoilt.readmit(member)
+        return self._core.pools.free_lane(member)
+
     def _begin_tries(
         self, requests: Sequence[Request], member: Member, now: float, wants_time: bool = False
     ) -> list[Forward]:
         """Record a new attempt for each request, and return the actions that send them."""
         limits = self._core.limits
         worker = member.worker
-        was_batched = len(requests) > 1
+        was_shared = len(requests) > 1
         usual_s = 0.0
         learned = member.pool.learned_timeout
         if learned.longest_s and limits.overtime:
@@ -125,7 +136,7 @@ class Attempts:
             if request.waits is not NO_WAITS or request.placement.affinity is not None:
                 self._end_waits(request)
             runs = request.runs
-            attempt = request.begin_attempt(worker, now, was_batched)
+            attempt = request.begin_attempt(worker, now, was_shared)
             deadline = request.deadline
             expires_at = now + runs.try_timeout_s
             if usual_s and usual_s > runs.try_timeout_s and runs.own_try_timeout_s is None:
@@ -219,7 +230,7 @@ class Attempts:
         self._core.pools.move(member, _FORWARDED)
         pool = member.pool
         if pool.streaks:
-            self._spoilt.record_attempt(self._requests[requests[0]], member)
+            self._spoilt.record_attempt(self._requests[requests[0]], member.process)
         if pool.backlog is not None:
             pool.backlog.starts.extend([now] * len(requests))
 

@@ -26,10 +26,10 @@ two workers, with a processor each: measured, a fifth more requests."""
 def may_share(requests: Sequence[Request], pool: Pool, limits: Limits) -> bool:
     """Return True if some of these new requests should share a batch although a worker is idle.
 
-    That is not so without batches, or with ``batch_wait_s``, or if there is an idle worker for each
-    request that is worth a dispatch of its own.
+    That is not so without batches, with ``batch_wait_s`` or lanes, or if there is an idle worker
+    for each request that is worth a dispatch of its own.
     """
-    if limits.batch_max == 1 or limits.batch_wait_s:
+    if limits.batch_max == 1 or limits.batch_wait_s or pool.concurrency > 1:
         return False
     count = [request.placement.must_run_alone for request in requests].count(False)
     return len(pool.idle) < count or (

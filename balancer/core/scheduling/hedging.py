@@ -9,7 +9,6 @@ from balancer.core.events import HedgeDue, Why
 from balancer.core.pools.hedge_rules import HedgeRules
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Member, Pool
-from balancer.core.pools.worker_states import AT_WORK
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
@@ -50,8 +49,7 @@ class Hedging:
         """Send each request that has run for too long to a second worker, the slowest first, and
         set the timer for the next check."""
         rules.alarm = None
-        busy = [member for member in pool.members.values() if member.state in AT_WORK]
-        for member in sorted(busy, key=_started_at):
+        for member in sorted(pool.at_work(), key=_started_at):
             request = self._hedgeable(member)
             if request is None:
                 continue
@@ -80,7 +78,7 @@ class Hedging:
         if self._requests.queue.count_in(pool) or is_too_late:
             return False
         untried = (one for one in by_preference(pool) if one.slot not in request.placement.excluded)
-        idle = next(untried, None)
+        idle = next((one for one in untried if one is not slow.process), None)
         if idle is None or not rules.spend():
             return False
         self._attempts.hedge(request, slow, idle, now)
@@ -96,6 +94,7 @@ def _may_be_hedged(request: Request) -> bool:
     placement = request.placement
     is_first = not request.runs.overdue and all(one.why is not Why.HEDGED for one in history.tried)
     is_harmless = not (history.strikes or history.has_hung or arrival.once or arrival.exclusive)
+    is_harmless = is_harmless and not placement.needs_own_process
     return is_first and is_harmless and placement.affinity is None and len(placement.pools) > 0
 
 

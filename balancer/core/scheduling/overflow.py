@@ -61,4 +61,6 @@ def idle_elsewhere(request: Request, full: Pool) -> Member | None:
         return None
     else:
         idle = idle_by_key(affinity, pool)
+    if request.placement.needs_own_process:
+        return None
     return next((member for member in idle if member.slot not in request.placement.excluded), None)

@@ -70,7 +70,7 @@ def is_too_far_back(request: Request, pool: Pool, queue: Queue, now: float) -> b
     if pool.idle or request.runs.attempts:
         return False
     since = now - backlog.share * request.timeout_s
-    if backlog.has_begun_fewer(pool.serving, since):
+    if backlog.has_begun_fewer(pool.serving * pool.concurrency, since):
         return False  # jobs take longer than that, so only the newest requests can finish
     return backlog.has_begun_fewer(queue.count_ahead(request, pool), since)
 

@@ -65,6 +65,8 @@ def choose(request: Request) -> Choice:
                 idle = by_preference(pool)
             if placement.lost_hosts:
                 idle = other_hosts_first(idle, request)
+            if placement.needs_own_process:
+                idle = _without_lanes(idle)
             for member in idle:
                 if member.slot not in excluded:
                     return member
@@ -94,6 +96,11 @@ def choose(request: Request) -> Choice:
 def other_hosts_first(members: Iterable[Member], request: Request) -> list[Member]:
     """Sort workers for a retry: those on hosts where the request already lost a worker go last."""
     return sorted(members, key=lambda member: member.host in request.placement.lost_hosts)
+
+
+def _without_lanes(members: Iterable[Member]) -> list[Member]:
+    """Return the workers in which a request is alone anyway. ``isolation.py`` empties another."""
+    return [member for member in members if member.lanes is None]
 
 
 def _untried(members: Iterable[Member], excluded: Set[str]) -> Iterator[Member]:

@@ -1,0 +1,46 @@
+"""The lanes of a worker with ``--concurrency``: each runs one request at a time.
+
+The process stays the member of its pool. It is chosen, excluded, ejected and counted like any other
+worker, and is idle for as long as it has a free lane. It holds no request itself. Each attempt runs
+in a lane, which is a ``Member`` too, with its own id, state and timers.
+"""
+
+from typing import TYPE_CHECKING
+
+from balancer.core.timers import Alarm
+
+if TYPE_CHECKING:
+    from balancer.core.pools.pool import Member
+
+
+class Lanes:
+    """The lanes of one worker process, and whether it may get a further request."""
+
+    def __init__(self, limit: int) -> None:
+        self.limit = limit
+        self.running: dict[Member, None] = {}
+        """The lanes that hold a request, oldest first. Used as an ordered set."""
+        self.free: list[Member] = []
+        """The lanes that were used before. A new one is made only if none of these is left."""
+        self.is_reserved = False
+        """True while the process takes only suspects, and each of them alone."""
+        self.is_closing = False
+        """True if the process takes no further request, and ends after those that it has."""
+        self.is_replaced = False
+        """True if another process was requested for its slot."""
+        self.block_alarm: Alarm | None = None
+        """Set while its event loop is blocked. The process is killed when this is due."""
+        self.blocker: Member | None = None
+        """The lane whose request blocks the loop, if the worker could tell."""
+
+    @property
+    def has_room(self) -> bool:
+        return len(self.running) < self.limit and not self.is_reserved
+
+    @property
+    def is_blocked(self) -> bool:
+        return self.block_alarm is not None
+
+    @property
+    def has_stream(self) -> bool:
+        return any(lane.is_streaming for lane in self.running)

@@ -1,0 +1,182 @@
+"""Run suspects alone in workers with lanes, to find the request that kills or blocks them.
+
+When a process dies, any of its requests may be the cause, so none gets a strike. A request that has
+lost two such processes, or has blocked one, is a *suspect* and needs a process of its own. One
+process of the pool is then reserved. It finishes what it has, and takes the suspects one at a time.
+The others go on as usual.
+
+A suspect that kills its process now gets a strike. That explains the earlier deaths, so the other
+suspects may share again.
+"""
+
+from dataclasses import replace
+
+from balancer.core.core_state import CoreState
+from balancer.core.events import IsolationEnded, RequestId, Why
+from balancer.core.pools.lanes import Lanes
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.worker_states import IN_ROTATION, State
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.attempts import Attempts
+from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.scheduling.worker_choice import choose
+
+SUSPECT_FROM = 2
+"""After so many lost processes a request runs alone. After one it does not, or any kill would make
+a whole process's requests run one after another."""
+
+
+class Isolation:
+    """Decides which requests run alone, and reserves a process for them."""
+
+    def __init__(
+        self, core: CoreState, requests: Requests, scheduler: Scheduler, attempts: Attempts
+    ) -> None:
+        self._core = core
+        self._requests = requests
+        self._scheduler = scheduler
+        self._attempts = attempts
+        self._suspects: dict[RequestId, Request] = {}
+        """May have some that have ended."""
+        self._reserved: dict[Pool, Member] = {}
+        self.is_active = False
+        """True if ``serve`` must be called after each event."""
+
+    # --- who is a suspect -------------------------------------------------------------------------
+
+    def record_failure(self, request: Request, lane: Member, why: Why, now: float) -> None:
+        """Note whether another request may be the cause of this failure in a lane, and whether the
+        request must run alone from now on. Call this before the failure itself is recorded."""
+        lanes = lane.process.lanes
+        assert lanes is not None
+        concerns_all = why is Why.DIED or (why is Why.TIMEOUT and lanes.is_blocked)
+        is_shared = concerns_all and len(lanes.running) > 1 and lane is not lanes.blocker
+        request.runs.was_shared = is_shared
+        if not concerns_all:
+            return
+        history = request.history
+        lost = history.lost_processes
+        if lanes.is_blocked and lanes.blocker is None:
+            lost = max(lost + 1, SUSPECT_FROM)  # a second block would outlast most deadlines
+        elif why is Why.DIED:
+            lost += 1
+        request.history = replace(history, lost_processes=lost)
+        if not is_shared and request.placement.needs_own_process and not history.strikes:
+            self._release_all_but(request)
+        if lost > history.lost_processes and lost >= SUSPECT_FROM:
+            self._add(request)
+            if lost == SUSPECT_FROM:
+                ends_at = (now + request.deadline) / 2
+                self._core.timers.set(ends_at, IsolationEnded(request.id))
+
+    def record_blocker(self, request: Request) -> None:
+        """Have a request that blocks an event loop run alone from now on."""
+        request.history = replace(request.history, has_blocked=True)
+        self._add(request)
+
+    def on_ended(self, event: IsolationEnded, now: float) -> None:
+        """Let a suspect share again that has waited for half of its time. If it loses a third
+        process, it waits for one of its own until its deadline."""
+        request = self._requests.find(event.request)
+        if request is None or request.id not in self._requests.queue or _is_proven(request):
+            return
+        if request.history.lost_processes == SUSPECT_FROM:
+            self._release(request)
+
+    def _add(self, request: Request) -> None:
+        request.placement.needs_own_process = True
+        self._suspects[request.id] = request
+        self.is_active = True
+
+    def _release_all_but(self, culprit: Request) -> None:
+        for request in list(self._suspects.values()):
+            if request is not culprit and not _is_proven(request):
+                self._release(request)
+
+    def _release(self, request: Request) -> None:
+        request.placement.needs_own_process = False
+        self._suspects.pop(request.id, None)
+        self._scheduler.must_reschedule = True
+
+    # --- the reserved process ---------------------------------------------------------------------
+
+    def serve(self, now: float) -> None:
+        """Reserve a process in each pool for which suspects wait, and send it the next one when it
+        is empty. Give back the processes that no suspect needs."""
+        if not self.is_active:
+            return
+        is_open = self._core.open_requests.__contains__
+        self._suspects = {id: one for id, one in self._suspects.items() if is_open(id)}
+        for pool in dict.fromkeys([*self._core.pools, *self._reserved]):
+            while not self._runs_suspect(pool) and self._serve_next(pool, now):
+                pass  # the suspect was refused if its time is over
+        self.is_active = bool(self._suspects or self._reserved)
+
+    def _runs_suspect(self, pool: Pool) -> bool:
+        member = self._reserved.get(pool)
+        if member is None or member.lanes is None or member.state not in IN_ROTATION:
+            return False
+        lanes = member.lanes.running
+        in_time = [one.held for one in lanes if one.state is State.BUSY and not one.is_streaming]
+        return any(held is not None and held.requests[0] in self._suspects for held in in_time)
+
+    def _serve_next(self, pool: Pool, now: float) -> bool:
+        """Reserve a process for the pool's next suspect. Return True if that has left the queue."""
+        queue = self._requests.queue
+        waiting = [one for one in self._suspects.values() if one.id in queue]
+        spares_last = pool.serving == 1 and pool not in self._reserved and len(queue) > len(waiting)
+        for request in sorted(waiting, key=_turn):
+            if choose(request) is not pool or (spares_last and _is_proven(request)):
+                continue
+            member = self._emptiest_for(request, pool)
+            if member is None:
+                continue
+            self._reserve(pool, member, now)
+            if _lanes_of(member).running or request.id not in queue:
+                return False
+            queue.remove(request)
+            self._attempts.start(request, member, now)
+            return True
+        self._reserve(pool, None, now)
+        return False
+
+    def _emptiest_for(self, request: Request, pool: Pool) -> Member | None:
+        """Return the process with the fewest requests. One with a stream may never be empty."""
+        reserved = self._reserved.get(pool)
+        usable = [
+            member
+            for member in pool.members.values()
+            if member.state in IN_ROTATION
+            and member.slot not in request.placement.excluded
+            and member.lanes is not None
+            and not member.lanes.has_stream
+        ]
+        return min(usable, key=lambda one: (one.load, one is not reserved), default=None)
+
+    def _reserve(self, pool: Pool, member: Member | None, now: float) -> None:
+        """Make this the pool's reserved process. The one before it takes any request again."""
+        before = self._reserved.pop(pool, None)
+        if member is not None:
+            self._reserved[pool] = member
+            _lanes_of(member).is_reserved = True
+            self._core.pools.update_room(member)
+        if before is not None and before is not member and before.lanes is not None:
+            before.lanes.is_reserved = False
+            self._core.pools.update_room(before)
+            self._scheduler.must_reschedule = True
+
+
+def _is_proven(request: Request) -> bool:
+    """Return True if the request is known to have killed or blocked a worker."""
+    return request.history.strikes > 0 or request.history.has_blocked
+
+
+def _turn(request: Request) -> tuple[bool, int]:
+    """Sort the newest request first: most that crash a process do so at once."""
+    return _is_proven(request), -request.id
+
+
+def _lanes_of(member: Member) -> Lanes:
+    assert member.lanes is not None
+    return member.lanes
