@@ -112,6 +112,7 @@ class Dial(AboutWorker):
     """The path of its Unix stream, or empty if it has none."""
     beside: bool
     """True if the process that it replaces serves until this one is ready."""
+    has_lanes: NotRequired[bool]
 
 
 class Exited(AboutWorker):

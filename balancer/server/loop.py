@@ -208,6 +208,7 @@ class Server:
             is_ours=True,
             must_ping=True,
             beside_older=command["beside"],
+            has_lanes=command.get("has_lanes", False),
         )
         self._transport.links.dial(target)
 

@@ -18,6 +18,7 @@ import zmq
 from balancer.core.events import (
     Action,
     Answer,
+    Cancel,
     CloseStream,
     Continue,
     Event,
@@ -114,6 +115,7 @@ class Transport:
             Refuse: self.frontend.refuse,
             Forget: self.frontend.forget,
             Kill: self.links.kill,
+            Cancel: self.links.cancel,
             Released: self.links.release,
         }
 

@@ -3,6 +3,8 @@
 HEADER_BYTES_MAX = 4096
 FRAME_BYTES_MAX_LEAST = 2 * HEADER_BYTES_MAX
 """The handshake and the headers must fit, even if max_body is small."""
+LANES_MAX = 4096
+"""The most requests that a worker takes at once."""
 BATCH_MAX = 1024
 """Most requests in one message between balancer and worker."""
 BATCH_ENTRY_BYTES_MAX = 1024

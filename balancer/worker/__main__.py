@@ -23,7 +23,7 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import zmq
 
@@ -32,17 +32,26 @@ from balancer.process.memory_allocator import keep_freed_memory
 from balancer.text.app_names import without_arguments
 from balancer.text.printable_text import quoted, short_message
 from balancer.text.units import parse_duration_s, parse_size_bytes
+from balancer.wire.size_limits import LANES_MAX
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
 from balancer.worker.finalizers import end_forked_worker, end_fresh_worker
 from balancer.worker.handler import Handler, build, current_request, load, set_alarm
-from balancer.worker.loading.handler_import import UnguardedScript, UnknownHandler, import_handler
+from balancer.worker.loading.handler_import import (
+    UnguardedScript,
+    UnknownHandler,
+    import_handler,
+    takes_batches,
+)
 from balancer.worker.loading.project_modules import HiddenModule, install
 from balancer.worker.recycling import RecycleLimits
 from balancer.worker.request_loop import WorkerSetup, serve
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.sockets.rep_socket import RepSocket
 from balancer.worker.stop_signal import StopSignal, ignore_handled_signals, set_signal_handler
+
+if TYPE_CHECKING:  # most workers have no lanes
+    from balancer.worker.lanes.router import LaneSetup
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
 ALARM_DELAY_S = 1.0
@@ -115,6 +124,7 @@ def main() -> int:
         began_at = time.monotonic()
         built = built or _build(options)
         options.load_ms = f"{(time.monotonic() - began_at) * 1000:.0f}"
+        _refuse_batches_in_lanes(built[0], options)
         handler = None if options.app else load(options.handler, built)
     except (UnknownHandler, HiddenModule, UnguardedScript) as error:
         launcher.report("unknown_handler", f"error: {error}", error=str(error))
@@ -122,7 +132,10 @@ def main() -> int:
     # Whatever user code raises here is a failed start, SystemExit too.
     except BaseException as error:
         return _report_boot_error(launcher, error)
-    if options.balancer_can_kill:
+    if options.concurrency > 1:
+        current_request.has_lanes = True
+        current_request.set_task_timer = lambda seconds: None  # the balancer cancels such a task
+    elif options.balancer_can_kill:
         current_request.set_task_timer = partial(set_alarm, delay_s=ALARM_DELAY_S)
     # Not before user code was imported: a context does not survive a fork.
     with zmq.Context() as context:
@@ -145,6 +158,14 @@ def _build(options: argparse.Namespace) -> tuple[Any, Any]:
         if loading.lacks_event_loop(error) and not (options.template or options.fork_workers):
             _start_again_in_event_loop(options, loading.chosen_loop_module())
         raise
+
+
+def _refuse_batches_in_lanes(target: Any, options: argparse.Namespace) -> None:
+    if options.concurrency > 1 and not options.app and takes_batches(target):
+        raise UnknownHandler(
+            f"{options.handler} has batch(), which takes its requests together: leave out "
+            "--concurrency, and raise --batch-max for larger batches"
+        )
 
 
 def _start_again_in_event_loop(options: argparse.Namespace, loop_module: str) -> NoReturn:
@@ -217,7 +238,8 @@ def _check(options: argparse.Namespace, launcher: LauncherPipe) -> None:
         took_s = template.load_s
         fields = {"hazard": template.hazard, "left_out": template.left_out}
     else:
-        _build(options) if options.app else import_handler(spec)
+        target = _build(options) if options.app else import_handler(spec)
+        _refuse_batches_in_lanes(target, options)
         took_s = time.monotonic() - began_at
     took_ms = f"{took_s * 1000:.0f}"
     text = f"{without_arguments(spec)} is usable: imported in {took_ms} ms"
@@ -228,8 +250,17 @@ def _run_handler(
     handler: Handler, context: zmq.SyncContext, options: argparse.Namespace, launcher: LauncherPipe
 ) -> int:
     """Answer requests until the worker ends. Return the exit code."""
-    poll = _prepare_for(handler, has_alarm=handler.has_try_timeout and options.key is None)
+    has_alarm = handler.has_try_timeout and options.key is None and options.concurrency == 1
+    poll = _prepare_for(handler, has_alarm=has_alarm)
     try:
+        if options.concurrency > 1:
+            from balancer.worker.async_handlers import process_loop  # slow to import
+            from balancer.worker.lanes import functions
+
+            listen = partial(_listen_with_lanes, handler, context, options, launcher)
+            with closing(handler):
+                process_loop().run(functions.serve(handler, listen))
+                return _report_end(launcher)
         # The sockets close first: the balancer sees us gone before close() takes its time.
         with closing(handler), _listen(handler, context, options, launcher, poll) as setup:
             serve(setup, handler)
@@ -242,20 +273,22 @@ def _run_app(
     app: Any, context: zmq.SyncContext, options: argparse.Namespace, launcher: LauncherPipe
 ) -> int:
     """Answer HTTP requests until the worker ends. Return the exit code."""
-    from balancer.worker.app.loading import serve_app
+    from balancer.worker.app.loading import serve_app, serve_app_in_lanes
 
     exit_code = None
 
     @contextmanager
-    def listen(poll: Poll | None) -> Iterator[WorkerSetup]:
+    def listen(*poll: Poll | None) -> Iterator[Any]:
         nonlocal exit_code
-        with _listen(None, context, options, launcher, poll) as setup:
+        opener: Any = _listen if options.concurrency == 1 else _listen_with_lanes
+        with opener(None, context, options, launcher, *poll) as setup:
             exit_code = 0
             yield setup
             exit_code = _report_end(launcher)
 
     try:
-        serve_app(app, listen, options.stop_grace)
+        serve = serve_app if options.concurrency == 1 else serve_app_in_lanes
+        serve(app, listen, options.stop_grace)
     except CannotListen:
         return EXIT_BOOT_ERROR
     except BaseException as error:
@@ -274,12 +307,7 @@ def _listen(
     poll: Poll | None,
 ) -> Iterator[WorkerSetup]:
     """Open the worker's sockets, and report that it is ready. Raise CannotListen if that fails."""
-    if not options.template:  # else the template has frozen what it loaded
-        _freeze_what_is_loaded()
-    stop_signals = {options.stop_signal}
-    if options.launcher_fd is None:
-        stop_signals.add(signal.SIGINT)
-    with closing(StopSignal(*stop_signals)) as stop, ExitStack() as sockets:
+    with closing(_prepare_to_listen(options)) as stop, ExitStack() as sockets:
         inbox: Any
         if options.key is None:
             try:
@@ -296,15 +324,55 @@ def _listen(
 
             inbox = KeyedInbox(context, options.private_dir, options.max_body, stop, poll)
             sockets.callback(inbox.close)
-            _listen_with_key(inbox, options.key, launcher)
+            _listen_with_key(inbox, options.key, handler, launcher)
             address = options.bind
-            for one in (handler, *handler.methods.values()) if handler else ():
-                one.has_key = True
         _report_ready(handler, options, launcher, address)
         yield WorkerSetup(inbox, stop, options.max_body, _recycle_limits(options, launcher))
 
 
-def _listen_with_key(inbox: Any, key_path: str, launcher: LauncherPipe) -> None:
+@contextmanager
+def _listen_with_lanes(
+    handler: Handler | None,
+    context: zmq.SyncContext,
+    options: argparse.Namespace,
+    launcher: LauncherPipe,
+) -> "Iterator[LaneSetup]":
+    """Do the same as ``_listen``, for a worker with ``--concurrency``."""
+    from balancer.worker.lanes.router import LaneSetup
+    from balancer.worker.lanes.sockets import KeyedLaneSockets, LaneSockets
+
+    with closing(_prepare_to_listen(options)) as stop, ExitStack() as stack:
+        if options.key is None:
+            sockets = stack.enter_context(closing(LaneSockets(stop)))
+            try:
+                address = sockets.bind(context, options.bind, options.max_body)
+            except zmq.ZMQError as error:
+                _report_boot_error(launcher, error)
+                raise CannotListen from error
+        else:
+            sockets = KeyedLaneSockets(context, options.private_dir, options.max_body, stop)
+            stack.callback(sockets.close)
+            _listen_with_key(sockets, options.key, handler, launcher)
+            address = options.bind
+        _report_ready(handler, options, launcher, address)
+        limits = options.concurrency, options.max_body, options.stop_grace
+        recycling = _recycle_limits(options, launcher), launcher.request_recycling
+        yield LaneSetup(sockets, stop, *limits, *recycling)
+
+
+def _prepare_to_listen(options: argparse.Namespace) -> StopSignal:
+    """End the start of the worker, and return the signal that stops it."""
+    if not options.template:  # else the template has frozen what it loaded
+        _freeze_what_is_loaded()
+    stop_signals = {options.stop_signal}
+    if options.launcher_fd is None:
+        stop_signals.add(signal.SIGINT)
+    return StopSignal(*stop_signals)
+
+
+def _listen_with_key(
+    inbox: Any, key_path: str, handler: Handler | None, launcher: LauncherPipe
+) -> None:
     from balancer.net.keys.curve import Unprotected
     from balancer.net.keys.key_file import KeyFileError
 
@@ -313,6 +381,8 @@ def _listen_with_key(inbox: Any, key_path: str, launcher: LauncherPipe) -> None:
     except (KeyFileError, Unprotected, zmq.ZMQError) as error:
         launcher.report("boot_error", str(error), error=str(error), traceback=str(error))
         raise CannotListen from error
+    for one in (handler, *handler.methods.values()) if handler else ():
+        one.has_key = True
 
 
 def _recycle_limits(options: argparse.Namespace, launcher: LauncherPipe) -> RecycleLimits | None:
@@ -342,6 +412,8 @@ def _report_ready(
         set_signal_handler(signal.SIGTERM, launcher.report_sigterm)
     text = f"worker {options.name or without_arguments(options.handler)} is ready on {address}"
     fields = {"routes": " ".join(handler.routes)} if handler and handler.routes else {}
+    if options.concurrency > 1:
+        fields["lanes"] = str(options.concurrency)
     if options.describe:
         from balancer.worker.loading.descriptions import describe_handler  # inspect is slow to load
 
@@ -420,6 +492,8 @@ def _parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument(
         "--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="SIZE", help=help
     )
+    help = "how many requests the worker takes at once (default: 1)"
+    parser.add_argument("--concurrency", type=_lanes, default=1, metavar="N", help=help)
     parser.add_argument("--balancer-can-kill", action="store_true", help=argparse.SUPPRESS)
     help = "with --app: time for background tasks and the shutdown at a stop (default: %(default)s)"
     parser.add_argument(
@@ -456,6 +530,12 @@ def _address_problem(text: str, key: str | None) -> str:
         "add --key with a copy of the cluster's key file (if it has none yet, run "
         f"'{KEY_COMMAND}')"
     )
+
+
+def _lanes(text: str) -> int:
+    if not (text.isdecimal() and len(text) < 10 and 1 <= int(text) <= LANES_MAX):
+        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number from 1 to {LANES_MAX}")
+    return int(text)
 
 
 def _duration_s(text: str) -> float:

@@ -196,10 +196,15 @@ def _print_tasks_and_end(number: int, _: FrameType | None) -> None:
     for task in loop.tasks()[:TASKS_PRINTED_MAX]:
         name = "The request" if task is loop.request_task else f"Background task {task.get_name()}"
         lines += [f"{name} waits here (most recent call first):"]
-        lines += [*_frames(task.get_coro())][::-1][:FRAMES_PRINTED_MAX]
+        lines += where_task_waits(task)
     os.write(STDERR, "\n".join([*lines, ""]).encode(errors="replace"))  # as faulthandler does
     signal.signal(number, signal.SIG_DFL)
     os.kill(os.getpid(), number)
+
+
+def where_task_waits(task: asyncio.Task[Any]) -> list[str]:
+    """Return the lines of a task's stack, the most recent call first."""
+    return [*_frames(task.get_coro())][::-1][:FRAMES_PRINTED_MAX]
 
 
 def _frames(waiting: Any) -> Iterator[str]:

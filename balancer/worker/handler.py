@@ -76,9 +76,11 @@ class CurrentRequest:
     """The process-wide state of the running request, which ``current()`` and ``replace_worker``
     use."""
 
-    __slots__ = ("make_current", "set_task_timer", "spoilt_because", "task_ends_at")
+    __slots__ = ("has_lanes", "make_current", "set_task_timer", "spoilt_because", "task_ends_at")
 
     def __init__(self) -> None:
+        self.has_lanes = False
+        """True with ``--concurrency``. Only ``own_request`` then tells which request is meant."""
         self.make_current: Callable[[], Current] | None = None
         """Creates the description, but only if user code calls ``current()``, which is rare."""
         self.set_task_timer: Callable[[float], object] = set_alarm
@@ -90,11 +92,11 @@ class CurrentRequest:
         """The reason that the handler gave to ``replace_worker``."""
 
 
-# One per process, not per thread or context: a worker handles one request at a time, and threads
-# that the handler starts for it ask about the same request.
+# One per process, not per thread or context: without lanes a worker handles one request at a time,
+# and threads that the handler starts for it ask about the same request.
 current_request = CurrentRequest()
 own_request = ContextVar[Callable[[], Current] | None]("own_request", default=None)
-"""Set in the tasks of an ASGI application, because those outlive their requests."""
+"""Set in each lane, and in the tasks of an ASGI application, which outlive their requests."""
 
 
 def current() -> Current:
@@ -103,12 +105,25 @@ def current() -> Current:
     In ``batch()`` the result covers the whole batch: the id of the first request, the highest
     attempt and the earliest deadline. Raises RuntimeError if no request is being handled.
     """
+    if current_request.has_lanes:
+        return _in_own_lane("current()")()
     make_current = own_request.get() or current_request.make_current
     if make_current is None:
         raise RuntimeError("current() can only be called while a handler works on a request")
     found = make_current()
     ends_at = current_request.task_ends_at
     return found if ends_at is None else found._replace(deadline=min(found.deadline, ends_at))
+
+
+def _in_own_lane(function: str) -> Callable[[], Current]:
+    """Return what describes the caller's request, or raise RuntimeError if it has none."""
+    make_current = own_request.get()
+    if make_current is None:
+        raise RuntimeError(
+            f"{function} can only be called while a handler works on a request; with "
+            "--concurrency, start the handler's own threads through contextvars.copy_context().run"
+        )
+    return make_current
 
 
 def replace_worker(reason: object = "") -> None:
@@ -118,7 +133,9 @@ def replace_worker(reason: object = "") -> None:
     further request. ``reason`` is for the log: a text, or the exception that was the cause.
     Raises RuntimeError if no request is being handled.
     """
-    if current_request.make_current is None:
+    if current_request.has_lanes:
+        _in_own_lane("replace_worker()")
+    elif current_request.make_current is None:
         raise RuntimeError("replace_worker() can only be called while a handler works on a request")
     if current_request.spoilt_because is None:
         text = describe(reason) if isinstance(reason, BaseException) else str(reason)
@@ -141,6 +158,8 @@ class Handler:
     ) -> None:
         self.call = call
         """The user's function. Callers must set ``current_request`` as ``handle`` does."""
+        self.call_async: Callable[[Any], Any] | None = None
+        """The user's function if it is async, for a caller that awaits its result itself."""
         self._close = close
         self.is_batch_handler = is_batch_handler
         """True if the handler takes a list of requests and returns a list of results."""
@@ -241,6 +260,8 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
         limits=limits,
     )
     handler.unpacks = unpacking is not None
+    if handler.uses_event_loop:
+        handler.call_async = _limited(unpacking or call, limits._replace(try_timeout_s=None))
     if yields(call) and not is_batch_handler:
         _prepare_streams(handler, run, limits)
     return handler

@@ -33,10 +33,15 @@ class _SpoiltBatch(Exception):
 
 def pong(handler: Handler) -> list[bytes]:
     """Return the worker's reply to the balancer's ping: how it takes batches, and its timeouts."""
-    tasks = {name: one.limits for name, one in (handler.methods or {"": handler}).items()}
-    timeouts_s = {name: one.try_timeout_s for name, one in tasks.items() if one.try_timeout_s}
+    timeouts_s = task_timeouts_s(handler)
     usual = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
     return [worker_messages.add_task_timeouts(usual[0], timeouts_s)] if timeouts_s else usual
+
+
+def task_timeouts_s(handler: Handler) -> dict[str, float]:
+    """Return each ``@task(try_timeout=…)`` by method. The name is empty for a plain function."""
+    tasks = {name: one.limits for name, one in (handler.methods or {"": handler}).items()}
+    return {name: one.try_timeout_s for name, one in tasks.items() if one.try_timeout_s}
 
 
 def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> list[bytes]:
@@ -55,6 +60,11 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
     except _SpoiltBatch:
         # No request gets an answer. As after a death, each goes to another process alone.
         return worker_messages.EMPTY_REPLY
+    return answer_task(task, handler, max_body_bytes)
+
+
+def answer_task(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
+    """Do the same as ``answer`` for a decoded message that is no batch."""
     if task.is_ping:
         handler.end_stream()  # its balancer is gone, and this is the next one
         return pong(handler)

@@ -50,21 +50,15 @@ class GeneratorStream:
         except StopIteration:
             return worker_messages.END_REPLY, False
         except BaseException as error:
-            if self._has_begun and isinstance(error, Decline | Retry):
-                error = RuntimeError(f"{describe(error)} (raised after the first chunk)")
-            return reply_to_error(about, error), False
+            to_error = reply_to_late_error if self._has_begun else reply_to_error
+            return to_error(about, error), False
         finally:
             current_request.make_current = None
         self._has_begun = True
-        try:
-            reply = [worker_messages.CHUNK_HEADER, *pack_result(task, chunk)]
-        except BaseException as error:
+        reply, is_chunk = reply_with_chunk(about, chunk, max_body_bytes)
+        if not is_chunk:
             self.close()
-            return reply_to_unpackable(about, chunk, error), False
-        if len(reply[-1]) > max_body_bytes:
-            self.close()
-            return reply_to_too_large(about, len(reply[-1]), max_body_bytes), False
-        return reply, True
+        return reply, is_chunk
 
     def close(self) -> None:
         """Close the generator, so that its ``finally`` runs. An exception is only logged."""
@@ -75,6 +69,24 @@ class GeneratorStream:
             log_problem(self._task, format_traceback(error))
         finally:
             current_request.make_current = None
+
+
+def reply_with_chunk(task: Task, chunk: Any, max_body_bytes: int) -> tuple[list[bytes], bool]:
+    """Return the reply with this chunk and True, or an error that ends the stream and False."""
+    try:
+        reply = [worker_messages.CHUNK_HEADER, *pack_result(task, chunk)]
+    except BaseException as error:
+        return reply_to_unpackable(task, chunk, error), False
+    if len(reply[-1]) > max_body_bytes:
+        return reply_to_too_large(task, len(reply[-1]), max_body_bytes), False
+    return reply, True
+
+
+def reply_to_late_error(task: Task, error: BaseException) -> list[bytes]:
+    """Return the reply to an exception after the first chunk, when no worker can take over."""
+    if isinstance(error, Decline | Retry):
+        error = RuntimeError(f"{describe(error)} (raised after the first chunk)")
+    return reply_to_error(task, error)
 
 
 def answer(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | None:

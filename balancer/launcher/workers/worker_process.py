@@ -51,6 +51,7 @@ class Boot:
     load_ms: str = ""
     routes: tuple[str, ...] = ()
     descriptions: str = ""
+    has_lanes: bool = False
 
 
 @dataclass(slots=True)
@@ -194,6 +195,7 @@ class WorkerProcess:
                 "endpoint": self.endpoint,
                 "stream_path": self._stream_path,
                 "beside": beside,
+                "has_lanes": self.boot.has_lanes,
             }
         )
 
@@ -227,6 +229,7 @@ class WorkerProcess:
             self.boot.load_ms = report.get("load_ms", "")
             self.boot.routes = tuple(report.get("routes", "").split())
             self.boot.descriptions = report.get("descriptions", "")
+            self.boot.has_lanes = "lanes" in report
             self._observer.on_booted(self)
 
     def request_recycling(self, why: str) -> None:

@@ -42,7 +42,12 @@ def main() -> int:
     # On Dask, the agent kills the worker.
     on_kill_order = supervisor.on_kill_order if kind is Supervisor else None
     connections = PeerConnections(
-        loop, listener, lambda: supervisor.paths(keys.secrets()), log, on_kill_order
+        loop,
+        listener,
+        lambda: supervisor.paths(keys.secrets()),
+        log,
+        on_kill_order,
+        has_lanes=options.concurrency > 1,
     )
     keys.watch(loop.after, log)
     while supervisor.exit_code is None:

@@ -15,6 +15,7 @@ from balancer.net.listener import Acceptor, Listener
 from balancer.net.log_throttle import LogThrottle
 from balancer.process.event_loop import Loop
 from balancer.wire.encoding import WireError
+from balancer.wire.lane_messages import GREETING_END
 from balancer.wire.zmtp.curve_handshake import (
     BYTES_MAX,
     GREETING,
@@ -48,8 +49,13 @@ class PeerConnections:
         paths: Callable[[], Sequence[str]],
         log: Callable[[str], None],
         on_kill_order: Callable[[bytes], None] | None = None,
+        *,
+        has_lanes: bool = False,
     ) -> None:
         self._on_kill_order = on_kill_order
+        self._greeting = SUPERVISOR_GREETING if on_kill_order else GREETING
+        if has_lanes:
+            self._greeting = self._greeting[: -len(GREETING_END)] + GREETING_END
         self._paths = paths
         self._log = log
         self._changed = threading.Condition()
@@ -95,7 +101,7 @@ class PeerConnections:
     def _serve(self, peer: socket.socket, host: str, paths: Sequence[str]) -> None:
         try:
             # A peer that just leaves is not logged: health checks and the balancer's diagnosis do.
-            handshake = PeerHandshake(peer, self._on_kill_order)
+            handshake = PeerHandshake(peer, self._on_kill_order, self._greeting)
             with suppress(OSError), handshake.complete(paths) as worker:
                 with self._changed:
                     self._handshakes.remove(peer)
@@ -126,12 +132,15 @@ class PeerHandshake:
     secret; they are tried in turn. The few bytes fit into the buffers of non-blocking sockets."""
 
     def __init__(
-        self, peer: socket.socket, on_kill_order: Callable[[bytes], None] | None = None
+        self,
+        peer: socket.socket,
+        on_kill_order: Callable[[bytes], None] | None = None,
+        greeting: bytes = GREETING,
     ) -> None:
         self._peer = peer
         self._on_kill_order = on_kill_order
         self._ends_at = monotonic() + TIMEOUT_S
-        self._curve = CurveHandshake(SUPERVISOR_GREETING if on_kill_order else GREETING)
+        self._curve = CurveHandshake(greeting)
 
     def complete(self, paths: Sequence[str]) -> socket.socket:
         """Run the handshake, and return the connection to the worker's socket that accepts the

@@ -8,6 +8,7 @@ from functools import partial
 import zmq
 
 from balancer.core.events import (
+    Cancel,
     CloseStream,
     Event,
     Forward,
@@ -20,6 +21,7 @@ from balancer.core.events import (
 )
 from balancer.server.links.endpoint_reconnect import Endpoints
 from balancer.server.links.keyed_link import KeyedLink
+from balancer.server.links.lane_link import LaneLink
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.unix_stream_link import StreamLink
@@ -110,7 +112,7 @@ class Links:
     def _check_link(self, link: Link) -> Iterator[Event]:
         for event in link.read():
             if isinstance(event, WorkerLost):
-                is_refused = isinstance(link, KeyedLink) and not link.is_accepted
+                is_refused = link.target.secret is not None and not link.is_accepted
                 has_successor = is_refused and self.endpoints.try_next_secret(link.worker)
                 self._close(link)
                 if has_successor:
@@ -130,7 +132,7 @@ class Links:
 
     def forward(self, action: Forward, name: str, payload: Blob, route: str | None) -> None:
         """Send a client's request to the chosen worker, under the request id ``name``."""
-        link = self.open.get(action.worker)
+        link = self.open.get(action.worker) or self._link_of_lane(action.worker)
         if link is None or not link.send_request(name, action, payload, route):
             self._report_undelivered(action.worker, link)
         else:
@@ -150,15 +152,29 @@ class Links:
 
     def ask_next(self, action: Forward, name: str) -> None:
         """Ask a worker that streams its result for the next chunk."""
-        link = self.open.get(action.worker)
+        link = self.open.get(action.worker) or self._link_of_lane(action.worker)
         if link is None or not link.ask_next(name, action):
             self._report_undelivered(action.worker, link)
 
     def close_stream(self, action: CloseStream) -> None:
         """Tell a worker to end its open stream."""
-        link = self.open.get(action.worker)
-        if link is None or not link.close_stream(action.remaining_s):
+        link = self.open.get(action.worker) or self._link_of_lane(action.worker)
+        if link is None or not link.close_stream(action):
             self._report_undelivered(action.worker, link)
+
+    def cancel(self, action: Cancel) -> None:
+        """Tell a worker to cancel the request in one of its lanes."""
+        link = self._link_of_lane(action.worker)
+        if link is not None:
+            link.cancel(action)
+
+    def _link_of_lane(self, lane: WorkerId) -> LaneLink | None:
+        """Return the link of a lane's process, and have it read, as it needs after each send."""
+        link = self.open.get(WorkerId(lane.slot, lane.incarnation))
+        if not isinstance(link, LaneLink):
+            return None
+        self.needs_check[link] = None
+        return link
 
     def _report_undelivered(self, worker: WorkerId, link: Link | None) -> None:
         """Emit the event that a request certainly did not reach its worker. ``link`` is None if
@@ -166,14 +182,18 @@ class Links:
         cause = link.loss_cause if link is not None else None
         if cause is None or cause not in (LossCause.KEY_REMOVED, LossCause.ASKED_FOR_REPLACEMENT):
             cause = LossCause.ALREADY_DISCONNECTED
-        self._emit(WorkerLost(worker, cause, undelivered=True))
+        if worker.lane:
+            process = WorkerId(worker.slot, worker.incarnation)
+            self._emit(WorkerLost(process, cause, undelivered_lanes=(worker.lane,)))
+        else:
+            self._emit(WorkerLost(worker, cause, undelivered=True))
         if link is not None:
             self.needs_check[link] = None
 
     def watch(self, worker: WorkerId, size_bytes: int) -> None:
         """Check a worker's connection before a request is sent, so that a request for a dead worker
         counts as undelivered. One that goes over the Unix socket needs no check."""
-        link = self.open.get(worker)
+        link = self.open.get(worker) or self._link_of_lane(worker)
         if link is not None and not (isinstance(link, StreamLink) and link.streams(size_bytes)):
             link.watch()
 
@@ -196,9 +216,14 @@ class Links:
         self._selector.register(monitor, selectors.EVENT_READ, lambda: self._on_monitor_event(link))
         if link.counts_bytes:
             link.watch_silence(self._after, self._on_monitor_event)
+        if isinstance(link, LaneLink):
+            link.watch_loop(self._after, self._on_monitor_event)
         self.needs_check[link] = None
 
     def _new_link(self, target: Target) -> Link:
+        if target.has_lanes:
+            key = None if target.secret is None else self.endpoints.key
+            return LaneLink(self._context, target, self._max_body_bytes, key)
         if target.secret is not None:
             assert self.endpoints.key is not None
             return KeyedLink(self._context, target, self._max_body_bytes, self.endpoints.key)

@@ -187,13 +187,14 @@ class Endpoints:
         target = Target(
             self._new_worker(endpoint),
             endpoint.numeric_address,
-            must_ping=endpoint.probe,
+            must_ping=endpoint.probe or endpoint.capabilities.has_lanes,
             beside_older=endpoint.follows_another,
             capabilities=endpoint.capabilities,
             # The last secret comes first, because a link with it outlasts the change of the key.
             secret=endpoint.untried_secrets.pop() if endpoint.untried_secrets else None,
             configured_address=endpoint.address,
             kill_token=new_token() if endpoint.capabilities.takes_kill_orders else b"",
+            has_lanes=endpoint.capabilities.has_lanes,
         )
         self._dial(target)
 

@@ -52,8 +52,6 @@ class KeyedLink(Link):
         self, context: zmq.SyncContext, target: Target, max_body_bytes: int, settings: KeySettings
     ) -> None:
         super().__init__(context, target, max_body_bytes)
-        self.is_accepted = False
-        """The handshake has succeeded."""
         self._settings = settings
 
     def send_request(
@@ -82,12 +80,3 @@ class KeyedLink(Link):
         self._on_sent(False, 0)
         self._lose(LossCause.KEY_REMOVED)
         return None
-
-    def _on_monitor_event(self, event: int) -> None:
-        self.is_accepted = self.is_accepted or event == zmq.EVENT_HANDSHAKE_SUCCEEDED
-        if self.is_accepted or event == zmq.EVENT_CONNECT_RETRIED:
-            super()._on_monitor_event(event)
-        elif event == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
-            self._lose(LossCause.WRONG_KEY)
-        else:
-            self._lose(LossCause.NO_HANDSHAKE)

@@ -1,6 +1,7 @@
 """The balancer's connection to one worker: send requests, read replies, detect its death.
 
 ``unix_stream_link`` adds a Unix stream for our own workers, which carries all but large tasks.
+``lane_link`` is for workers that take several requests at once.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -14,11 +15,13 @@ from balancer.core.events import (
     END_STATUS,
     BatchReplied,
     ChunkArrived,
+    CloseStream,
     Event,
     Forward,
     ReplyArrived,
     RequestId,
     WorkerConnected,
+    WorkerId,
     WorkerLost,
     WorkerReady,
 )
@@ -64,6 +67,8 @@ class Link:
         """The worker has asked about its request, so it has read it."""
         self._is_ours = target.is_ours
         self._max_body_bytes = max_body_bytes
+        self.is_accepted = False
+        """True once the handshake has succeeded."""
         self._is_new = False
         """The handshake has succeeded, but WorkerConnected was not emitted yet."""
         self._is_pinging = False
@@ -92,18 +97,21 @@ class Link:
     ) -> bool:
         """Send one request to the worker, under the id ``name``. Return False if it was certainly
         not delivered."""
-        return self.send(
-            worker_messages.encode_task(
-                name,
-                attempt.attempt,
-                attempt.remaining_s,
-                attempt.expires_at if self._is_ours else None,
-                payload,
-                attempt.wants_time,
-                route,
-                attempt.declined,
-                self.keeps_empty,
-            )
+        return self.send(self._encode_request(name, attempt, payload, route))
+
+    def _encode_request(
+        self, name: str, attempt: Forward, payload: Blob, route: str | None
+    ) -> list[Any]:
+        return worker_messages.encode_task(
+            name,
+            attempt.attempt,
+            attempt.remaining_s,
+            attempt.expires_at if self._is_ours else None,
+            payload,
+            attempt.wants_time,
+            route,
+            attempt.declined,
+            self.keeps_empty,
         )
 
     def send_batch(
@@ -134,12 +142,15 @@ class Link:
     def ask_next(self, name: str, attempt: Forward) -> bool:
         """Ask for the next chunk of the worker's stream. Return False if that was certainly not
         delivered."""
-        expires_at = attempt.expires_at if self._is_ours else None
-        return self.send(worker_messages.encode_next(name, attempt.remaining_s, expires_at))
+        return self.send(self._encode_next(name, attempt))
 
-    def close_stream(self, remaining_s: float | None) -> bool:
+    def _encode_next(self, name: str, attempt: Forward) -> list[bytes]:
+        expires_at = attempt.expires_at if self._is_ours else None
+        return worker_messages.encode_next(name, attempt.remaining_s, expires_at)
+
+    def close_stream(self, action: CloseStream) -> bool:
         """Tell the worker to end its stream. Return False if that was certainly not delivered."""
-        return self.send(worker_messages.encode_close(remaining_s))
+        return self.send(worker_messages.encode_close(action.remaining_s))
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
         """Send the worker a message that holds this number of requests. Return False if it was
@@ -203,20 +214,24 @@ class Link:
                 frames, expected, self._max_body_bytes, self._is_ours
             )
             return BatchReplied(self.worker, replies, took_s)
+        return self._reply_event(self.worker, frames)
+
+    def _reply_event(self, worker: WorkerId, frames: Sequence[Part]) -> Event:
+        """Decode the reply to one request, which this worker or lane had."""
         reply = decode_worker_reply(frames, self._max_body_bytes, self._is_ours)
         if len(frames) == 1:
-            return ReplyArrived(self.worker, reply)
+            return ReplyArrived(worker, reply)
         took_s = decode_took_s(frames)
         if took_s is None and reply.status in (CHUNK_STATUS, END_STATUS):
-            return ChunkArrived(self.worker, reply)
-        return ReplyArrived(self.worker, reply, took_s)
+            return ChunkArrived(worker, reply)
+        return ReplyArrived(worker, reply, took_s)
 
     def _answer_question(self, attempt: Forward) -> None:
         """Tell the worker whether its client still waits. Its attempt goes on either way."""
         if self.is_open(attempt.request):
             self.send(worker_messages.WAIT_MESSAGE)
         else:
-            self.close_stream(attempt.remaining_s)
+            self.send(worker_messages.encode_close(attempt.remaining_s))
 
     def _lose(self, cause: LossCause) -> None:
         self.loss_cause = self.loss_cause or cause
@@ -282,7 +297,12 @@ class Link:
             after(CHECK_INTERVAL_S, lambda: self.watch_silence(after, on_lost))
 
     def _on_monitor_event(self, event: int) -> None:
-        if event in worker_socket.LOSS_CAUSES:
+        self.is_accepted = self.is_accepted or event == zmq.EVENT_HANDSHAKE_SUCCEEDED
+        is_refused = self.target.secret is not None and not self.is_accepted
+        if is_refused and event != zmq.EVENT_CONNECT_RETRIED:
+            is_key = event == zmq.EVENT_HANDSHAKE_FAILED_AUTH
+            self._lose(LossCause.WRONG_KEY if is_key else LossCause.NO_HANDSHAKE)
+        elif event in worker_socket.LOSS_CAUSES:
             self._lose(worker_socket.LOSS_CAUSES[event])
         else:
             self._is_new = True

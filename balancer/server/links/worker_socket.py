@@ -1,4 +1,4 @@
-"""Open the ZeroMQ REQ socket to one worker, and set its options and timeouts.
+"""Open the ZeroMQ REQ socket to one worker, or a DEALER if it has lanes, and set its options.
 
 Each socket option has a measured reason. IMMEDIATE=0: with 1, libzmq drops replies that have
 arrived but were not read when the worker dies. RECONNECT_IVL is an hour, because a queued task must
@@ -15,7 +15,7 @@ from balancer.net.keys.curve import protect_client
 from balancer.net.zmq_socket import Monitor
 from balancer.server.links import worker_heartbeat
 from balancer.server.links.loss_causes import LossCause
-from balancer.wire import size_limits
+from balancer.wire import lane_messages, size_limits
 from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
 HANDSHAKE_IVL_MS = 1000
@@ -53,6 +53,7 @@ class Target(NamedTuple):
     """The address as the user gave it, perhaps with a host name."""
     kill_token: bytes = b""
     """The link's secret identity, if the worker's supervisor takes kill orders."""
+    has_lanes: bool = False
 
 
 def connect(
@@ -62,7 +63,9 @@ def connect(
     connects and disconnects. Raise ZMQError if no file descriptors are left."""
     address = target.address
     capabilities = target.capabilities
-    request = context.socket(zmq.REQ)
+    request = context.socket(zmq.DEALER if target.has_lanes else zmq.REQ)
+    if target.has_lanes:
+        request.hwm = lane_messages.MESSAGES_MAX
     _configure(request, capabilities, max_body_bytes)
     if target.secret is not None:
         _configure_for_network(request, target.secret)

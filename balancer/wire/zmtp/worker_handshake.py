@@ -9,6 +9,7 @@ from collections.abc import Generator
 from typing import NamedTuple
 
 from balancer.text.printable_text import printable_line
+from balancer.wire import lane_messages
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp import curve_handshake, kill_order
 from balancer.wire.zmtp.zmtp_frames import COMMAND, FRAMING, encode_command, split_field
@@ -41,6 +42,8 @@ class Capabilities(NamedTuple):
     answers_heartbeats: bool
     takes_kill_orders: bool = False
     """Its supervisor kills it when the balancer orders that."""
+    has_lanes: bool = False
+    """It takes several requests at once."""
 
 
 CURRENT = Capabilities(sends_ready=True, answers_heartbeats=True)
@@ -111,6 +114,7 @@ def _examine_curve(
         sends_ready=True,
         answers_heartbeats=theirs[0] >= 1,
         takes_kill_orders=kill_order.takes_kill_orders(start),
+        has_lanes=theirs.endswith(lane_messages.GREETING_END),
     )
 
 
@@ -147,9 +151,9 @@ def _examine_3() -> Generator[HandshakeStep, bytes, Capabilities]:
         raise WireError(f"it requires {_shown(mechanism)} security: turn that off on its socket")
     yield HandshakeStep(0, unsent)
     head, unsent = yield from _read_first(2, encode_ready(b"REQ"))
-    _check_ready((yield from _read_command(head)))
+    identity = _check_ready((yield from _read_command(head)))
     if minor >= 1:
-        return CURRENT
+        return CURRENT._replace(has_lanes=identity == lane_messages.IDENTITY)
     # libzmq 4.0 to 4.2 all announce version 3.0, but only 4.2 answers heartbeats.
     try:
         head = yield HandshakeStep(
@@ -181,7 +185,9 @@ def _read_command(start: bytes) -> Generator[HandshakeStep, bytes, bytes]:
     return (yield HandshakeStep(head.size_bytes))
 
 
-def _check_ready(command: bytes) -> None:
+def _check_ready(command: bytes) -> bytes:
+    """Check the worker's READY command, and return the identity in it."""
+    identity = b""
     name, properties = split_field(command, 1)
     if name == b"ERROR":
         raise WireError("it refuses the connection: check which addresses its ZAP handler allows")
@@ -192,6 +198,9 @@ def _check_ready(command: bytes) -> None:
         value, properties = split_field(properties, 4)
         if name.lower() == b"socket-type":
             _check_socket_type(value)
+        elif name.lower() == b"identity":
+            identity = value
+    return identity
 
 
 def _check_socket_type(name: bytes) -> None:

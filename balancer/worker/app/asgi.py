@@ -1,12 +1,14 @@
 """Serve an ASGI application on an event loop that runs from its startup to its shutdown.
 
-Each request is a task. The loop reads a lane when its descriptor is readable, and never waits in
-it, so one loop can serve several lanes. A lane is free when the response has ended. What follows
-then, such as a background task, runs beside later requests.
+Each request is a task. The loop reads the lane when its descriptor is readable, and never waits in
+it. The lane is free when the response has ended. What follows then, such as a background task, runs
+beside later requests. With ``--concurrency``, ``lanes/apps.py`` takes the place of ``AsgiLane``.
 """
 
 import asyncio
 import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from contextvars import copy_context
 from functools import partial
 from typing import Any
@@ -28,13 +30,22 @@ are then cancelled. The rest is for the application's shutdown."""
 
 async def serve(app: AsgiApp, listen: Listen, stop_grace_s: float) -> None:
     """Run the application's startup, answer HTTP requests until the worker stops, and shut down."""
-    lifespan = Lifespan(app)
     descriptors = DescriptorSet()
     calls: set[asyncio.Task[None]] = set()
+    async with running(app, calls, stop_grace_s) as state:
+        with listen(descriptors) as setup:
+            await AsgiLane(app, state, calls, setup, descriptors.fileno()).serve()
+
+
+@asynccontextmanager
+async def running(
+    app: AsgiApp, calls: set[asyncio.Task[None]], stop_grace_s: float
+) -> AsyncIterator[dict[str, Any]]:
+    """Run the application's startup, and yield its state. Then end its ``calls`` and shut down."""
+    lifespan = Lifespan(app)
     await lifespan.announce("startup")
     try:
-        with listen(descriptors) as setup:
-            await AsgiLane(app, lifespan.state, calls, setup, descriptors.fileno()).serve()
+        yield lifespan.state
     finally:
         await _end_background_tasks(calls, stop_grace_s)
         await lifespan.announce("shutdown")

@@ -18,6 +18,9 @@ ONE_MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 class AsgiCall:
     """One call of an ASGI application."""
 
+    is_cancelled = False
+    """True if the balancer has cancelled the request, so that a CancelledError is no failure."""
+
     _body: BinaryIO
     _has_given_body = False
     _has_ended_response = False
@@ -46,7 +49,8 @@ class AsgiCall:
             if not (exchange.response.is_complete or exchange.client_has_left):
                 raise RuntimeError("the application returned without completing its response")
         except BaseException as error:
-            if not (exchange.is_ended and isinstance(error, asyncio.CancelledError)):
+            is_expected = exchange.is_ended or self.is_cancelled
+            if not (is_expected and isinstance(error, asyncio.CancelledError)):
                 exchange.fail(error)
         if not exchange.is_ended:
             self._end()

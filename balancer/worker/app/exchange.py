@@ -27,7 +27,7 @@ from balancer.wire.http_messages import VERSION, FileRange, HttpRequest
 from balancer.wire.worker_messages import CHUNK_HEADER, encode_bytes, encode_value
 from balancer.worker.app.response import AppResponse
 from balancer.worker.app.response_file import ResponseFile, whole_body
-from balancer.worker.app.ticker import TICK_S, Ticker
+from balancer.worker.app.ticker import TICK_S
 from balancer.worker.exception_text import describe, format_traceback
 from balancer.worker.handler import Current
 from balancer.worker.replies import current_for, reply_to_error, reply_to_too_large
@@ -47,12 +47,19 @@ class NoReader(BrokenPipeError):
     """Raised in an application that writes what nobody reads."""
 
 
+class StartsTicks(Protocol):
+    """Has an exchange advanced every TICK_S for as long as it has news."""
+
+    def start(self) -> None: ...
+
+
 class Sockets(Protocol):
     """What an exchange needs of its lane."""
 
     max_body_bytes: int
-    ticker: Ticker
 
+    @property
+    def ticker(self) -> StartsTicks: ...
     @property
     def lock(self) -> AbstractContextManager[object]: ...
     @property

@@ -3,15 +3,14 @@
 import os
 from _thread import RLock
 from collections.abc import Callable, Sequence
-from time import monotonic
 from typing import TYPE_CHECKING, cast
 
-from balancer.values.payloads import unpack_value
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import BEGIN, Task, whole_task_of
 from balancer.wire.encoding import Blob, WireError
 from balancer.worker import fork_guard, streams
 from balancer.worker.app.exchange import Exchange
+from balancer.worker.app.http_tasks import open_exchange
 from balancer.worker.app.ticker import Ticker
 from balancer.worker.handler import current_request
 from balancer.worker.handler_calls import last_reply
@@ -19,13 +18,6 @@ from balancer.worker.request_loop import WorkerSetup
 
 if TYPE_CHECKING:
     from balancer.worker.sockets.inbox import Inbox
-
-NO_HTTP_REQUEST = "this worker serves a web application: send an HTTP request"
-_KEYS = {
-    *("method", "raw_path", "query_string", "http_version"),
-    *("scheme", "client", "server", "headers"),
-}
-"""The required keys of an HttpRequest. Compiled, that class counts all its keys as required."""
 
 
 class Lane:
@@ -76,19 +68,16 @@ class Lane:
 
     def _exchange_of(self, task: Task) -> Exchange | None:
         """Return the exchange that a task begins. Answer the task if it begins none."""
-        request = None if task.is_ping else unpack_value(task.payload)
-        now = monotonic()
         if task.is_ping:
-            self._inbox.send(worker_messages.PONG_ALONE)
+            opened: Exchange | list[bytes] = worker_messages.PONG_ALONE
         elif task.stream not in (None, BEGIN):
-            self._inbox.send(streams.answer_without_stream(task))
-        elif type(request) is not dict or not request.keys() >= _KEYS:
-            self._inbox.send(worker_messages.encode_error(400, NO_HTTP_REQUEST))
-        elif task.expires_at is not None and now >= task.expires_at:
-            self._inbox.send(worker_messages.EXPIRED_REPLY)
+            opened = streams.answer_without_stream(task)
         else:
-            return Exchange(self, task, request, now)  # type: ignore[arg-type]
-        return None
+            opened = open_exchange(self, task)
+        if isinstance(opened, list):
+            self._inbox.send(opened)
+            return None
+        return opened
 
     def receive_continuation(self, timeout_ms: int) -> Task | None:
         """Return the balancer's next message about the open exchange, or None if none has come."""

@@ -5,12 +5,15 @@ import signal
 from collections.abc import Callable
 from contextlib import closing
 from importlib import import_module
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from balancer.text.app_names import split_app
 from balancer.worker.app import wsgi
 from balancer.worker.loading.handler_import import UnknownHandler, import_object
 from balancer.worker.request_loop import Listen
+
+if TYPE_CHECKING:
+    from balancer.worker.lanes.router import ListenWithLanes
 
 App = Callable[..., Any]
 _WITHOUT_LOOP = ("no running event loop", "no current event loop")
@@ -82,6 +85,19 @@ def serve_app(app: App, listen: Listen, stop_grace_s: float) -> None:
     print_tasks_on(signal.SIGABRT)
     process_loop().adopt_current()
     process_loop().run(asgi.serve(app, listen, stop_grace_s))
+
+
+def serve_app_in_lanes(app: App, listen: "ListenWithLanes", stop_grace_s: float) -> None:
+    """Do the same as ``serve_app``, for several requests at once."""
+    from balancer.worker.async_handlers import print_tasks_on, process_loop
+    from balancer.worker.lanes import apps
+
+    if _is_asgi(app):
+        print_tasks_on(signal.SIGABRT)
+        process_loop().adopt_current()
+        process_loop().run(apps.serve_asgi(app, listen, stop_grace_s))
+    else:
+        process_loop().run(apps.serve_wsgi(app, listen))
 
 
 def _is_factory(target: Any) -> bool:

@@ -1,7 +1,7 @@
 """Pass an HTTP request to a WSGI application (PEP 3333).
 
-The application runs in the worker's main thread, as in gunicorn's sync workers. The adapters of
-other packages run it in a pool of threads beside an event loop, which a worker does not need.
+The application runs in the worker's main thread, as in gunicorn's sync workers. With
+``--concurrency`` it runs in threads (``lanes/apps.py``).
 """
 
 import io
@@ -39,7 +39,8 @@ def serve(app: WSGIApplication, listen: Listen) -> None:
 class WsgiCall:
     """One call of a WSGI application."""
 
-    def __init__(self, exchange: Exchange) -> None:
+    def __init__(self, exchange: Exchange, *, is_in_thread: bool = False) -> None:
+        self._is_in_thread = is_in_thread
         self._exchange = exchange
         self._response = exchange.response
         self._has_written = False
@@ -51,7 +52,9 @@ class WsgiCall:
         current_request.make_current = exchange.current
         try:
             with open_body(exchange.request) as body:
-                self._respond(app(environ_of(exchange.request, body), self._start_response))
+                environ = environ_of(exchange.request, body)
+                environ["wsgi.multithread"] = self._is_in_thread
+                self._respond(app(environ, self._start_response))
         except BaseException as error:
             exchange.fail(error)
         current_request.make_current = None

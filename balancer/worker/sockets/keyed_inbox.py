@@ -8,13 +8,10 @@ import math
 import select
 from _thread import get_ident
 from collections.abc import Iterator, Sequence
-from functools import partial
 from time import monotonic
 
 import zmq
 
-from balancer.net.keys.curve import Authenticator, protect_server, prove_protection
-from balancer.net.keys.key_file import KeyFile
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import (
     CHUNK_HEADER,
@@ -26,17 +23,17 @@ from balancer.wire.worker_messages import (
 )
 from balancer.worker.handler import current_request, set_alarm
 from balancer.worker.sockets.inbox import Poll
-from balancer.worker.sockets.rep_socket import RouterSocket
+from balancer.worker.sockets.keyed_sockets import (
+    KEY_CHECK_MS,
+    REMOVED_KEY_GRACE_S,
+    REMOVED_KEY_STREAM_GRACE_S,
+    KeyedSockets,
+)
 from balancer.worker.stop_signal import StopSignal
-from balancer.worker.supervisor_files import SharedRequest, socket_path
+from balancer.worker.supervisor_files import SharedRequest
 
 HANG_GRACE_S = 1.0
 """How long a handler may run after the balancer has given up its worker."""
-KEY_CHECK_MS = 250
-REMOVED_KEY_GRACE_S = 2.0
-"""How long tasks with a removed secret are refused by a reply. After a disconnect, the balancer
-could not know that its task has not begun."""
-REMOVED_KEY_STREAM_GRACE_S = 30.0
 
 
 class KeyedInbox:
@@ -54,29 +51,20 @@ class KeyedInbox:
         self._stop = stop
         self._incoming = self._messages(stop)
         self._wait_ms = KEY_CHECK_MS
-        self._context = context
         self._awaits_balancer = False
         """True if the last reply has left its request open."""
         self._runs_between_messages = False
         self._limit_s = math.inf
         self._main_thread = get_ident()
-        self._directory = directory
-        self._max_body_bytes = max_body_bytes
         self._poll: Poll = select.poll() if poll is None else poll
         self._request = SharedRequest(directory)
         self._given_up_at = math.inf
         current_request.set_task_timer = self._set_task_timer
-        self._secrets: Sequence[bytes] = ()
-        self._sockets: dict[bytes, RouterSocket] = {}
-        self._removed_at: dict[bytes, float] = {}
-        self._authenticator = Authenticator(context, lambda: self._secrets)
+        self._keyed = KeyedSockets(context, directory, max_body_bytes, self._poll)
 
     def listen(self, key_path: str) -> None:
         """Check that encryption works and bind. Raise KeyFileError, Unprotected or ZMQError."""
-        self._keys = KeyFile(key_path)
-        self._secrets = self._keys.secrets()
-        prove_protection(self._context, self._authenticator, self._secrets[0])
-        self._follow_key_file()
+        self._keyed.listen(key_path)
 
     def receive(self, timeout_ms: int | None = None) -> Sequence[Blob] | None:
         """Wait for a message or the stop signal, as ``Inbox.receive`` does."""
@@ -92,18 +80,22 @@ class KeyedInbox:
 
     def _messages(self, stop: StopSignal) -> Iterator[Sequence[Blob] | None]:
         """Yield each message, and None after a wait without any or with the stop signal."""
-        stop_fd, authenticator_fd = stop.fileno(), self._authenticator.fileno()
-        callbacks = {stop_fd: stop.clear, authenticator_fd: self._authenticator.answer}
+        keyed = self._keyed
+        authenticator = keyed.authenticator
+        callbacks = {stop.fileno(): stop.clear, authenticator.fileno(): authenticator.answer}
         for descriptor in callbacks:
             self._poll.register(descriptor, select.POLLIN)
         while True:
-            if monotonic() >= self._check_keys_at:
-                self._follow_key_file()
+            if monotonic() >= keyed.check_at:
+                is_open = self._awaits_balancer
+                keyed.follow_key_file(
+                    REMOVED_KEY_STREAM_GRACE_S if is_open else REMOVED_KEY_GRACE_S
+                )
             has_more = False
-            for secret, rep in self._sockets.items():
+            for secret, rep in keyed.by_secret.items():
                 if (frames := rep.receive()) is None:
                     continue
-                if secret in self._removed_at and not continues_stream(frames):
+                if secret in keyed.removed_at and not continues_stream(frames):
                     rep.send(KEY_REMOVED_REPLY)
                 else:
                     self._awaits_balancer = False
@@ -140,25 +132,6 @@ class KeyedInbox:
         time limit in that message is not known yet."""
         self._request.deadline = monotonic() + max(self._limit_s, CLEANUP_TIMEOUT_S) + HANG_GRACE_S
 
-    def _follow_key_file(self) -> None:
-        """Bind a socket for each secret added to the key file, and close those of removed ones."""
-        now, self._secrets = monotonic(), self._keys.secrets()
-        self._check_keys_at: float = now + KEY_CHECK_MS / 1000
-        for secret in self._secrets - self._sockets.keys():
-            address = f"ipc://{socket_path(self._directory, secret)}"
-            rep = RouterSocket(
-                self._context, address, self._max_body_bytes, partial(_protect, secret)
-            )
-            self._sockets[secret] = rep
-            self._poll.register(rep, select.POLLIN)
-        removed = self._sockets.keys() - self._secrets
-        self._removed_at = {secret: self._removed_at.get(secret, now) for secret in removed}
-        grace_s = REMOVED_KEY_STREAM_GRACE_S if self._awaits_balancer else REMOVED_KEY_GRACE_S
-        for secret in removed:
-            if now >= self._removed_at[secret] + grace_s:
-                self._poll.unregister(self._sockets[secret].fileno())
-                self._sockets.pop(secret).close()
-
     def close(self) -> None:
         # Else the handler's objects would be deleted only after the modules that they use.
         current_request.set_task_timer = set_alarm
@@ -166,12 +139,5 @@ class KeyedInbox:
         if current_request.spoilt_because is not None:
             # The supervisor ends this process if it does not end by itself.
             self._request.deadline = monotonic() + CLEANUP_TIMEOUT_S
-        for rep in self._sockets.values():
-            rep.close()
-        self._authenticator.close()
+        self._keyed.close()
         self._request.close()
-
-
-def _protect(secret: bytes, socket: zmq.Socket[bytes]) -> None:
-    protect_server(socket, secret)
-    socket.handshake_ivl = 0  # the supervisor limits the time, and names the cause

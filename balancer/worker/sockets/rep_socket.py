@@ -113,7 +113,7 @@ class RepSocket:
 
 
 class RouterSocket(RepSocket):
-    """A ROUTER socket that acts as a REP socket, for a worker that other machines can reach.
+    """A ROUTER socket that acts as a REP socket, for a worker with lanes or with a key.
 
     libzmq's REP drops its next reply, to any peer, after it has read a message without an empty
     frame from a peer that has left. This class drops such messages instead.
@@ -126,6 +126,11 @@ class RouterSocket(RepSocket):
     def sender(self) -> bytes:
         """The identity of the connection that the last message came from."""
         return self._envelope[0]
+
+    @property
+    def envelope(self) -> tuple[bytes, ...]:
+        """The frames that lead a reply to the sender of the last message."""
+        return tuple(self._envelope)
 
     def receive(self) -> list[Blob] | None:
         receive = self._socket.recv
@@ -148,6 +153,11 @@ class RouterSocket(RepSocket):
 
     def send(self, reply: list[bytes]) -> None:
         super().send(self._envelope + reply)
+
+    def send_to(self, envelope: tuple[bytes, ...], reply: list[bytes]) -> None:
+        """Send the reply to an earlier message. It is dropped if the socket is closed by now."""
+        if not self._socket.closed:
+            super().send([*envelope, *reply])
 
 
 _KEYED_PEER = (

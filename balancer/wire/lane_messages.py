@@ -1,0 +1,76 @@
+"""The messages between a balancer and a worker with lanes, on one DEALER and one ROUTER socket.
+
+Each message begins with the number of its lane and an empty frame, like any envelope of REQ/REP.
+Each lane from 1 carries one request and then its reply, in the frames of ``worker_messages.py``.
+Only the order to cancel is sent out of turn. Lane 0 carries what concerns the whole process.
+"""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import msgpack
+
+from balancer.wire.encoding import Blob, WireError, decode_map
+from balancer.wire.size_limits import LANES_MAX
+
+MESSAGES_MAX = 4 * LANES_MAX
+"""The high-water mark of both sockets. No lane has more than two messages under way."""
+IDENTITY = b"failover-cluster lanes"
+"""The routing id by which a worker without a key tells in its handshake that it has lanes."""
+GREETING_END = b"lanes"
+"""With a key, the supervisor tells that at the end of its ZMTP greeting, which libzmq ignores."""
+PROCESS = bytes(2)
+"""The frame of lane 0."""
+
+PULSE = [msgpack.packb({"op": "pulse"}), b""]
+"""The balancer's question whether the worker's event loop runs, and the answer."""
+CANCEL_LATE = [msgpack.packb({"op": "cancel", "why": "late"}), b""]
+CANCEL_UNNEEDED = [msgpack.packb({"op": "cancel", "why": "unneeded"}), b""]
+
+
+class Notice(NamedTuple):
+    """What a worker says in lane 0. ``op`` is "pulse", "blocked", "closing" or "spoilt"."""
+
+    op: str
+    lane: int = 0
+    """With "blocked": the lane whose request blocks the event loop."""
+
+
+def lane_frame(lane: int) -> bytes:
+    return lane.to_bytes(2, "big")
+
+
+def lane_of(frame: Blob) -> int:
+    """Return the number in a lane's frame, or -1 if the frame is something else."""
+    return int.from_bytes(frame, "big") if isinstance(frame, bytes) and len(frame) == 2 else -1
+
+
+def encode_notice(notice: Notice) -> list[bytes]:
+    return [msgpack.packb({"op": notice.op, "lane": notice.lane}), b""]
+
+
+def decode_notice(frames: Sequence[Blob]) -> Notice:
+    """Decode a worker's message in lane 0. One that is invalid has an empty ``op``."""
+    fields = _fields(frames)
+    op = fields.get("op")
+    lane = fields.get("lane")
+    return Notice(op if isinstance(op, str) else "", lane if type(lane) is int else 0)
+
+
+def encode_pong(lanes: int) -> bytes:
+    """Encode the reply to a ping. It offers no batches."""
+    packed: bytes = msgpack.packb({"lanes": lanes})
+    return packed
+
+
+def lanes_in_pong(frames: Sequence[Blob]) -> int:
+    """Return how many lanes a worker offers; 1 if it names no valid number."""
+    lanes = _fields(frames).get("lanes")
+    return lanes if type(lanes) is int and 1 <= lanes <= LANES_MAX else 1
+
+
+def _fields(frames: Sequence[Blob]) -> dict[str, Any]:
+    try:
+        return dict(decode_map(frames[0]))
+    except WireError:
+        return {}

@@ -1,0 +1,27 @@
+"""Check that a task holds an HTTP request, and open its exchange."""
+
+from time import monotonic
+
+from balancer.values.payloads import unpack_value
+from balancer.wire import worker_messages
+from balancer.wire.binary_task import Task
+from balancer.worker.app.exchange import Exchange, Sockets
+
+NO_HTTP_REQUEST = "this worker serves a web application: send an HTTP request"
+_KEYS = {
+    *("method", "raw_path", "query_string", "http_version"),
+    *("scheme", "client", "server", "headers"),
+}
+"""The required keys of an HttpRequest. Compiled, that class counts all its keys as required."""
+
+
+def open_exchange(sockets: Sockets, task: Task) -> Exchange | list[bytes]:
+    """Return the exchange that a new request begins, or else the reply to it. Raise WireError if
+    it is unreadable."""
+    request = unpack_value(task.payload)
+    now = monotonic()
+    if type(request) is not dict or not request.keys() >= _KEYS:
+        return worker_messages.encode_error(400, NO_HTTP_REQUEST)
+    if task.expires_at is not None and now >= task.expires_at:
+        return worker_messages.EXPIRED_REPLY
+    return Exchange(sockets, task, request, now)  # type: ignore[arg-type]

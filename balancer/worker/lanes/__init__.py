@@ -1,0 +1,1 @@
+"""A worker with ``--concurrency``: several requests at once, each in a lane of its own."""

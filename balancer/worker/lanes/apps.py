@@ -1,0 +1,152 @@
+"""Run a web application in lanes: ASGI as tasks, and WSGI in threads."""
+
+import asyncio
+from _thread import RLock
+from collections.abc import Callable
+from functools import partial
+from time import monotonic
+from wsgiref.types import WSGIApplication
+
+from balancer.wire import worker_messages
+from balancer.wire.binary_task import Task
+from balancer.wire.encoding import WireError
+from balancer.worker.app.asgi import running
+from balancer.worker.app.asgi_call import AsgiCall
+from balancer.worker.app.exchange import SILENCE_S, Exchange, StartsTicks
+from balancer.worker.app.http_tasks import open_exchange
+from balancer.worker.app.lifespan import AsgiApp
+from balancer.worker.app.ticker import TICK_S
+from balancer.worker.app.wsgi import WsgiCall
+from balancer.worker.lanes.lane import Lane
+from balancer.worker.lanes.router import ListenWithLanes, Router
+from balancer.worker.lanes.tasks import Tasks
+from balancer.worker.lanes.threads import Threads
+
+SILENT_MESSAGES_PER_S = 200
+"""How often all silent responses of a worker together may ask whether their clients have left."""
+
+
+async def serve_asgi(app: AsgiApp, listen: ListenWithLanes, stop_grace_s: float) -> None:
+    """Run the application's startup, answer HTTP requests until the worker stops, and shut down."""
+    tasks = Tasks()
+
+    def start(lane: Lane) -> None:
+        sockets = AppSockets(lane, setup.max_body_bytes)
+        if (exchange := sockets.open()) is not None:
+            call = LaneCall(lane, sockets, exchange, silence_s)
+            tasks.run(lane, partial(call.asgi.run, app, state))
+
+    def silence_s() -> float:
+        return len(router.lanes) / SILENT_MESSAGES_PER_S
+
+    async with running(app, tasks.running, stop_grace_s) as state:
+        with listen() as setup:
+            router = Router(setup, start, {})
+            await router.serve()
+
+
+async def serve_wsgi(app: WSGIApplication, listen: ListenWithLanes) -> None:
+    """Answer HTTP requests until the worker stops."""
+    threads = Threads()
+
+    def start(lane: Lane) -> None:
+        sockets = AppSockets(lane, setup.max_body_bytes)
+        if (exchange := sockets.open()) is not None:
+            threads.run(lane, lambda _: WsgiCall(exchange, is_in_thread=True).run(app))
+
+    with listen() as setup:
+        await Router(setup, start, {}).serve()
+
+
+class AppSockets:
+    """A lane as an ``Exchange`` uses it. The event loop does the work of the ticker."""
+
+    is_stopped = False
+
+    def __init__(self, lane: Lane, max_body_bytes: int) -> None:
+        self.max_body_bytes = max_body_bytes
+        self.lock = RLock()
+        self.sent_at = 0.0
+        self.on_advanced: Callable[[], object] | None = None
+        self._lane = lane
+        self._loop = asyncio.get_running_loop()
+        self._exchange: Exchange | None = None
+        self._is_ticking = False
+
+    def open(self) -> Exchange | None:
+        """Return the exchange of the lane's request. If that is no HTTP request, answer it."""
+        try:
+            opened = open_exchange(self, self._lane.task)
+        except WireError as error:
+            opened = worker_messages.encode_error(400, str(error))
+        if isinstance(opened, list):
+            self._lane.finish(opened)
+            return None
+        self._exchange = opened
+        return opened
+
+    @property
+    def has_other_message(self) -> bool:
+        return self._lane.is_abandoned
+
+    def receive_continuation(self, timeout_ms: int) -> Task | None:
+        return self._lane.receive(timeout_ms / 1000)
+
+    def send(self, reply: list[bytes]) -> None:
+        self.sent_at = monotonic()
+        self._lane.send(reply)
+
+    def finish(self, reply: list[bytes] | None) -> None:
+        self._exchange = None
+        self.on_advanced = None
+        self._lane.finish(reply)
+
+    @property
+    def ticker(self) -> StartsTicks:
+        return self
+
+    def start(self) -> None:
+        """Send what the application has written after TICK_S, unless it does so itself."""
+        if not self._is_ticking:
+            self._is_ticking = True
+            self._lane.in_loop(self._loop.call_later, TICK_S, self._tick)
+
+    def _tick(self) -> None:
+        # A thread holds the lock while it waits for a message, which only this loop can deliver.
+        if not self.lock.acquire(blocking=False):
+            self._loop.call_later(TICK_S, self._tick)
+            return
+        try:
+            exchange = self._exchange
+            self._is_ticking = exchange is not None and exchange.has_news
+            if exchange is not None and self._is_ticking:
+                (self.on_advanced or exchange.advance)()
+                self._loop.call_later(TICK_S, self._tick)
+        finally:
+            self.lock.release()
+
+
+class LaneCall:
+    """Passes the events of a lane to one call of an ASGI application."""
+
+    def __init__(
+        self, lane: Lane, sockets: AppSockets, exchange: Exchange, silence_s: Callable[[], float]
+    ) -> None:
+        self._lane = lane
+        self._sockets = sockets
+        self._silence_s = silence_s
+        self.asgi = AsgiCall(exchange, self._look)
+        lane.on_message = self._look
+        lane.on_tick = self._break_silence
+        sockets.on_advanced = self._look
+
+    def _look(self) -> None:
+        self.asgi.is_cancelled = self._lane.is_cancelled
+        self.asgi.advance()
+
+    def _break_silence(self) -> None:
+        """Keep a silent response open, the more rarely the more there are, but well in its time."""
+        limit_s = (self._lane.ends_at - self._lane.began_at) / 3
+        if monotonic() >= self._sockets.sent_at + max(SILENCE_S, min(self._silence_s(), limit_s)):
+            self.asgi.break_silence()
+            self._look()

@@ -1,0 +1,87 @@
+"""Find and log the line that blocks the event loop, from a thread.
+
+The balancer notices a blocked loop by itself. This only names the cause, which is not possible
+while C code holds the GIL.
+"""
+
+import asyncio
+import sys
+import traceback
+from _thread import get_ident, start_new_thread  # gevent does not turn these into greenlets
+from collections.abc import Callable
+from contextlib import suppress
+from contextvars import Context
+from time import sleep
+from types import FrameType
+
+from balancer.text.printable_text import printable_block
+from balancer.worker.lanes.lane import Lane, own_lane
+
+TICK_S = 0.25
+LOOKS_MAX = 5
+"""The loop is blocked if it is found in the same task so many times in a row."""
+FRAMES_MAX = 8
+_HANDLE_CODE = asyncio.Handle._run.__code__
+
+
+class Watchdog:
+    """While it is entered, looks at the event loop every TICK_S. Call ``note_turn`` from the loop
+    as often."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, report: Callable[[Lane], None]) -> None:
+        """``report`` is called in the watchdog's thread, with the lane that blocks the loop."""
+        self._loop = loop
+        self._report = report
+        self._loop_thread = get_ident()
+        self._turns = 0
+        self._is_watching = False
+
+    def __enter__(self) -> None:
+        self._is_watching = True
+        start_new_thread(self._watch, ())
+
+    def __exit__(self, *_: object) -> None:
+        self._is_watching = False
+
+    def note_turn(self) -> None:
+        self._turns += 1
+
+    def _watch(self) -> None:
+        before = None
+        looks = 0
+        while self._is_watching:
+            task = asyncio.current_task(self._loop)
+            looks = looks + 1 if (self._turns, id(task)) == before else 0
+            before = self._turns, id(task)
+            if looks == LOOKS_MAX:
+                self._on_blocked(task)
+            del task  # it would keep the objects of a request alive
+            sleep(TICK_S)
+
+    def _on_blocked(self, task: "asyncio.Task[object] | None") -> None:
+        frame = sys._current_frames().get(self._loop_thread)
+        context = _context_of(task, frame)
+        lane = None if context is None else context.get(own_lane)
+        if lane is not None and lane.is_finished:
+            lane = None  # a background task
+        if lane is not None:
+            self._report(lane)
+        who = "a task" if lane is None else f"request {lane.task.id!r}"
+        stack = printable_block("".join(traceback.format_stack(frame, FRAMES_MAX)).rstrip())
+        with suppress(Exception):  # user code may have closed stderr
+            print(
+                f"{who} has blocked the event loop for {LOOKS_MAX * TICK_S:g} s, so all requests "
+                f"of this worker wait: move this call to a thread with asyncio.to_thread\n{stack}",
+                file=sys.stderr,
+                flush=True,
+            )
+
+
+def _context_of(task: "asyncio.Task[object] | None", frame: FrameType | None) -> Context | None:
+    """Return the context in which the loop runs now. A request's own tasks inherit its lane."""
+    if task is not None and hasattr(task, "get_context"):  # since Python 3.12
+        context: Context = task.get_context()
+        return context
+    while frame is not None and frame.f_code is not _HANDLE_CODE:
+        frame = frame.f_back
+    return None if frame is None else frame.f_locals["self"]._context

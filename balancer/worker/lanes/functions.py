@@ -1,0 +1,127 @@
+"""Run a handler in lanes: an async function as a task, and a plain one in a thread."""
+
+import asyncio
+from collections.abc import AsyncGenerator
+from copy import copy
+from functools import partial
+from inspect import isawaitable
+from types import AsyncGeneratorType
+from typing import Any
+
+from balancer.wire import worker_messages
+from balancer.wire.binary_task import BEGIN, Task
+from balancer.worker import streams
+from balancer.worker.decoding import TaskRefused, request_of
+from balancer.worker.exception_text import format_traceback
+from balancer.worker.handler import Handler
+from balancer.worker.handler_calls import answer_task, task_timeouts_s
+from balancer.worker.lanes.lane import Lane
+from balancer.worker.lanes.router import ListenWithLanes, Router
+from balancer.worker.lanes.tasks import Tasks
+from balancer.worker.lanes.threads import Threads
+from balancer.worker.replies import encode_reply, log_problem, reply_to_error
+
+
+async def serve(handler: Handler, listen: ListenWithLanes) -> None:
+    """Answer requests until the stop signal, or until the handler has called ``replace_worker``."""
+    tasks = Tasks()
+    threads = Threads()
+
+    def start(lane: Lane) -> None:
+        route = lane.task.route
+        chosen = handler if route is None else handler.for_route(route)
+        if chosen.call_async is None:
+            threads.run(lane, partial(_answer_in_thread, handler, setup.max_body_bytes))
+        else:
+            tasks.run(lane, AsyncCall(lane, chosen, setup.max_body_bytes).run)
+
+    with listen() as setup:
+        await Router(setup, start, task_timeouts_s(handler)).serve()
+
+
+def _answer_in_thread(shared: Handler, max_body_bytes: int, lane: Lane) -> None:
+    """Answer a request, and each further message of its stream, as a worker without lanes does."""
+    handler = copy(shared) if lane.task.stream == BEGIN else shared  # the copy holds the stream
+    message: Task | None = lane.task
+    while message is not None:
+        reply = answer_task(message, handler, max_body_bytes)
+        if handler.stream is None:
+            lane.finish(reply)
+            return
+        lane.send(reply)
+        message = lane.receive(None)
+    handler.end_stream()
+    lane.finish(None)
+
+
+class AsyncCall:
+    """One call of an async function or generator."""
+
+    def __init__(self, lane: Lane, handler: Handler, max_body_bytes: int) -> None:
+        self._lane = lane
+        self._handler = handler
+        self._max_body_bytes = max_body_bytes
+        self._has_sent_chunk = False
+
+    async def run(self) -> None:
+        """Call the handler and send its replies. Any exception is an answer."""
+        lane = self._lane
+        try:
+            reply = await self._last_reply()
+        except TaskRefused as refused:
+            reply = refused.reply
+        except BaseException as error:
+            if lane.is_cancelled and isinstance(error, asyncio.CancelledError):
+                reply = None
+            elif self._has_sent_chunk:
+                reply = streams.reply_to_late_error(lane.task, error)
+            else:
+                reply = reply_to_error(lane.task, error)
+        lane.finish(reply)
+
+    async def _last_reply(self) -> list[bytes] | None:
+        task = self._lane.task
+        assert self._handler.call_async is not None
+        result = self._handler.call_async(request_of(task)[0])
+        if isawaitable(result):
+            result = await result
+        if isinstance(result, AsyncGeneratorType) and self._handler.begin_stream is not None:
+            try:
+                if task.stream == BEGIN:
+                    return await self._stream(result)
+                chunks = [chunk async for chunk in result]
+            finally:
+                await self._close(result)
+            result = chunks
+        return encode_reply(task, result, self._handler, self._max_body_bytes)
+
+    async def _stream(self, chunks: AsyncGenerator[Any, None]) -> list[bytes] | None:
+        """Send each chunk when the client asks for it. Return the reply that ends the stream."""
+        async for chunk in chunks:
+            reply, is_chunk = streams.reply_with_chunk(self._lane.task, chunk, self._max_body_bytes)
+            if not is_chunk:
+                return reply
+            self._has_sent_chunk = True
+            self._lane.send(reply)
+            message = await self._next_message()
+            if message is None:
+                return None
+            if message.stream != worker_messages.NEXT:
+                break
+        return worker_messages.END_REPLY
+
+    async def _next_message(self) -> Task | None:
+        lane = self._lane
+        arrived = asyncio.Event()
+        lane.on_message = arrived.set
+        while (message := lane.receive(0)) is None and not lane.is_abandoned:
+            await arrived.wait()
+            arrived.clear()
+        return message
+
+    async def _close(self, chunks: AsyncGenerator[Any, None]) -> None:
+        """Close the generator, so that its ``finally`` runs. An exception is only logged."""
+        try:
+            await chunks.aclose()
+        except Exception as error:
+            log_problem(self._lane.task, format_traceback(error))

@@ -1,0 +1,129 @@
+"""One request of a worker with lanes, from its arrival to the last reply."""
+
+import math
+import os
+from collections.abc import Callable
+from contextvars import ContextVar
+from queue import Empty, SimpleQueue
+from time import monotonic
+from typing import NamedTuple, Protocol
+
+from balancer.wire import worker_messages
+from balancer.wire.binary_task import Task
+from balancer.worker import fork_guard
+from balancer.worker.handler import Current, own_request
+from balancer.worker.replies import current_for
+from balancer.worker.sockets.rep_socket import RouterSocket
+
+own_lane = ContextVar["Lane | None"]("own_lane", default=None)
+
+
+class Address(NamedTuple):
+    """Where the replies of a lane go: a socket, and the envelope that names peer and lane."""
+
+    socket: RouterSocket
+    envelope: tuple[bytes, ...]
+
+
+class Owner(Protocol):
+    """What a lane needs of its router. Only the thread of the event loop may call these."""
+
+    def send(self, address: Address, reply: list[bytes]) -> None: ...
+    def finish(self, lane: "Lane", reply: list[bytes] | None) -> None: ...
+
+
+def _nothing(*_: object) -> None:
+    pass
+
+
+class Lane:
+    """Passes messages between the balancer and the task or thread that runs one request."""
+
+    def __init__(self, owner: Owner, address: Address, task: Task) -> None:
+        self.address = address
+        self.task = task
+        """The request. It has the time limit of the current chunk, if this is a stream."""
+        self.began_at = monotonic()
+        self.is_finished = False
+        self.is_cancelled = False
+        self.is_abandoned = False
+        """True if no further message will come, because the worker stops or has a new balancer."""
+        self.on_message: Callable[[], object] = _nothing
+        self.on_tick: Callable[[], object] = _nothing
+        self.on_cancel: Callable[[bool], object] = _nothing
+        """Stops the work, if that is possible. Its argument is True after a timeout."""
+        self.in_loop: Callable[..., object] = _call
+        """Calls a function in the event loop. A lane that runs in a thread replaces this."""
+        self._owner = owner
+        self._messages = SimpleQueue[Task | None]()
+
+    @property
+    def ends_at(self) -> float:
+        """Return when the balancer gives up the request or its current chunk."""
+        remaining_s = self.task.remaining_s
+        return math.inf if remaining_s is None else self.began_at + remaining_s
+
+    # --- for the router ---------------------------------------------------------------------------
+
+    def deliver(self, message: Task | None) -> None:
+        """Hand over the balancer's message about this request. None only wakes the reader."""
+        if message is not None and message.stream == worker_messages.NEXT:
+            self.task = self.task._replace(remaining_s=message.remaining_s)
+            self.began_at = monotonic()
+        self._messages.put(message)
+        self.on_message()
+
+    def cancel(self, *, is_late: bool) -> None:
+        """Stop the work, and end its stream at the next chunk. One last reply follows."""
+        if not self.is_cancelled:
+            self.is_cancelled = True
+            self.on_cancel(is_late)
+            self.deliver(Task(b"", stream=worker_messages.CLOSE))
+
+    def abandon(self) -> None:
+        if not self.is_abandoned:
+            self.is_abandoned = True
+            self.deliver(None)
+
+    def close(self) -> None:
+        """Drop the callbacks, which would keep the request in memory until a garbage collection."""
+        self.is_finished = True
+        self.on_message = _nothing
+        self.on_tick = _nothing
+        self.on_cancel = _nothing
+
+    # --- for the task or thread -------------------------------------------------------------------
+
+    def enter(self) -> None:
+        """Make this the request that ``current()`` describes, in the caller's context."""
+        own_lane.set(self)
+        own_request.set(self._current)
+
+    def _current(self) -> Current:
+        return current_for(self.task, self.began_at)
+
+    def receive(self, timeout_s: float | None) -> Task | None:
+        """Return the next message, or None if none has come in time or the lane is abandoned."""
+        try:
+            return self._messages.get(not self.is_abandoned and timeout_s != 0, timeout_s)
+        except Empty:
+            return None
+
+    def send(self, reply: list[bytes]) -> None:
+        """Send a reply after which the request goes on: a chunk or a question."""
+        _exit_if_forked()
+        self.in_loop(self._owner.send, self.address, reply)
+
+    def finish(self, reply: list[bytes] | None) -> None:
+        """Free the lane, with a last reply if anybody waits for one."""
+        _exit_if_forked()
+        self.in_loop(self._owner.finish, self, reply)
+
+
+def _call(function: Callable[..., object], *arguments: object) -> None:
+    function(*arguments)
+
+
+def _exit_if_forked() -> None:
+    if not fork_guard.is_original[0]:
+        os._exit(0)  # the handler returned in a child that it forked; only the parent replies

@@ -1,0 +1,252 @@
+"""The main loop of a worker with lanes: read the sockets, and open a lane for each request.
+
+A lane is an envelope: each peer, and each lane of a balancer, has one request at a time. The event
+loop does all I/O, so it also shows by its answers to the balancer's pulses that it is not blocked.
+"""
+
+import asyncio
+import math
+from _thread import RLock
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from contextvars import copy_context
+from time import monotonic
+from typing import NamedTuple
+
+from balancer.wire import lane_messages, worker_messages
+from balancer.wire.binary_task import BEGIN, Task
+from balancer.wire.encoding import Blob, WireError
+from balancer.wire.lane_messages import PROCESS, Notice
+from balancer.worker import streams
+from balancer.worker.handler import current_request
+from balancer.worker.lanes.blocked_loop import TICK_S, Watchdog
+from balancer.worker.lanes.lane import Address, Lane
+from balancer.worker.lanes.sockets import LaneSockets
+from balancer.worker.recycling import RecycleLimits
+from balancer.worker.stop_signal import StopSignal
+
+MESSAGES_PER_TURN = 64
+"""After so many messages the tasks get their turn."""
+FULL_RETRY_S = 0.05
+_ORDERS = (lane_messages.CANCEL_LATE, lane_messages.CANCEL_UNNEEDED)
+
+
+class LaneSetup(NamedTuple):
+    """What a worker with lanes is given: its open sockets, its stop signal and its limits."""
+
+    sockets: LaneSockets
+    stop: StopSignal
+    concurrency: int
+    max_body_bytes: int
+    stop_grace_s: float
+    recycle_limits: RecycleLimits | None
+    request_recycling: Callable[[str], None]
+
+
+ListenWithLanes = Callable[[], AbstractContextManager[LaneSetup]]
+"""Opens the sockets and reports that the worker is ready."""
+
+
+class Router:
+    """Starts each request in a lane, passes later messages to it, and sends its replies."""
+
+    def __init__(
+        self, setup: LaneSetup, start: Callable[[Lane], None], timeouts_s: dict[str, float]
+    ) -> None:
+        """``start`` begins the work of a new lane. ``timeouts_s`` are the limits of tasks."""
+        self._setup = setup
+        self._start = start
+        self._pong = lane_messages.encode_pong(setup.concurrency)
+        if timeouts_s:
+            self._pong = worker_messages.add_task_timeouts(self._pong, timeouts_s)
+        self._loop = asyncio.get_running_loop()
+        self._context = copy_context()
+        """Reading runs in this, so that no request sees the context variables of another."""
+        self._lock = RLock()
+        """Held while the sockets are used, because the watchdog's thread sends, too."""
+        self.lanes: dict[Address, Lane] = {}
+        self._balancer: Address | None = None
+        """Lane 0 of the latest balancer, once it has its answer to the ping."""
+        self._pinged_by: Address | None = None
+        self._streams_end_at: float | None = None
+        """Set once the worker is closing."""
+        self._will_read = False
+        self._watchdog = Watchdog(self._loop, self._report_blocker)
+        self._stopped: asyncio.Future[None] = self._loop.create_future()
+
+    async def serve(self) -> None:
+        """Return when the worker was told to end, and its last request has ended."""
+        descriptor = self._setup.sockets.fileno()
+        self._loop.add_reader(descriptor, self._on_readable)
+        self._tick()
+        try:
+            with self._watchdog:
+                await self._until_stopped()
+        finally:
+            self._timer.cancel()
+            self._loop.remove_reader(descriptor)
+
+    async def _until_stopped(self) -> None:
+        try:
+            await asyncio.shield(self._stopped)
+        except asyncio.CancelledError:  # user code has cancelled all tasks of the loop
+            await self._until_stopped()
+
+    def _tick(self) -> None:
+        self._timer = self._loop.call_later(TICK_S, self._tick)
+        self._watchdog.note_turn()
+        now = monotonic()
+        for lane in list(self.lanes.values()):
+            lane.on_tick()
+            if lane.is_abandoned and now > lane.ends_at:
+                lane.cancel(is_late=True)  # no balancer is left to order that
+        with self._lock:
+            self._setup.sockets.watch(self.lanes.values())
+        self._on_readable()
+
+    # --- messages ---------------------------------------------------------------------------------
+
+    def _on_readable(self) -> None:
+        with self._lock:
+            self._setup.sockets.handle_events()
+        self._read()
+
+    def _read(self) -> None:
+        """Take the messages that have come. An exception of the sockets ends the worker."""
+        if self._stopped.done():
+            return
+        self._will_read = True
+        try:
+            self._follow_signals()
+            for _ in range(MESSAGES_PER_TURN):
+                with self._lock:
+                    message = self._setup.sockets.receive()
+                if message is None:
+                    self._will_read = False
+                    break
+                socket, envelope, frames = message
+                self._on_message(Address(socket, envelope), frames)
+            else:
+                self._loop.call_soon(self._read, context=self._context)
+        except Exception as error:
+            self._stopped.set_exception(error)
+
+    def _on_message(self, address: Address, frames: Sequence[Blob]) -> None:
+        lane = self.lanes.get(address)
+        if frames == lane_messages.PULSE:
+            self.send(address, lane_messages.PULSE)
+        elif frames in _ORDERS:
+            if lane is not None:  # else its last reply has crossed the order
+                lane.cancel(is_late=frames == lane_messages.CANCEL_LATE)
+        else:
+            try:
+                self._on_task(address, lane, worker_messages.decode_task(frames))
+            except WireError as error:
+                self.send(address, worker_messages.encode_error(400, str(error)))
+
+    def _on_task(self, address: Address, lane: Lane | None, task: Task) -> None:
+        if task.is_ping:
+            self._on_ping(address)
+        elif task.stream not in (None, BEGIN):
+            if lane is None:
+                self.send(address, streams.answer_without_stream(task))
+            else:
+                lane.deliver(task)
+        elif (refusal := self._refusal(address, lane)) is not None:
+            self.send(address, refusal)
+        else:
+            lane = Lane(self, address, task)
+            self.lanes[address] = lane
+            self._context.copy().run(self._start, lane)
+
+    def _refusal(self, address: Address, lane: Lane | None) -> list[bytes] | None:
+        """Return the reply to a new request that must not begin, or None."""
+        if self._streams_end_at is not None:
+            return worker_messages.EXPIRED_REPLY
+        if self._setup.sockets.has_removed_key(address.socket):
+            return worker_messages.KEY_REMOVED_REPLY
+        if lane is not None or len(self.lanes) >= self._setup.concurrency:  # only other peers
+            why = "the worker has no free lane: raise its --concurrency"
+            return worker_messages.encode_retry(why, FULL_RETRY_S)
+        return None
+
+    # --- replies ----------------------------------------------------------------------------------
+
+    def send(self, address: Address, reply: list[bytes]) -> None:
+        with self._lock:
+            address.socket.send_to(address.envelope, reply)
+        if not self._will_read:  # sending may have consumed the wake-up for a message
+            self._will_read = True
+            self._loop.call_soon(self._read, context=self._context)
+
+    def finish(self, lane: Lane, reply: list[bytes] | None) -> None:
+        del self.lanes[lane.address]
+        lane.close()
+        if current_request.spoilt_because is not None:
+            self._follow_signals()  # before the reply, which would bring the next request
+        if reply is None and lane.is_cancelled:
+            reply = worker_messages.END_REPLY
+        if reply is not None:
+            self.send(lane.address, reply)
+        if self._setup.recycle_limits is not None:
+            self._setup.recycle_limits.record_requests(1)
+        if self._pinged_by is not None:
+            self._answer_ping()
+        if self._streams_end_at is not None:
+            self._loop.call_soon(self._read, context=self._context)
+
+    def _notify(self, notice: Notice) -> None:
+        if self._balancer is not None:
+            self.send(self._balancer, lane_messages.encode_notice(notice))
+
+    def _report_blocker(self, lane: Lane) -> None:
+        """Tell the balancer which request blocks the loop. This runs in the watchdog's thread."""
+        balancer = self._balancer
+        with self._lock:
+            if balancer is not None and lane.address.envelope[0] == balancer.envelope[0]:
+                notice = Notice("blocked", lane_messages.lane_of(lane.address.envelope[1]))
+                balancer.socket.send_to(balancer.envelope, lane_messages.encode_notice(notice))
+
+    # --- a new balancer, and the end --------------------------------------------------------------
+
+    def _on_ping(self, address: Address) -> None:
+        """Answer a new balancer once the requests of the earlier one have ended. It could neither
+        count nor cancel them."""
+        self._pinged_by = address
+        self._setup.sockets.set_balancer(address.envelope[0])
+        for lane in list(self.lanes.values()):
+            lane.abandon()
+        self._answer_ping()
+
+    def _answer_ping(self) -> None:
+        address = self._pinged_by
+        is_waiting = any(lane.is_abandoned for lane in self.lanes.values())
+        if address is not None and not is_waiting and self._streams_end_at is None:
+            self._pinged_by = None
+            self._balancer = address if address.envelope[1] == PROCESS else None
+            self.send(address, [self._pong])
+
+    def _follow_signals(self) -> None:
+        """Close the worker after the stop signal or ``replace_worker``, and end it when it is
+        empty. The stop signal ends streams at once. Otherwise they get ``stop_grace``."""
+        setup = self._setup
+        reason = current_request.spoilt_because
+        if reason is not None and self._streams_end_at is None:
+            self._streams_end_at = monotonic() + setup.stop_grace_s
+            self._notify(Notice("spoilt"))
+            if self.lanes:  # the replacement need not wait for them
+                setup.request_recycling(
+                    f"its handler asked to be replaced{reason and ': '}{reason}"
+                )
+        if setup.stop.is_given and self._streams_end_at != -math.inf:
+            self._streams_end_at = -math.inf
+            self._notify(Notice("closing" if reason is None else "spoilt"))
+        if self._streams_end_at is not None and monotonic() >= self._streams_end_at:
+            for lane in list(self.lanes.values()):
+                lane.abandon()
+        if self._streams_end_at is not None and not self.lanes and not self._stopped.done():
+            self._loop.call_soon(self._stop)
+
+    def _stop(self) -> None:
+        if not self._stopped.done():
+            self._stopped.set_result(None)

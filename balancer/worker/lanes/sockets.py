@@ -1,0 +1,127 @@
+"""The ROUTER sockets of a worker with lanes, without a key and with one."""
+
+import math
+from collections.abc import Callable, Collection, Iterable, Sequence
+from select import POLLIN
+from time import monotonic
+
+import zmq
+
+from balancer.wire import lane_messages
+from balancer.wire.encoding import Blob
+from balancer.wire.worker_messages import CLEANUP_TIMEOUT_S
+from balancer.worker.lanes.lane import Lane
+from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
+from balancer.worker.sockets.keyed_sockets import (
+    REMOVED_KEY_GRACE_S,
+    REMOVED_KEY_STREAM_GRACE_S,
+    KeyedSockets,
+)
+from balancer.worker.sockets.polls import DescriptorSet
+from balancer.worker.sockets.rep_socket import RouterSocket
+from balancer.worker.stop_signal import StopSignal
+from balancer.worker.supervisor_files import SharedRequest
+
+Message = tuple[RouterSocket, tuple[bytes, ...], Sequence[Blob]]
+"""A socket, the envelope for the reply, and the frames of the message."""
+
+
+class LaneSockets:
+    """The sockets of a worker with lanes. They share one descriptor with the stop signal."""
+
+    def __init__(self, stop: StopSignal) -> None:
+        self._descriptors = DescriptorSet()
+        self._callbacks: dict[int, Callable[[], object]] = {}
+        self._routers: Iterable[RouterSocket] = ()
+        self._on_readable(stop.fileno(), stop.clear)
+
+    def bind(self, context: zmq.SyncContext, address: str, max_body_bytes: int) -> str:
+        """Listen without a key, and return the bound address. Raise ZMQError if that fails."""
+        router = RouterSocket(context, address, max_body_bytes, _announce_lanes)
+        self._routers = (router,)
+        self._descriptors.register(router, POLLIN)
+        if router.refusals is not None:
+            self._on_readable(router.refusals.fileno(), router.refusals.write)
+        return router.endpoint
+
+    def _on_readable(self, descriptor: int, callback: Callable[[], object]) -> None:
+        self._descriptors.register(descriptor, POLLIN)
+        self._callbacks[descriptor] = callback
+
+    def fileno(self) -> int:
+        return self._descriptors.fileno()
+
+    def handle_events(self) -> None:
+        """Handle what the descriptor has signalled, except for messages."""
+        for descriptor, _ in self._descriptors.poll(0):
+            if descriptor in self._callbacks:
+                self._callbacks[descriptor]()
+
+    def receive(self) -> Message | None:
+        """Return the next message, or None. Call this until then, and again after each send."""
+        for router in self._routers:
+            if (frames := router.receive()) is not None:
+                return router, router.envelope, frames
+        return None
+
+    def has_removed_key(self, router: RouterSocket) -> bool:
+        return False
+
+    def set_balancer(self, identity: bytes) -> None:
+        """Record which peer has pinged last."""
+
+    def watch(self, lanes: Collection[Lane]) -> None:
+        """Note that the event loop runs, and which lanes are open."""
+
+    def close(self) -> None:
+        for router in self._routers:
+            router.close()
+
+
+class KeyedLaneSockets(LaneSockets):
+    """The same with ``--key``. The supervisor is told when the worker counts as hung."""
+
+    def __init__(
+        self, context: zmq.SyncContext, directory: str, max_body_bytes: int, stop: StopSignal
+    ) -> None:
+        super().__init__(stop)
+        self._keyed = KeyedSockets(
+            context, directory, max_body_bytes, self._descriptors, _hold_all_messages
+        )
+        self._routers = self._keyed.by_secret.values()
+        self._shared = SharedRequest(directory)
+
+    def listen(self, key_path: str) -> None:
+        """Check that encryption works and bind. Raise KeyFileError, Unprotected or ZMQError."""
+        self._keyed.listen(key_path)
+        self._on_readable(self._keyed.authenticator.fileno(), self._keyed.authenticator.answer)
+
+    def has_removed_key(self, router: RouterSocket) -> bool:
+        return any(self._keyed.by_secret.get(one) is router for one in self._keyed.removed_at)
+
+    def set_balancer(self, identity: bytes) -> None:
+        self._shared.sender = identity  # its kill orders count from now on
+
+    def watch(self, lanes: Collection[Lane]) -> None:
+        """Follow the key file, and renew the supervisor's deadline. That ends a blocked loop, or a
+        thread that hangs for an earlier balancer, if no kill order does."""
+        self._keyed.follow_key_file(REMOVED_KEY_STREAM_GRACE_S if lanes else REMOVED_KEY_GRACE_S)
+        abandoned = [lane.ends_at for lane in lanes if lane.is_abandoned]
+        ends_at = max([lane.ends_at for lane in lanes if lane.ends_at < math.inf], default=0.0)
+        if not abandoned:
+            ends_at = max(ends_at, monotonic() + CLEANUP_TIMEOUT_S)
+        self._shared.deadline = max([ends_at, *abandoned]) + 2 * HANG_GRACE_S
+
+    def close(self) -> None:
+        self._shared.clear()
+        self._keyed.close()
+        self._shared.close()
+
+
+def _hold_all_messages(socket: zmq.Socket[bytes]) -> None:
+    socket.hwm = lane_messages.MESSAGES_MAX  # above it, a ROUTER drops replies
+
+
+def _announce_lanes(socket: zmq.Socket[bytes]) -> None:
+    _hold_all_messages(socket)
+    socket.routing_id = lane_messages.IDENTITY

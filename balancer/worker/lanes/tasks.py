@@ -1,0 +1,37 @@
+"""The tasks in which async handlers and ASGI applications run."""
+
+import asyncio
+import sys
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from balancer.text.printable_text import printable_block
+from balancer.worker.async_handlers import where_task_waits
+from balancer.worker.lanes.lane import Lane
+
+
+class Tasks:
+    """Runs each lane as a task of the event loop, and cancels it with the lane."""
+
+    def __init__(self) -> None:
+        self.running: set[asyncio.Task[None]] = set()
+        self._loop = asyncio.get_running_loop()
+
+    def run(self, lane: Lane, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Start ``work``, which must finish the lane, even if it is cancelled."""
+        lane.enter()
+        task = self._loop.create_task(work())
+        self.running.add(task)
+        task.add_done_callback(self.running.discard)
+        lane.on_cancel = partial(self._cancel, lane, task)
+
+    def _cancel(self, lane: Lane, task: asyncio.Task[None], is_late: bool) -> None:
+        if is_late:
+            stack = printable_block("\n".join(where_task_waits(task)))
+            with suppress(Exception):  # user code may have closed stderr
+                text = f"request {lane.task.id!r} is cancelled here (most recent call first):"
+                print(f"{text}\n{stack}", file=sys.stderr)
+        # A task that is cancelled before its first step would run none of its code.
+        self._loop.call_soon(task.cancel)

@@ -1,0 +1,81 @@
+"""The encrypted sockets of a worker with ``--key``: one for each secret in the key file."""
+
+import select
+from collections.abc import Callable, Sequence
+from functools import partial
+from time import monotonic
+
+import zmq
+
+from balancer.net.keys.curve import Authenticator, protect_server, prove_protection
+from balancer.net.keys.key_file import KeyFile
+from balancer.worker.sockets.inbox import Poll
+from balancer.worker.sockets.rep_socket import RouterSocket
+from balancer.worker.supervisor_files import socket_path
+
+KEY_CHECK_MS = 250
+REMOVED_KEY_GRACE_S = 2.0
+"""How long tasks with a removed secret are refused by a reply. After a disconnect, the balancer
+could not know that its task has not begun."""
+REMOVED_KEY_STREAM_GRACE_S = 30.0
+
+
+class KeyedSockets:
+    """Binds and closes sockets as the key file changes, and registers them in ``poll``."""
+
+    def __init__(
+        self,
+        context: zmq.SyncContext,
+        directory: str,
+        max_body_bytes: int,
+        poll: Poll,
+        configure: Callable[[zmq.Socket[bytes]], None] = lambda socket: None,
+    ) -> None:
+        self.by_secret: dict[bytes, RouterSocket] = {}
+        self.removed_at: dict[bytes, float] = {}
+        """When each secret that still has a socket was removed from the key file."""
+        self.check_at = 0.0
+        """When ``follow_key_file`` is due."""
+        self._context = context
+        self._directory = directory
+        self._max_body_bytes = max_body_bytes
+        self._poll = poll
+        self._configure = configure
+        self._secrets: Sequence[bytes] = ()
+        self.authenticator = Authenticator(context, lambda: self._secrets)
+
+    def listen(self, key_path: str) -> None:
+        """Check that encryption works and bind. Raise KeyFileError, Unprotected or ZMQError."""
+        self._keys = KeyFile(key_path)
+        self._secrets = self._keys.secrets()
+        prove_protection(self._context, self.authenticator, self._secrets[0])
+        self.follow_key_file(REMOVED_KEY_GRACE_S)
+
+    def follow_key_file(self, grace_s: float) -> None:
+        """Bind a socket for each secret added to the key file, and close those of secrets that were
+        removed ``grace_s`` ago."""
+        now = monotonic()
+        self._secrets = self._keys.secrets()
+        self.check_at = now + KEY_CHECK_MS / 1000
+        for secret in self._secrets - self.by_secret.keys():
+            address = f"ipc://{socket_path(self._directory, secret)}"
+            protect = partial(self._protect, secret)
+            rep = RouterSocket(self._context, address, self._max_body_bytes, protect)
+            self.by_secret[secret] = rep
+            self._poll.register(rep, select.POLLIN)
+        removed = self.by_secret.keys() - self._secrets
+        self.removed_at = {secret: self.removed_at.get(secret, now) for secret in removed}
+        for secret in removed:
+            if now >= self.removed_at[secret] + grace_s:
+                self._poll.unregister(self.by_secret[secret].fileno())
+                self.by_secret.pop(secret).close()
+
+    def _protect(self, secret: bytes, socket: zmq.Socket[bytes]) -> None:
+        protect_server(socket, secret)
+        socket.handshake_ivl = 0  # the supervisor limits the time, and names the cause
+        self._configure(socket)
+
+    def close(self) -> None:
+        for rep in self.by_secret.values():
+            rep.close()
+        self.authenticator.close()
