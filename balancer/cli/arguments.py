@@ -183,7 +183,10 @@ _OF_WEB_SERVERS = {
     "--timeout": "write --try-timeout for each worker, and a longer --deadline for the request",
     "--factory": "--app calls a factory without it",
     **dict.fromkeys(("--forwarded-allow-ips", "--proxy-headers"), "write --trusted-proxies"),
-    **dict.fromkeys(("-k", "--worker-class", "--threads"), "a worker takes one request at a time"),
+    **dict.fromkeys(
+        ("-k", "--worker-class", "--threads", "--worker-connections", "--limit-concurrency"),
+        "write --concurrency N for several requests at once in each worker",
+    ),
     **dict.fromkeys(("--chdir", "--app-dir"), "start the cluster in that directory"),
     **dict.fromkeys(("--env", "--env-file"), "workers inherit the environment"),
     "--log-level": "the log has one level, and --access-log adds each request",

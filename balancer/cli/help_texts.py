@@ -45,6 +45,7 @@ examples:
   {PROGRAM}                                the demo on tcp://127.0.0.1:5555
   {PROGRAM} jobs:resize -w 8               8 processes of resize() in jobs.py
   {PROGRAM} --app main:app -w 4            a FastAPI, Flask or Django application
+  {PROGRAM} jobs:fetch --concurrency 64    64 requests at once in each process
   {PROGRAM} fast:answer slow:answer        slow gets what fast declines
   {PROGRAM} jobs:resize --try-timeout 5s   fail over after 5 s without an answer
   {PROGRAM} --config cluster.toml          options and pools from a file

@@ -11,6 +11,7 @@ from balancer.config.config_error import ConfigError, check_keys, read_all, read
 from balancer.config.file_and_environment import read_file, read_texts
 from balancer.config.options import APP_ADDRESS, APP_UPLOAD_BYTES_MAX, FILE_KINDS, OPTIONS, Settings
 from balancer.config.pools import (
+    CONCURRENCY_OF_ENDPOINTS,
     POOL_KEYS,
     PoolConfig,
     Variables,
@@ -63,6 +64,10 @@ class Config(Settings):
     def preloads(self, pool: PoolConfig) -> bool:
         """Return True if the workers of this pool are to be forked from a template process."""
         return pool.handler is not None and (self.preload if pool.preload is None else pool.preload)
+
+    def concurrency_of(self, pool: PoolConfig) -> int:
+        """Return how many requests each worker that is started for this pool may hold at once."""
+        return self.concurrency if pool.concurrency is None else pool.concurrency
 
     def pools_keeping_empty(self) -> set[str]:
         """Return the names of the pools where returning None or "" answers and does not decline."""
@@ -117,7 +122,7 @@ def to_toml(config: Config) -> str:
             line = f"{option.name} = {text if option.kind.is_bare else quote(text)}"
             lines.append(f"# {line}" if is_unset else line)
     plain = PoolConfig(name="", handler=None)
-    optional = ("routes", "weight", "policy", "overflow", "on_empty")
+    optional = ("concurrency", "routes", "weight", "policy", "overflow", "on_empty")
     for pool in config.pools:
         keys = ["name", "handler", "workers"] if pool.handler else ["name", "endpoints", "probe"]
         keys += [key for key in optional if getattr(pool, key) != getattr(plain, key)]
@@ -328,6 +333,8 @@ def _check_pools(config: Config) -> None:
     total = sum(pool.workers + len(pool.endpoints) for pool in config.pools)
     if total > WORKERS_MAX:
         raise ConfigError(f"{total} workers are too many: lower --workers to {WORKERS_MAX} in all")
+    if config.concurrency > 1 and not any(pool.handler for pool in config.pools):
+        raise ConfigError(CONCURRENCY_OF_ENDPOINTS)
     endpoints = Counter(endpoint for pool in config.pools for endpoint in pool.endpoints)
     for endpoint, count in endpoints.items():
         if count > 1:

@@ -7,6 +7,7 @@ from balancer.config.value_types_and_ranges import (
     ADDRESS,
     APP,
     BATCH,
+    CONCURRENCY,
     COUNT,
     DIRECTORY,
     DURATION,
@@ -50,6 +51,8 @@ class Settings:
     runtime_dir: str | None = None
     on: str | None = None
     """The address of the Dask scheduler that runs the workers; None if they run on this machine."""
+    concurrency: int = 1
+    """How many requests each worker may hold at once, unless its pool has a number of its own."""
     limits: Limits = field(default_factory=Limits)
     on_empty: str = "next_worker"
     startup_timeout_s: float = 120.0
@@ -142,6 +145,11 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             "worker processes of each pool",
             "usable CPUs for one handler; 1 each for several, and for the demo",
             short_flag="-w",
+        ),
+        Option(
+            "concurrency",
+            CONCURRENCY,
+            "requests that each worker runs at once: async code as tasks, other code in threads",
         ),
         Option(
             "on",

@@ -12,6 +12,7 @@ from balancer.config.config_error import ConfigError, check_keys, read_all, read
 from balancer.config.cpus_and_thread_limits import usable_cpus
 from balancer.config.options import FILE_KINDS, ON_EMPTY
 from balancer.config.value_types_and_ranges import (
+    CONCURRENCY,
     ENDPOINT,
     HANDLER,
     NAME,
@@ -30,6 +31,7 @@ _VALUE_TYPES = {
     "name": NAME,
     "handler": HANDLER,
     "workers": WORKERS,
+    "concurrency": CONCURRENCY,
     "endpoints": ENDPOINT,
     "probe": SWITCH,
     "routes": ROUTE,
@@ -41,6 +43,11 @@ _VALUE_TYPES = {
 }
 POOL_KEYS = (*_VALUE_TYPES, "env", "worker")
 """The keys of a ``[[pool]]`` table."""
+
+CONCURRENCY_OF_ENDPOINTS = (
+    "workers at endpoints set their own concurrency; remove it here, "
+    "and start each with 'worker --concurrency N'"
+)
 
 _OWN_KEYS = ("workers", "env", "worker")
 """The keys in which ``[[pool]]`` tables of the same name may differ."""
@@ -58,6 +65,8 @@ class PoolConfig:
     name: str
     handler: str | None
     workers: int = 0
+    concurrency: int | None = None
+    """How many requests each worker may hold at once; None to use the cluster's ``concurrency``."""
     endpoints: tuple[str, ...] = ()
     slot_numbers: tuple[int, ...] | None = None
     """The slot number of each endpoint, which stays the same when the list changes at run time."""
@@ -115,6 +124,8 @@ def read_pool(table: Mapping[str, Any], source: str) -> Mapping[str, Any]:
     is_static = bool(table.get("endpoints")) or ("endpoints" in table and "handler" not in table)
     if is_static == ("handler" in table):
         raise ConfigError(f"{source}: write either a handler or a list of endpoints")
+    if is_static and "concurrency" in table:
+        raise ConfigError(f"{source}: {CONCURRENCY_OF_ENDPOINTS}")
     for misplaced in ("workers", "env", "worker", "preload") if is_static else ("probe",):
         if misplaced in table:
             owner = "handler" if is_static else "endpoints"

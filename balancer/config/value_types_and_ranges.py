@@ -24,6 +24,7 @@ from balancer.text.units import (
 
 WORKERS_MAX = 4096
 BATCH_MAX = 1024
+CONCURRENCY_MAX = 4096
 DURATION_MIN_S = 0.001
 # epoll takes milliseconds as a C int, so a wait of 25 days would not fit.
 DURATION_MAX_S = 7 * 24 * 3600.0
@@ -200,6 +201,7 @@ SHARE = ValueType("SHARE", _read_share, _write_share)
 SIZE = ValueType("SIZE", _read_size, format_size_bytes)
 COUNT = _count()
 BATCH = _count(BATCH_MAX)
+CONCURRENCY = _count(CONCURRENCY_MAX)
 WORKERS = _count(WORKERS_MAX)
 WEIGHT = _count(WEIGHT_MAX, minimum=0)
 SWITCH = choice(_SWITCH_TEXTS | {"on": True, "off": False})._replace(metavar="", is_bare=True)

@@ -61,11 +61,12 @@ class PlacedWorker:
         """Start the worker process on its Dask host, which must already have the project's code."""
         config = self.version.config
         pool = next(pool for pool in config.pools if pool.name == self.pool)
+        options = ["--name", self.name, *common_arguments(config, pool)]
         self.send(
             "start",
             version=self.version.id,
             import_path=self.version.import_path,
-            arguments=[config.app or pool.handler, "--name", self.name, *common_arguments(config)],
+            arguments=[config.app or pool.handler, *options],
             variables=pool.variables_of(self.number) | {"WORKER_NUMBER": str(self.number)},
             stop_grace_s=config.stop_grace_s,
         )

@@ -108,6 +108,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "bind": ("ipc:///tmp/x", "ipc:///tmp/x"),
     "on": ("dask://head:8786", "dask://head:8786"),
     "restart": ("false", False),
+    "concurrency": ("64", 64),
     "max_requests": ("50", 50),
     "max_rss": ("1GiB", 1 << 30),
     "runtime_dir": ("/run/jobs", "/run/jobs"),

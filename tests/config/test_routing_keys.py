@@ -52,8 +52,8 @@ def test_a_pool_option_at_the_top_level_is_refused(tmp_path: Path) -> None:
 def test_an_unknown_pool_option_is_refused_with_the_list_of_options(tmp_path: Path) -> None:
     assert refusal(tmp_path, pools("backup = true")) == (
         "cluster.toml: [[pool]] 1: unknown option 'backup'; write one of "
-        "name, handler, workers, endpoints, probe, routes, weight, policy, overflow, on_empty, "
-        "preload, env, worker"
+        "name, handler, workers, concurrency, endpoints, probe, routes, weight, policy, overflow, "
+        "on_empty, preload, env, worker"
     )
 
 

@@ -45,7 +45,7 @@ def test_an_error_names_the_fix(pools, options, fix):
 @pytest.mark.parametrize(
     ("words", "fix"),
     [
-        ("--threads 4", "one request at a time"),
+        ("--threads 4", "write --concurrency N"),
         ("--bind :8000", "is --http"),
         ("--bind unix:shop.sock", "is --http"),
         ("--uds shop.sock", "write --http unix:PATH"),

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from balancer.config.cluster import Config
 from balancer.launcher.workers.arguments_and_environment import (
+    concurrency_arguments,
     template_environment,
     what_to_load,
     why_not_preloaded,
@@ -75,14 +76,19 @@ class HandlersCheck:
         options += ["--app"] if config.app else []
 
         def spawn(handler: str) -> Process:
-            pool = next(pool for pool in config.pools if pool.handler == handler)
-            environment, template = worker_environment(config, pool, 1), []
+            pools = [pool for pool in config.pools if pool.handler == handler]
+            pool = pools[0]
+            environment = worker_environment(config, pool, 1)
+            template = []
             if checks_preload and config.preloads(pool):
                 if why := why_not_preloaded(config, pool):
                     self._not_preloaded[handler] = why
                 else:
-                    environment, template = template_environment(environment), ["--template"]
+                    environment = template_environment(environment)
+                    template = ["--template"]
             arguments = [what_to_load(config, handler), *options, *template]
+            # A worker refuses concurrency for a handler with batch().
+            arguments += concurrency_arguments(max(map(config.concurrency_of, pools)))
             return Process(
                 [*python("balancer.worker", executable), *arguments],
                 loop.selector,

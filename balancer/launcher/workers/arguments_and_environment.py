@@ -30,16 +30,16 @@ def what_to_load(config: Config, handler: str) -> str:
 
 
 def worker_arguments(
-    config: Config, name: str, handler: str, endpoint: str, stream_path: str
+    config: Config, pool: PoolConfig, name: str, endpoint: str, stream_path: str
 ) -> list[str]:
     """Return the arguments for ``balancer.worker``. The worker binds ``endpoint`` for ZeroMQ and
     ``stream_path`` for the Unix stream."""
-    arguments = [what_to_load(config, handler), "--name", name, "--bind", endpoint]
+    arguments = [what_to_load(config, str(pool.handler)), "--name", name, "--bind", endpoint]
     arguments += ["--stream", stream_path, "--balancer-can-kill"]
-    return [*arguments, "--stop-signal", str(int(STOP_SIGNAL)), *common_arguments(config)]
+    return [*arguments, "--stop-signal", str(int(STOP_SIGNAL)), *common_arguments(config, pool)]
 
 
-def common_arguments(config: Config) -> list[str]:
+def common_arguments(config: Config, pool: PoolConfig) -> list[str]:
     """Return the command line arguments that local workers and workers on Dask have in common."""
     arguments = ["--max-body", str(config.limits.max_body_bytes)]
     if config.app is not None:
@@ -50,7 +50,13 @@ def common_arguments(config: Config) -> list[str]:
         arguments += ["--max-requests", str(config.max_requests)]
     if config.max_rss_bytes is not None:
         arguments += ["--max-rss", str(config.max_rss_bytes)]
-    return arguments
+    return [*arguments, *concurrency_arguments(config.concurrency_of(pool))]
+
+
+def concurrency_arguments(concurrency: int) -> list[str]:
+    """Return the flag for a worker's concurrency. The default needs none, so an older worker on
+    another machine can still start."""
+    return ["--concurrency", str(concurrency)] if concurrency > 1 else []
 
 
 def worker_environment(config: Config, pool: PoolConfig, number: int) -> dict[str, str]:

@@ -91,7 +91,7 @@ class SlotProcesses:
         environment = worker_environment(config, pool, self._slot.number)
         template = templates.for_worker(pool, environment, has_new_code=has_new_code)
         return WorkerProcess(
-            self._slot.name, handler, endpoint, environment, self._context, self._observer, template
+            self._slot.name, pool, endpoint, environment, self._context, self._observer, template
         )
 
     # --- which one is current ---------------------------------------------------------------------

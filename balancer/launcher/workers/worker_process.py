@@ -5,6 +5,7 @@ import time
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL, worker_arguments
 from balancer.launcher.workers.templates import TemplateProcess
@@ -98,7 +99,7 @@ class WorkerProcess:
     def __init__(
         self,
         name: str,
-        handler: str,
+        pool: PoolConfig,
         endpoint: str,
         environment: dict[str, str],
         context: LauncherContext,
@@ -106,7 +107,7 @@ class WorkerProcess:
         template: TemplateProcess | None = None,
     ) -> None:
         """Start the worker process. Raise NoProcess if the system cannot create one."""
-        self.handler = handler
+        self.handler = str(pool.handler)
         self.endpoint = endpoint
         self.template = template
         self.started_at = time.monotonic()
@@ -114,6 +115,7 @@ class WorkerProcess:
         self.link = BalancerLink()
         self.end = Ending()
         self._name = name
+        self._pool = pool
         self._context = context
         self._observer = observer
         self._timer = ResettableTimer(context.loop)
@@ -131,7 +133,7 @@ class WorkerProcess:
         directory, executable = context.release() or (None, None)
         program = python("balancer.worker", executable)
         arguments = worker_arguments(
-            context.config, self._name, self.handler, self.endpoint, self._stream_path
+            context.config, self._pool, self._name, self.endpoint, self._stream_path
         )
         arguments += [f"--import-path={folder}" for folder in context.worker_import_path]
         if self.template is None:
