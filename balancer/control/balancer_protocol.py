@@ -250,6 +250,10 @@ class WorkerActivity(TypedDict, total=False):
     state: str
     request: str | None
     request_age_ms: float
+    """With several requests, that of the oldest."""
+    running: int
+    concurrency: int
+    """How many requests it holds, and how many it may. Only a worker with lanes has these two."""
     overdue_s: float
     back_in_s: float
     """The rest of its ejection."""

@@ -22,11 +22,12 @@ _COLUMNS = (
     ("endpoint", "ADDRESS"),
     ("own_memory_bytes", "OWN"),
     ("shared_memory_bytes", "SHARED"),
+    ("running", "RUNNING"),
     ("why", "WHY"),
 )
 """Scripts read the columns by position, so a new one goes last, before the free text of WHY."""
 _MEMORY = {"own_memory_bytes", "shared_memory_bytes"}
-_OPTIONAL = {"endpoint", *_MEMORY}
+_OPTIONAL = {"endpoint", "running", *_MEMORY}
 """The columns that are left out if no worker has a value. An older cluster reports no memory."""
 _TEXTS = {"name", "state", "endpoint", "why"}
 _DURATIONS_MS = {"busy_ms", "request_age_ms"}
@@ -106,6 +107,13 @@ def _tcp_address(worker: Mapping[str, Any]) -> str | None:
     return address if address.startswith("tcp://") else None
 
 
+def running_text(worker: Mapping[str, Any]) -> str | None:
+    """Return how many requests a worker with concurrency holds, like "12 of 64". Return None for
+    other workers, and for those of an older cluster."""
+    concurrency = worker.get("concurrency")
+    return None if concurrency is None else f"{worker['running']} of {concurrency}"
+
+
 def _stack_lines(worker: Mapping[str, Any]) -> list[str]:
     lines = printable_block(worker["stack"]).splitlines()
     return [f"where {_cell(worker['name'])} hung:", *(f"    {line}" for line in lines)]
@@ -114,6 +122,8 @@ def _stack_lines(worker: Mapping[str, Any]) -> list[str]:
 def _field(worker: Mapping[str, Any], key: str) -> str:
     if key == "endpoint":
         return _cell(_tcp_address(worker))
+    if key == "running":
+        return _cell(running_text(worker))
     value = worker.get(key)
     if key in _MEMORY and value is not None:
         return memory(value)

@@ -46,6 +46,8 @@ def worker(name: str, state: str = "idle", **fields: Any) -> Message:
         "busy_ms": 0.0,
         "request": None,
         "request_age_ms": None,
+        "running": None,
+        "concurrency": None,
         "p50_ms": None,
         "p99_ms": None,
         "own_memory_bytes": None,

@@ -86,6 +86,15 @@ def test_memory_is_one_word_and_moves_no_column_but_the_reason() -> None:
     assert before == [cells[:12] + cells[14:] for cells in after]
 
 
+def test_only_a_cluster_with_concurrency_has_the_column_running() -> None:
+    plain = worker("b-1")
+    lines = render(status(worker("a-1", running=12, concurrency=64), plain)).splitlines()
+    assert lines[3].endswith("RUNNING  WHY")
+    assert lines[4].endswith("  12 of 64")
+    assert lines[5].endswith("  -")
+    assert "RUNNING" not in render(status(plain))
+
+
 def test_several_pools_are_compared() -> None:
     tries = {"answer": 95, "empty": 7, "hedged": 4, "timeout": 1, "died": 2, "garbled": 0}
     old = pool("old", 4, weight=95, routes=["img/*", "thumb"], tries=tries, errors=3, p50_ms=1.234)

@@ -214,6 +214,16 @@ def test_request_counters_are_exported_as_zero_before_the_first_request() -> Non
     assert ("failover_requests_total", "none", "503") not in values
 
 
+def test_only_workers_with_concurrency_export_their_requests() -> None:
+    found = busy_status()
+    found["workers"][0].update(running=12, concurrency=64)
+    names = ("failover_worker_requests_running", "failover_worker_concurrency")
+    assert {key: value for key, value in values_of(found).items() if key[0] in names} == {
+        ("failover_worker_requests_running", "a", "a-1"): 12,
+        ("failover_worker_concurrency", "a", "a-1"): 64,
+    }
+
+
 def test_without_a_balancer_only_the_metrics_of_the_launcher_are_exported() -> None:
     found = busy_status()
     found.update(totals={}, pools=[])
@@ -279,7 +289,9 @@ def _lint_histogram(family: Metric) -> None:
 
 
 def test_the_exported_metrics_match_the_table_of_metrics() -> None:
-    families = families_of(busy_status())
+    found = busy_status()
+    found["workers"][0].update(running=12, concurrency=64)
+    families = families_of(found)
     rows = {row.name.removesuffix("_total"): row for row in METRICS}
     assert families.keys() == rows.keys()
     for name, family in families.items():

@@ -139,6 +139,17 @@ def test_memory_is_on_the_tile_and_in_the_dialog(
     page.wait_for_text("#worker-figures", "own memory\n35 MiB\nshared memory\n1.5 GiB")
 
 
+def test_a_worker_with_concurrency_shows_how_many_requests_it_holds(
+    page: Browser, set_state: Callable[..., None]
+) -> None:
+    held = {"request": "7f3a-1, 7f3a-2, 7f3a-3, 9 more", "request_age_ms": 10.0}
+    set_state("slow-3", "busy", running=12, concurrency=64, **held)
+    page.wait_for_text(tile("slow-3"), "12 of 64 requests")
+    assert " of " not in page.text(tile("slow-1"))
+    page.click(tile("slow-3"))
+    page.wait_for_text("#worker-figures", "running\n12 of 64")
+
+
 def test_text_is_never_markup(page: Browser, cluster: FakeCluster) -> None:
     text = "<img src=x onerror=document.title='bad'><b>bold</b>"
     cluster.set_worker("slow-1", why=text)

@@ -119,6 +119,18 @@ def test_memory_is_in_a_wide_table_and_always_below_it() -> None:
     assert "memory" not in shown(model)
 
 
+def test_a_worker_with_concurrency_shows_how_many_requests_it_holds() -> None:
+    full = worker("slow-1", "busy", running=4096, concurrency=4096)
+    older = worker("slow-3")
+    del older["running"], older["concurrency"]
+    screen = shown(model_of(full, worker("slow-2", "busy", running=12, concurrency=64), older))
+    assert "STATE            RUNNING  REQUEST" in screen
+    assert "4096 of 4096" in row(screen, "slow-1")
+    assert "12 of 64" in row(screen, "slow-2")
+    assert "running 4096 of 4096" in screen
+    assert "RUNNING" not in shown(model_of(older))
+
+
 def test_60_columns_drop_columns_and_cut_no_figure() -> None:
     screen = shown(model_of(*five_workers()), 60)
     assert "WORKER  STATE       REQUEST   SERVED  WHY" in screen

@@ -17,6 +17,7 @@ from balancer.cli.top.styled_text import (
     flow,
     pair,
 )
+from balancer.control.status_text import running_text
 from balancer.text.number_format import NOTHING, age, count, latency, memory
 
 Worker = Mapping[str, Any]
@@ -70,6 +71,11 @@ def _state(worker: Worker) -> Text:
 def _request(worker: Worker) -> Text:
     age_ms = worker["request_age_ms"]
     return Text(NOTHING, QUIET) if age_ms is None else Text(age(age_ms / 1000))
+
+
+def _running(worker: Worker) -> Text:
+    text = running_text(worker)
+    return Text(NOTHING, QUIET) if text is None else Text(escaped(text))
 
 
 def _failures(worker: Worker) -> Text:
@@ -142,16 +148,26 @@ def columns(workers: Sequence[Worker], width: int) -> list[Column]:
     """
     longest = max((Text(escaped(worker["name"])).cell_len for worker in workers), default=0)
     name = Column("WORKER", max(6, longest), lambda one: Text(escaped(one["name"])))
-    fitting, room = [name], width - MARGIN - RIGHT_MARGIN
+    fitting = [name]
+    room = width - MARGIN - RIGHT_MARGIN
+    running = _running_column(workers)
     blank = () if any(map(_has_memory, workers)) else (_OWN, _SHARED)
-    for layout in _LAYOUTS:
-        shown = [name, *(column for column in layout if column not in blank)]
+    for state, *others in _LAYOUTS:
+        shown = [name, state, *running, *(column for column in others if column not in blank)]
         if _width_of(shown) <= room:
             fitting = shown
     left_over = room - _width_of(fitting)
     if fitting[-1] is _WHY:
         fitting[-1] = _WHY._replace(width=_WHY.width + left_over)
     return fitting
+
+
+def _running_column(workers: Sequence[Worker]) -> list[Column]:
+    """Return the column for "12 of 64" if a worker has concurrency. It is wide enough for a full
+    worker, so that the table stays in place."""
+    most = max((worker.get("concurrency") or 0 for worker in workers), default=0)
+    width = max(len("RUNNING"), len(f"{most} of {most}"))
+    return [Column("RUNNING", width, _running, True)] if most else []
 
 
 def _width_of(some: Sequence[Column]) -> int:
@@ -212,6 +228,8 @@ def details(model: Model, width: int) -> list[Text]:
 def _process(worker: Worker) -> Iterator[Text]:
     name = Text(escaped(worker["name"]), STRONG)
     yield name.append(f"  {escaped(worker['state'])}", STYLES.get(worker["state"], ""))
+    if running := running_text(worker):
+        yield pair("running", escaped(running))
     if worker["request"] is not None:
         age_ms = worker["request_age_ms"]
         since = "" if age_ms is None else f" for {age(age_ms / 1000)}"

@@ -172,6 +172,8 @@ def _counted(figures: WorkerFigures) -> dict[str, float | str | None]:
         "busy_ms": figures.get("busy_ms", 0),
         "request": figures.get("request"),
         "request_age_ms": figures.get("request_age_ms"),
+        "running": figures.get("running"),
+        "concurrency": figures.get("concurrency"),
         "p50_ms": figures.get("p50_ms"),
         "p99_ms": figures.get("p99_ms"),
     }

@@ -113,9 +113,9 @@ def workers(status: Status) -> Iterator[Reading]:
             yield (pool, state), found[pool, state]
 
 
-def memory_of(field: str) -> Reader:
-    """Return a function that reads one part of each worker's memory from a status. Workers whose
-    memory is not known are left out."""
+def of_each_worker(field: str) -> Reader:
+    """Return a function that reads one number of each worker from a status. Workers that lack it
+    are left out."""
 
     def read(status: Status) -> Iterator[Reading]:
         for worker in status["workers"]:
@@ -268,15 +268,27 @@ METRICS = (
     ),
     gauge("failover_workers", "workers in each state", workers, ("pool", "state")),
     gauge(
+        "failover_worker_requests_running",
+        "requests that this worker holds; only for workers with `concurrency`",
+        of_each_worker("running"),
+        ("pool", "worker"),
+    ),
+    gauge(
+        "failover_worker_concurrency",
+        "requests that this worker may hold at once; only for workers with `concurrency`",
+        of_each_worker("concurrency"),
+        ("pool", "worker"),
+    ),
+    gauge(
         "failover_worker_own_memory_bytes",
         "resident memory that only this worker uses",
-        memory_of("own_memory_bytes"),
+        of_each_worker("own_memory_bytes"),
         ("pool", "worker"),
     ),
     gauge(
         "failover_worker_shared_memory_bytes",
         "resident memory that this worker shares with other processes; do not add it up",
-        memory_of("shared_memory_bytes"),
+        of_each_worker("shared_memory_bytes"),
         ("pool", "worker"),
     ),
     counter(

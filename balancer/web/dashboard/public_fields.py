@@ -21,7 +21,7 @@ _WORKER = (
     *("name", "pool", "pid", "incarnation", "state", "why", "endpoint", "restarts"),
     *("served", "empty", "timeout", "died", "garbled", "undelivered", "busy_ms"),
     *("request", "request_age_ms", "p50_ms", "p99_ms", "last_death", "last_death_age_s"),
-    *("own_memory_bytes", "shared_memory_bytes"),
+    *("own_memory_bytes", "shared_memory_bytes", "running", "concurrency"),
 )
 _POOL = (
     *("name", "workers", "latency", "queue_time", "tries", "errors", "p50_ms", "p99_ms"),

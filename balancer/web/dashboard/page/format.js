@@ -47,3 +47,7 @@ export function timeOfDay(iso) {
   const date = new Date(iso);
   return Number.isNaN(date.getTime()) ? "" : date.toLocaleTimeString("en-GB");
 }
+
+// How many requests a worker with concurrency holds, like "12 of 64"; "" for other workers.
+export const running = ({ running, concurrency }) =>
+  concurrency ? `${running} of ${concurrency}` : "";

@@ -2,7 +2,7 @@
 
 import { act, forget, keep, token } from "./admin.js";
 import { byId, setData, setPairs, setText } from "./dom.js";
-import { NOTHING, count, duration, longDuration, size } from "./format.js";
+import { NOTHING, count, duration, longDuration, running, size } from "./format.js";
 import { lineOf } from "./feed.js";
 import { lookOf } from "./states.js";
 
@@ -82,6 +82,7 @@ export class WorkerDialog {
     const bad = (number) => (number ? "amber" : "");
     setPairs(byId("worker-figures"), [
       ["request", worker.request ? `${worker.request}, ${duration(age)}` : "none"],
+      ["running", running(worker) || null],
       ["p50", duration(worker.p50_ms)],
       ["p99", duration(worker.p99_ms)],
       ["served", count(worker.served)],

@@ -2,7 +2,7 @@
 // exists, so that the button keeps the keyboard focus.
 
 import { byId, make, setData, setText } from "./dom.js";
-import { count, duration, size } from "./format.js";
+import { count, duration, running, size } from "./format.js";
 import { isInRotation, lookOf } from "./states.js";
 
 const CROWD = 48; // with more workers than this, tiles are small
@@ -138,7 +138,7 @@ function drawTile(tile, worker) {
   setData(tile.button, "state", worker.state);
   setText(tile.sign, look.sign);
   setText(tile.state, worker.state);
-  setText(tile.what, worker.request ?? (worker.why || recentDeath(worker) || "no request"));
+  setText(tile.what, activityOf(worker));
   setData(tile.what, "kind", worker.request ? "request" : worker.why ? "why" : "rest");
   drawAge(tile);
   const [served, slow, restarts] = tile.figures.children;
@@ -148,6 +148,12 @@ function drawTile(tile, worker) {
   const [own, shared] = tile.memory.children;
   setText(own, worker.own_memory_bytes ? `${size(worker.own_memory_bytes)} own` : "");
   setText(shared, worker.shared_memory_bytes ? `${size(worker.shared_memory_bytes)} shared` : "");
+}
+
+function activityOf(worker) {
+  const share = running(worker) && `${running(worker)} requests`;
+  if (worker.request) return share || worker.request;
+  return worker.why || recentDeath(worker) || share || "no request";
 }
 
 function recentDeath(worker) {
