@@ -225,6 +225,8 @@ class KillRequest(_RestartRequest):
     request: str | None
     task_timeout_s: float | None
     """The ``try_timeout`` of its ``@task``, if that was the limit."""
+    is_blocked: NotRequired[bool]
+    """True if it has lanes, and its event loop is blocked."""
 
 
 class ReplaceRequest(_RestartRequest):
@@ -257,6 +259,8 @@ class WorkerActivity(TypedDict, total=False):
     overdue_s: float
     back_in_s: float
     """The rest of its ejection."""
+    why: str
+    """Why a worker with lanes gets no requests, if its state does not say that."""
     problem: str
     """Why its endpoint cannot be used."""
 

@@ -24,6 +24,7 @@ from balancer.dask_engine.placement import PlacedWorker, PoolPlacement
 from balancer.dask_engine.project_code import pack
 from balancer.launcher.context import BAD_CONFIGURATION
 from balancer.process.parent_death import attach_to_launcher
+from balancer.text.slow_requests import BLOCKED_LOOP
 
 ROUND_S = 0.2
 FIRST_ROUNDS_MAX = 15
@@ -211,7 +212,9 @@ def _change(worker: PlacedWorker, command: KillWorker | RestartRequest) -> None:
         case "kill":
             worker.send("kill", reason="killed by hand")
         case "hung":
-            worker.send("abort", reason=f"hung in request {command['request']}")
+            is_blocked: bool = command.get("is_blocked", False)
+            reason = BLOCKED_LOOP if is_blocked else f"hung in request {command['request']}"
+            worker.send("abort", reason=reason)
         case "unneeded":
             reason = f"busy with request {command['request']}, which it need not finish"
             worker.send("kill", reason=reason)

@@ -17,13 +17,13 @@ again."""
 
 
 class LauncherChannel:
-    """Sends reports to the launcher, passes on its commands, and answers its heartbeat."""
+    """Sends reports to the launcher, answers its heartbeat, and passes on all its messages."""
 
     def __init__(
         self,
         connection: socket.socket,
         selector: selectors.BaseSelector,
-        on_command: Callable[[Command], None],
+        on_command: Callable[[Command | Pulse], None],
         on_close: Callable[[], None],
     ) -> None:
         self._channel = Channel(connection, selector, self._receive, on_close)
@@ -64,8 +64,7 @@ class LauncherChannel:
         message = cast(Command | Pulse, decoded)  # mypy has checked its sender
         if message["op"] == "pulse":
             self._channel.send(message)
-        else:
-            self._on_command(message)
+        self._on_command(message)
 
 
 def worker_of(message: AboutWorker) -> WorkerId:

@@ -25,7 +25,7 @@ from collections.abc import Iterable
 
 from balancer.config.cluster import Config, from_json
 from balancer.config.value_types_and_ranges import WORKERS_MAX
-from balancer.control.balancer_protocol import Command, Dial, Figures
+from balancer.control.balancer_protocol import Command, Dial, Figures, Pulse
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     DrainStarted,
@@ -172,8 +172,11 @@ class Server:
 
     # --- commands from the launcher ---------------------------------------------------------------
 
-    def _on_command(self, command: Command) -> None:
+    def _on_command(self, command: Command | Pulse) -> None:
         match command["op"]:
+            case "pulse":
+                # It comes once a second, so this check costs requests nothing.
+                self._launcher.log(self._monitoring.advice(self._dispatcher, time.monotonic()))
             case "reconfigure":
                 self._reconfigure(from_json(command["config"]))
             case "watch":

@@ -189,7 +189,7 @@ def why_not(slot: WorkerSlot, state: str, figures: WorkerFigures, now: float) ->
 
     ``state`` is the state that is shown, ``figures`` is what the balancer reports of the slot.
     """
-    if state in _UP:
+    if state in _UP or "why" in figures:
         return _why_not_up(state, figures)
     if state == "failed":
         return f"{slot.status_note}: 'ready {slot.name}' tries once more"
@@ -204,7 +204,7 @@ def why_not(slot: WorkerSlot, state: str, figures: WorkerFigures, now: float) ->
 def why_not_endpoint(figures: WorkerFigures) -> str:
     """Return why a worker that the launcher did not start gets no requests, for the status."""
     state = _reported_state(figures)
-    if state in _UP:
+    if state in _UP or "why" in figures:
         return _why_not_up(state, figures)
     if state == "down":
         return figures.get("problem", "not reached; still trying to connect")
@@ -214,6 +214,8 @@ def why_not_endpoint(figures: WorkerFigures) -> str:
 
 
 def _why_not_up(state: str, figures: WorkerFigures) -> str:
+    if "why" in figures:
+        return figures["why"]
     if state == "overdue":
         return f"overdue {figures['overdue_s']:.1f} s on request {figures['request']}"
     if state == "ejected":

@@ -14,6 +14,7 @@ from balancer.process.event_loop import ResettableTimer
 from balancer.process.forked_process import ForkedProcess
 from balancer.process.restart_policy import RestartCause
 from balancer.process.worker_reports import Report, read_reports
+from balancer.text.slow_requests import BLOCKED_LOOP, UNBLOCK_LOOP, longer_limit
 
 SIGTERM_TO_ALL_S = 0.5
 """If all processes get a SIGTERM at once, the launcher may notice its own this much later than a
@@ -116,6 +117,7 @@ class WorkerProcess:
         self.end = Ending()
         self._name = name
         self._pool = pool
+        self._concurrency = context.config.concurrency_of(pool)
         self._context = context
         self._observer = observer
         self._timer = ResettableTimer(context.loop)
@@ -257,20 +259,27 @@ class WorkerProcess:
         self.link.is_open = False
         self._observer.on_survived_loss(self)
 
-    def on_hung(self, request: str | None, task_timeout_s: float | None = None) -> None:
+    def on_hung(
+        self, request: str | None, task_timeout_s: float | None, *, is_blocked: bool
+    ) -> None:
         """Handle the balancer's report that the worker hangs: log its stack, then kill it."""
         if not self.is_alive:
             return
         doing = f"request {request}" if request else "an earlier balancer's request"
-        fix = "set a longer --deadline and --try-timeout"
-        if task_timeout_s is not None:
-            fix = f"raise @task(try_timeout={task_timeout_s:g})"
-        text = f"hangs in {doing}: its stack follows, then it is killed; "
-        text += f"if requests need this long, {fix}"
+        killed = "its stack follows, then it is killed"
+        reason = f"hung in {doing}"
+        if is_blocked:
+            reason = BLOCKED_LOOP
+            text = f"its event loop is still blocked: {killed}; "
+            text += f"{UNBLOCK_LOOP}, or set a longer --try-timeout"
+        elif request and self._concurrency > 1:
+            text = f"cannot cancel {doing}: {killed}"  # the line of the cancellation has the fix
+        else:
+            text = f"hangs in {doing}: {killed}; "
+            text += f"if requests need this long, {longer_limit(task_timeout_s)}"
         self._context.console.write(
             self._name, text, "warning", event="hung", worker=self._name, request=request
         )
-        reason = f"hung in {doing}"
         self.end.kill_reason = reason
         self.end.restart_cause = RestartCause.HUNG
         self.end.held_request = request

@@ -241,7 +241,10 @@ class WorkerSupervisor:
             case "lost":
                 slot.on_loss_reported(process, message["cause"], message["request"])
             case "hung":
-                process.on_hung(message["request"], message["task_timeout_s"])
+                is_blocked: bool = message.get("is_blocked", False)
+                process.on_hung(
+                    message["request"], message["task_timeout_s"], is_blocked=is_blocked
+                )
             case "unneeded":
                 process.on_unneeded(message["request"])
             case "recycle":

@@ -16,8 +16,10 @@ from balancer.core.events import (
     Action,
     Answer,
     BatchReplied,
+    Cancel,
     ChunkArrived,
     ChunkAsked,
+    CloseStream,
     Ejected,
     Event,
     Forget,
@@ -37,13 +39,18 @@ from balancer.core.events import (
     SlotAdded,
     Spoilt,
     StreamArrived,
+    StreamKept,
     TryFailed,
     Why,
+    WorkerBlocked,
     WorkerId,
+    WorkerReady,
+    WorkerUnblocked,
 )
+from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import State
 from balancer.net.log_throttle import LogThrottle
-from balancer.server.reports import log_messages
+from balancer.server.reports import concurrency_messages, log_messages
 from balancer.server.reports.app_statuses import AppReply, shown_status, with_app_status
 from balancer.server.reports.log_messages import (
     UNLOGGED_REFUSALS,
@@ -54,6 +61,7 @@ from balancer.server.reports.log_messages import (
 from balancer.server.reports.statistics import Answered, Counters
 from balancer.server.reports.stream_requests import StreamRequests
 from balancer.server.reports.traces import AttemptTrace, RequestTrace, TraceHistory, continued
+from balancer.server.reports.worker_activity import Activities
 from balancer.wire.request_names import is_called
 
 UNCOUNTED_MAX = 256
@@ -84,17 +92,26 @@ class Monitoring:
         self._method_and_path = method_and_path
         self._failed: dict[RequestId, tuple[AttemptTrace, ...]] = {}
         """The failed attempts of open requests."""
-        self._last_failure: tuple[WorkerId, Why, float] | None = None
+        self._last_failed_at = 0.0
+        self._last_failures: set[tuple[str, int, Why]] = set()
+        """The processes in which attempts have failed at that instant, and why."""
         self._followers: set[RequestId] = set()
-        """Open requests whose latest attempt failed with a batch in which they were not first."""
+        """Open requests whose latest attempt failed together with that of an earlier one."""
+        self._lane_followers: set[RequestId] = set()
+        """Those of them that ran in a lane. They may be thousands, so the log only counts them."""
+        self._has_lanes = False
+        """True once a worker with lanes was ready. Until then, nothing looks for them."""
+        self._find_worker = find_worker
         self._streams = StreamRequests(find_worker)
         self._open_streams = self._streams.by_worker
+        self._activities = Activities(self._open_streams, self.names)
         self._uncounted: list[Answered] = []
         self._counters = Counters()
         self._traces = TraceHistory(request_name, method_and_path)
         self._throttle = Throttle()
         self._watched_throttle = Throttle()
         self._once_a_minute = LogThrottle()
+        self._stream_notes = LogThrottle()
 
     def record(
         self, now: float, event: Event | None, actions: Sequence[Action]
@@ -109,9 +126,9 @@ class Monitoring:
             self._count_event(event)
         if self._method_and_path is not None:
             actions = [with_app_status(one) if type(one) is Answer else one for one in actions]
+        messages = self._record_lanes(now, event, actions) if self._has_lanes else []
         if self._open_streams or type(event) is ChunkArrived or type(event) is ChunkAsked:
             actions = self._streams.join(now, event, actions)
-        messages: list[LogMessage] = []
         uncounted = self._uncounted
         for number, action in enumerate(actions):
             # Almost all actions are of these three kinds, which are usually not logged.
@@ -145,6 +162,8 @@ class Monitoring:
                 self._counters.requests += 1
             case SlotAdded(slot, pool):
                 self._counters.add(slot, pool)
+            case WorkerReady() if event.lanes > 1:
+                self._has_lanes = True
 
     def _count_batch(self, batch: Sequence[Forward]) -> None:
         totals = self._counters.totals
@@ -160,6 +179,66 @@ class Monitoring:
             self._counters.count_answers(self._uncounted)
             self._traces.keep_answers(self._uncounted)
             self._uncounted.clear()
+
+    # --- workers with lanes -----------------------------------------------------------------------
+
+    def _record_lanes(
+        self, now: float, event: Event | None, actions: Sequence[Action]
+    ) -> list[LogMessage]:
+        """Count the busy time of workers with lanes, and return the messages about their
+        processes."""
+        messages: list[LogMessage] = []
+        for action in actions:
+            if type(action) is Answer or type(action) is ReplyDropped:
+                self._count_busy_lane(action.worker, action.started_at, now)
+            elif type(action) is TryFailed:
+                self._count_busy_lane(action.worker, now - action.took_s, now)
+            elif type(action) is CloseStream and isinstance(event, ChunkAsked | StreamKept):
+                # The client wants more, so the core has ended the stream for its worker's sake.
+                messages += self._record_ended_stream(action.worker, now)
+        if type(event) is WorkerBlocked and (process := self._process_with_lanes(event.worker)):
+            held = [one.held for one in process.at_work() if one.worker.lane == event.lane]
+            blocker = self.names([id for one in held if one for id in one.requests])
+            messages.append(concurrency_messages.blocked(event, blocker))
+        elif type(event) is WorkerUnblocked and self._process_with_lanes(event.worker):
+            messages.append(concurrency_messages.unblocked(event.worker.slot))
+        return messages
+
+    def _record_ended_stream(self, lane: WorkerId, now: float) -> Iterator[LogMessage]:
+        """Yield one message for all streams of a process that is to stop, not one for each."""
+        if lane in self._open_streams:
+            self._lane_followers.add(self._open_streams[lane].first.request)
+        if self._stream_notes.allows(f"ended in {lane.slot} {lane.incarnation}", now):
+            yield concurrency_messages.streams_ended(lane.slot)
+
+    def _count_busy_lane(self, lane: WorkerId, started_at: float, now: float) -> None:
+        """Count an attempt in a lane as busy time, and with it the time that the oldest request
+        of the process has run so far. Overlaps count once only if no older time is added later."""
+        if not lane.lane:
+            return
+        process = self._process_with_lanes(lane)
+        if process is not None and process.lanes is not None and process.lanes.running:
+            oldest = next(iter(process.lanes.running))
+            started_at = min(started_at, self._activities.started_at(oldest))
+        self._counters.worker(lane.slot).record_busy(started_at, now)
+
+    def _process_with_lanes(self, worker: WorkerId) -> Member | None:
+        found = self._find_worker(worker)
+        if isinstance(found, Member) and found.process.lanes is not None:
+            return found.process
+        return None
+
+    def _is_blocked(self, lane: WorkerId) -> bool:
+        """Return True if the lane's loop is blocked. No request is then slow by itself."""
+        process = self._process_with_lanes(lane)
+        return process is not None and process.lanes is not None and process.lanes.is_blocked
+
+    def advice(self, dispatcher: Dispatcher, now: float) -> Iterator[LogMessage]:
+        """Yield a message for each pool whose requests wait only for streams, once a minute."""
+        if self._open_streams:
+            for pool in self._activities.pools_held_by_streams(dispatcher, now):
+                if self._stream_notes.allows(f"hold {pool.name}", now):
+                    yield concurrency_messages.held_by_streams(pool)
 
     # --- log messages -----------------------------------------------------------------------------
 
@@ -194,21 +273,24 @@ class Monitoring:
             case TryFailed():
                 is_follower = self._record_failed_try(now, action)
                 is_logged = action.why is not Why.EMPTY
-                if is_logged or self.is_watched:
+                if (is_logged or self.is_watched) and action.request not in self._lane_followers:
                     name = self._request_name(action.request)
                     message = log_messages.failed_try(name, action, following, is_logged=is_logged)
                     message = self._with_path(message, action.request)
+                    neighbours = _count_neighbours(action, following)
+                    message = concurrency_messages.with_neighbours(message, neighbours)
                     yield _as_repeat(message) if is_follower else message
             case Answer():
                 is_follower = action.request in self._followers and action.reply.status == 200
+                is_counted = is_follower and action.request in self._lane_followers
                 self._record_reply(now, action)
-                is_logged = has_trouble(action) or self.has_access_log
+                is_logged = (has_trouble(action) and not is_counted) or self.has_access_log
                 if is_logged or self.is_watched:
                     message = self._reply_message(now, action, is_logged=is_logged)
                     yield _as_repeat(message) if is_follower else message
             case Refuse():
-                self._record_refusal(now, action)
                 is_logged = self.has_access_log or self._is_news(action, now)
+                self._record_refusal(now, action)
                 if is_logged or self.is_watched:
                     name = self._request_name(action.request)
                     took_s = now - action.arrived_at
@@ -216,6 +298,10 @@ class Monitoring:
                     yield self._with_path(message, action.request)
                 if action.is_overload and self._once_a_minute.allows("overload", now):
                     yield log_messages.overloaded()
+            case Cancel(lane, requests, is_unneeded=False) if not self._is_blocked(lane):
+                yield concurrency_messages.cancelled(action, self.names(requests) or "")
+            case Replace(worker, requests) if self._process_with_lanes(worker):
+                yield concurrency_messages.not_cancelled(worker.slot, self.names(requests) or "")
             case Replace(worker, requests):
                 yield log_messages.overtime(worker.slot, self.names(requests) or "")
             case Spoilt():
@@ -245,6 +331,8 @@ class Monitoring:
         request gets the same one."""
         if refusal.reason is Reason.NO_WORKERS:
             return self._once_a_minute.allows("no workers", now)
+        if refusal.reason is Reason.STREAM_OVER and refusal.request in self._lane_followers:
+            return False
         return refusal.reason not in UNLOGGED_REFUSALS
 
     def _reply_message(self, now: float, action: Answer, *, is_logged: bool) -> LogMessage:
@@ -280,18 +368,24 @@ class Monitoring:
     def _take_failed(self, request: RequestId) -> tuple[AttemptTrace, ...]:
         """Return the failed attempts of a request that ends, and forget them."""
         self._followers.discard(request)
+        self._lane_followers.discard(request)
         return self._failed.pop(request, ())
 
     def _record_failed_try(self, now: float, action: TryFailed) -> bool:
         """Record a failed attempt. Return True if it repeats that of another request of the
-        batch."""
-        failure = action.worker, action.why, now
-        is_follower = failure == self._last_failure and action.why in _OF_WHOLE_BATCH
-        self._last_failure = failure
+        same process."""
+        if now != self._last_failed_at:
+            self._last_failed_at = now
+            self._last_failures.clear()
+        failure = action.worker.slot, action.worker.incarnation, action.why
+        is_follower = failure in self._last_failures and action.why in _OF_WHOLE_BATCH
+        self._last_failures.add(failure)
+        self._followers.discard(action.request)
+        self._lane_followers.discard(action.request)
         if is_follower:
             self._followers.add(action.request)
-        else:
-            self._followers.discard(action.request)
+        if is_follower and action.worker.lane:
+            self._lane_followers.add(action.request)
         self._count()
         self._counters.count_failed_try(action, now, is_follower=is_follower)
         slot = action.worker.slot
@@ -345,23 +439,7 @@ class Monitoring:
     def _current_work(self, dispatcher: Dispatcher, slot: str, now: float) -> WorkerActivity:
         """Describe what a worker is doing now, for the status. Empty for a removed worker."""
         member = dispatcher.pools.current(slot)
-        if member is None:
-            return {}
-        held = member.held
-        alarm = member.alarm
-        state = member.state.value
-        if held is not None:
-            stream = self._open_streams.get(member.worker)
-            started_at = held.started_at if stream is None else stream.first.started_at
-            return {
-                "state": "busy" if member.state is State.LAST_RESORT else state,
-                "request": self.names(held.requests),
-                "request_age_ms": log_messages.ms(now - started_at),
-                "overdue_s": round(now - held.expires_at, 1),
-            }
-        if member.state is State.EJECTED and alarm is not None:
-            return {"state": state, "back_in_s": round(alarm.when - now, 1)}
-        return {"state": state}
+        return {} if member is None else self._activities.describe(member, now)
 
     def names(self, requests: Sequence[RequestId]) -> str | None:
         """Return the ids of a worker's requests as text. Of a batch, name the first few and count
@@ -402,12 +480,21 @@ class Monitoring:
                     AttemptTrace(
                         member.slot, len(tries) + 1, member.held.started_at, None, "running"
                     )
-                    for member in dispatcher.pools.members()
+                    for process in dispatcher.pools.members()
+                    for member in process.at_work()
                     if member.held is not None
                     and request.id in member.held.requests
-                    and member.state is not State.OVERDUE
+                    and member.state not in (State.OVERDUE, State.CANCELLED)
                 )
                 yield RequestTrace(request.id, "open", request.arrived_at, None, (*tries, *running))
+
+
+def _count_neighbours(failed: TryFailed, following: Sequence[Action]) -> int:
+    """Return how many other lanes of the process fail at once, and for the same reason."""
+    if not failed.worker.lane or failed.why not in _OF_WHOLE_BATCH:
+        return 0
+    alike = [one for one in following if type(one) is TryFailed and one.why is failed.why]
+    return [one.worker[:2] for one in alike].count(failed.worker[:2])
 
 
 def _as_repeat(message: LogMessage) -> LogMessage:

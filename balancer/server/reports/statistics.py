@@ -130,8 +130,10 @@ class Counters:
                 record_queue_time = pool.queue_time.record
                 # An inlined ``record_busy``: this loop runs for every successful reply.
                 busy_until = worker.busy_until
-                worker.busy_s += ended_at - (started_at if started_at > busy_until else busy_until)
-                worker.busy_until = ended_at
+                if ended_at > busy_until:  # the time of a lane is counted already
+                    since = started_at if started_at > busy_until else busy_until
+                    worker.busy_s += ended_at - since
+                    worker.busy_until = ended_at
             record_took(ended_at - started_at)
             record_latency(ended_at - arrived_at)
             record_queue_time(started_at - arrived_at)
@@ -156,7 +158,7 @@ class Counters:
 
     def count_failed_try(self, failed: TryFailed, ended_at: float, *, is_follower: bool) -> None:
         """Count a worker's failed attempt at a request. ``is_follower`` is True for all requests of
-        a batch but the first: the pool counts each attempt, the worker each death once."""
+        a process but the first: the pool counts each attempt, the worker each death once."""
         worker = self.worker(failed.worker.slot)
         why = failed.why.value
         if not (is_follower and failed.why is Why.DIED):

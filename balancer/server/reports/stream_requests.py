@@ -18,6 +18,7 @@ from balancer.core.events import (
     Continue,
     Event,
     Forget,
+    Kill,
     Outcome,
     Reason,
     Refuse,
@@ -84,7 +85,9 @@ class StreamRequests:
         """Filter the balancer's actions for logs and metrics: drop those for single chunks of a
         stream, and report each stream once, at its end."""
         joined: list[Action] = []
-        if isinstance(event, WorkerLost | WorkerConnected | SlotRemoved):
+        # A process with lanes may be killed while some of its streams wait for their clients.
+        is_kill = any(type(action) is Kill for action in actions)
+        if is_kill or isinstance(event, WorkerLost | WorkerConnected | SlotRemoved):
             joined += self._end_lost(now, event)
         for action in actions:
             seen = self._as_seen(now, event, action)
@@ -150,7 +153,7 @@ class StreamRequests:
         is_cancelled = isinstance(event, StreamClosed)
         return Forget(stream.first.request, stream.first.arrived_at, is_cancelled)
 
-    def _end_lost(self, now: float, event: Event) -> Iterator[Action]:
+    def _end_lost(self, now: float, event: Event | None) -> Iterator[Action]:
         """Report as ended the streams whose workers were lost between two chunks. The scheduling
         core does not report them, because no request is open at that moment."""
         for worker, stream in list(self.by_worker.items()):

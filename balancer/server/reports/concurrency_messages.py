@@ -1,0 +1,67 @@
+"""The log messages about workers that take several requests at once, and the advice to use them."""
+
+from dataclasses import replace
+
+from balancer.core.events import Cancel, WorkerBlocked
+from balancer.core.pools.pool import Pool
+from balancer.server.reports.log_messages import LogMessage
+from balancer.text.number_format import log_duration, plural
+from balancer.text.slow_requests import UNBLOCK_LOOP, longer_limit
+
+
+def cancelled(action: Cancel, request: str) -> LogMessage:
+    slot = action.worker.slot
+    text = (
+        f"request {request} hangs in {slot} and is cancelled; "
+        f"if requests need this long, {longer_limit(action.task_timeout_s)}"
+    )
+    return LogMessage("warning", text, {"event": "cancelled", "worker": slot, "request": request})
+
+
+def not_cancelled(slot: str, request: str) -> LogMessage:
+    text = (
+        f"worker {slot} cannot cancel request {request}, which runs in a thread or ignores that: "
+        "a new process replaces it, and it is killed when its other requests have ended"
+    )
+    fields = {"event": "not_cancelled", "worker": slot, "request": request}
+    return LogMessage("warning", text, fields)
+
+
+def blocked(event: WorkerBlocked, request: str | None) -> LogMessage:
+    slot = event.worker.slot
+    blocker = f" by request {request}" if request else ""
+    text = (
+        f"the event loop of {slot} has been blocked{blocker} for {log_duration(event.blocked_s)}: "
+        f"it gets no requests until the loop runs again; {UNBLOCK_LOOP}"
+    )
+    return LogMessage("warning", text, {"event": "blocked", "worker": slot, "request": request})
+
+
+def unblocked(slot: str) -> LogMessage:
+    text = f"the event loop of {slot} runs again"
+    return LogMessage("info", text, {"event": "unblocked", "worker": slot})
+
+
+def with_neighbours(message: LogMessage, count: int) -> LogMessage:
+    """Add to the message about a failed attempt how many more of its process failed like it."""
+    if not count:
+        return message
+    text = f"{message.text}; the same failure hit {plural(count, 'more request')}"
+    return replace(message, text=text, fields={**message.fields, "neighbours": count})
+
+
+def streams_ended(slot: str) -> LogMessage:
+    text = (
+        f"an old process of {slot} is to stop, so its streams are ended; "
+        "a longer --deadline gives them more time"
+    )
+    return LogMessage("warning", text, {"event": "streams_ended", "worker": slot})
+
+
+def held_by_streams(pool: Pool) -> LogMessage:
+    if pool.concurrency > 1:
+        fix = f"raise --concurrency above {pool.concurrency}, or add workers"
+    else:
+        fix = "with --concurrency N each worker takes N requests at once"
+    text = f"requests wait because streams hold all workers of pool '{pool.name}': {fix}"
+    return LogMessage("warning", text, {"event": "held_by_streams", "pool": pool.name})

@@ -1,0 +1,80 @@
+"""Read from the core what workers do now: for the status, the traces and the log."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from balancer.control.balancer_protocol import WorkerActivity
+from balancer.core.dispatcher import Dispatcher
+from balancer.core.events import RequestId, WorkerId
+from balancer.core.pools.lanes import Lanes
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.worker_states import IN_ROTATION, State
+from balancer.server.reports.log_messages import ms
+from balancer.server.reports.stream_requests import OpenStream
+
+LONG_STREAM_S = 1.0
+"""A younger stream may be an ordinary large reply, and is no reason for advice."""
+
+
+class Activities:
+    """Describes workers by their requests. A stream counts as one request, from its start."""
+
+    def __init__(
+        self,
+        streams: Mapping[WorkerId, OpenStream],
+        names: Callable[[Sequence[RequestId]], str | None],
+    ) -> None:
+        self._streams = streams
+        self._names = names
+
+    def describe(self, member: Member, now: float) -> WorkerActivity:
+        """Return what a worker process is doing now, for the status."""
+        activity: WorkerActivity = {"state": member.state.value}
+        if member.state is State.LAST_RESORT:
+            activity["state"] = "busy"
+        if member.state is State.EJECTED and member.alarm is not None:
+            activity["back_in_s"] = round(member.alarm.when - now, 1)
+        if member.held is not None:
+            activity["overdue_s"] = round(now - member.held.expires_at, 1)
+        if holders := member.at_work():
+            activity["request"] = self._names_in(holders)
+            activity["request_age_ms"] = ms(now - self.started_at(holders[0]))
+        if member.lanes is not None:
+            activity.update(self._describe_lanes(member, member.lanes))
+        return activity
+
+    def _describe_lanes(self, member: Member, lanes: Lanes) -> WorkerActivity:
+        activity: WorkerActivity = {"running": member.load, "concurrency": lanes.limit}
+        if member.state in IN_ROTATION:
+            # The core calls a process idle while it has room.
+            activity["state"] = "busy" if lanes.running else "idle"
+        if lanes.is_blocked:
+            blocker = f" by request {self._names_in([lanes.blocker])}" if lanes.blocker else ""
+            activity["why"] = f"its event loop is blocked{blocker}"
+        elif lanes.is_closing:
+            activity["state"] = "draining"
+            activity["why"] = "ends after its current requests"
+        elif lanes.is_reserved:
+            activity["why"] = "is kept for requests that may have killed workers; each runs alone"
+        return activity
+
+    def _names_in(self, holders: Sequence[Member]) -> str | None:
+        return self._names([id for one in holders if one.held for id in one.held.requests])
+
+    def started_at(self, holder: Member) -> float:
+        """Return when a busy worker or lane began its request."""
+        stream = self._streams.get(holder.worker)
+        if stream is not None:
+            return stream.first.started_at
+        assert holder.held is not None
+        return holder.held.started_at
+
+    def pools_held_by_streams(self, dispatcher: Dispatcher, now: float) -> Iterator[Pool]:
+        """Yield the pools in which requests wait because long streams take up all workers."""
+        for pool in dispatcher.pools:
+            if not pool.idle and dispatcher.queue.count_in(pool):
+                holders = pool.at_work()
+                if holders and all(self._has_long_stream(one, now) for one in holders):
+                    yield pool
+
+    def _has_long_stream(self, holder: Member, now: float) -> bool:
+        return holder.worker in self._streams and now - self.started_at(holder) >= LONG_STREAM_S
