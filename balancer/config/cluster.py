@@ -122,7 +122,7 @@ def to_toml(config: Config) -> str:
             line = f"{option.name} = {text if option.kind.is_bare else quote(text)}"
             lines.append(f"# {line}" if is_unset else line)
     plain = PoolConfig(name="", handler=None)
-    optional = ("concurrency", "routes", "weight", "policy", "overflow", "on_empty")
+    optional = ("concurrency", "routes", "weight", "policy", "overflow", "on_empty", "preload")
     for pool in config.pools:
         keys = ["name", "handler", "workers"] if pool.handler else ["name", "endpoints", "probe"]
         keys += [key for key in optional if getattr(pool, key) != getattr(plain, key)]

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.config.cluster import load
+from balancer.config.cluster import from_options, load, to_toml
 from balancer.config.config_error import ConfigError
 
 
@@ -62,3 +62,8 @@ def test_a_route_with_a_leading_slash_is_refused(tmp_path: Path, route: str, fix
     assert refusal(tmp_path, pools(f"routes = ['{route}']")) == (
         f"cluster.toml: [[pool]] 1: routes: {route!r} begins with /; write {fix!r}"
     )
+
+
+def test_a_printed_configuration_keeps_the_preload_of_a_pool() -> None:
+    config = from_options([{"handler": "a:b", "preload": False}], {"preload": True})
+    assert to_toml(config).endswith("\npreload = false\n")
