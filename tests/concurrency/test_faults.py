@@ -1,0 +1,106 @@
+"""What a crash, a timeout and a blocked loop cost the other requests of a worker."""
+
+import os
+import signal
+
+import pytest
+
+from balancer import ClusterError
+from tests.concurrency.lane_cluster import lane_cluster
+from tests.support.processes import is_alive
+from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
+BOTH = pytest.mark.parametrize("route", ["wait", "wait_in_thread"])
+
+
+def pids(results):
+    return {one["pid"] for one in results}
+
+
+@BOTH
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
+def test_a_death_fails_over_every_request_but_those_marked_once(tmp_path, route, number):
+    with lane_cluster(tmp_path, lanes=16) as (_, calls):
+        held = calls.hold(route, 8)
+        once = calls.submit(route, {"n": "once"}, once=True)
+        calls.wait_for("begun", 9)
+        pid = int(dict(calls.noted("begun"))["once"])
+        os.kill(pid, number)
+        error = once.exception(PATIENCE_S)
+        results = calls.finish(held)
+    assert (error.status, error.may_have_run) == (503, True)
+    assert [n for n, _ in calls.noted("begun")].count("once") == 1
+    assert sorted(one["attempt"] for one in results) == [1] * 4 + [2] * 4
+    assert pid not in pids(results)
+
+
+def test_a_task_that_takes_too_long_is_cancelled_and_its_process_stays(tmp_path):
+    with lane_cluster(tmp_path, "--hang-kill-after", "0.5s", workers=1) as (cluster, calls):
+        held = calls.hold("wait", 3)
+        late = calls.submit("wait", {"n": "late", "gate": "never"}, try_timeout=0.2)
+        assert late.exception(PATIENCE_S).status == 503
+        calls.wait_for("cancelled", 1)
+        assert "lane_jobs.py" in cluster.wait_for_log(" in wait")
+        assert "try_timeout=0.3" in str(calls.submit("limited").exception(PATIENCE_S))
+        results = calls.finish(held)
+        assert pids(results) == {cluster.look()["workers"][0]["pid"]}
+    assert [n for n, _ in calls.noted("cancelled")] == ["late"]
+    assert [one["attempt"] for one in results] == [1, 1, 1]
+
+
+def test_a_cancelled_call_cancels_only_its_task(tmp_path):
+    with lane_cluster(tmp_path, workers=1) as (_, calls):
+        first, *others = calls.hold("wait", 3)
+        first.cancel()
+        calls.wait_for("cancelled", 1)
+        assert [one["attempt"] for one in calls.finish(others)] == [1, 1]
+
+
+def test_a_thread_that_hangs_has_its_process_replaced_after_the_others(tmp_path):
+    with lane_cluster(tmp_path, "--hang-kill-after", "0.3s", workers=1) as (cluster, calls):
+        held = calls.hold("wait_in_thread", 3)
+        pid = int(calls.noted("begun")[0][1])
+        hung = calls.submit("wait_in_thread", {"do": "block"}, try_timeout=0.2)
+        assert hung.exception(PATIENCE_S).status == 503
+        wait_until(lambda: calls.submit("nap").result(PATIENCE_S)["pid"] != pid, what="a successor")
+        results = calls.finish(held)
+        wait_until(lambda: not is_alive(pid), what="the end of the old process")
+        cluster.wait_for_log("in misbehave")
+    assert [(one["pid"], one["attempt"]) for one in results] == [(pid, 1)] * 3
+
+
+def test_a_blocked_loop_is_logged_and_its_other_requests_go_elsewhere(tmp_path):
+    with lane_cluster(tmp_path) as (cluster, calls):
+        held = calls.hold("wait", 6)
+        blocker = calls.submit("wait", {"n": "blocker", "do": "block"})
+        cluster.wait_for_log("time.sleep(3600)  # the line that blocks")
+        results = calls.finish(held)
+        blocked_pid = int(dict(calls.noted("begun"))["blocker"])
+        assert blocked_pid not in pids([*results, calls.submit("nap").result(PATIENCE_S)])
+        assert not blocker.done()
+        os.kill(blocked_pid, signal.SIGKILL)
+    assert sorted(one["attempt"] for one in results) == [1, 1, 1, 2, 2, 2]
+
+
+@pytest.mark.parametrize("blocks", ["block", "hold_gil"])
+def test_of_1500_calls_exactly_those_fail_that_crash_block_or_wait_for_ever(tmp_path, blocks):
+    bad = {300: {"do": "crash"}, 700: {"do": blocks}, 1100: {"s": 3600}}
+    limits = "--try-timeout", "4s", "--deadline", "20s", "--client-limit", "2000"
+    with lane_cluster(tmp_path, *limits, "--queue-limit", "2000", lanes=32) as (_, calls):
+        submitted = [calls.submit("nap", {"n": n, **bad.get(n, {})}) for n in range(1500)]
+        errors = {n: call.exception(PATIENCE_S) for n, call in enumerate(submitted)}
+    failed = {n: error for n, error in errors.items() if error is not None}
+    assert failed.keys() == bad.keys()
+    assert all(isinstance(error, ClusterError) for error in failed.values())
+
+
+@BOTH
+def test_a_worker_that_asks_to_be_replaced_finishes_its_other_requests(tmp_path, route):
+    with lane_cluster(tmp_path, workers=1) as (_, calls):
+        held = calls.hold(route, 3)
+        pid = calls.submit("nap", {"do": "replace"}).result(PATIENCE_S)["pid"]
+        assert calls.submit("nap", once=True).result(PATIENCE_S)["pid"] != pid
+        results = calls.finish(held)
+        wait_until(lambda: not is_alive(pid), what="the end of the old process")
+    assert [(one["pid"], one["attempt"]) for one in results] == [(pid, 1)] * 3
