@@ -78,7 +78,7 @@ def test_a_blocked_loop_is_logged_and_its_other_requests_go_elsewhere(tmp_path):
         results = calls.finish(held)
         blocked_pid = int(dict(calls.noted("begun"))["blocker"])
         assert blocked_pid not in pids([*results, calls.submit("nap").result(PATIENCE_S)])
-        assert not blocker.done()
+        assert blocker.cancel()
         os.kill(blocked_pid, signal.SIGKILL)
     assert sorted(one["attempt"] for one in results) == [1, 1, 1, 2, 2, 2]
 

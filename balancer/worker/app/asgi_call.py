@@ -90,6 +90,8 @@ class AsgiCall:
             raise RuntimeError(f"the ASGI message {kind} was sent after the end of the response")
         expected = "http.response.body" if response.status else "http.response.start"
         if kind != expected:
+            if exchange.client_has_left:
+                return  # as in uvicorn; MCP's SSE transport begins a second response then
             raise RuntimeError(f"expected the ASGI message {expected}, not {kind}")
         if not response.status:
             headers = [(bytes(name), bytes(value)) for name, value in message.get("headers", ())]

@@ -105,7 +105,9 @@ class Lane:
     def receive(self, timeout_s: float | None) -> Task | None:
         """Return the next message, or None if none has come in time or the lane is abandoned."""
         try:
-            return self._messages.get(not self.is_abandoned and timeout_s != 0, timeout_s)
+            if self.is_abandoned or timeout_s == 0:
+                return self._messages.get_nowait()
+            return self._messages.get(timeout=timeout_s)
         except Empty:
             return None
 
