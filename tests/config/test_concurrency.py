@@ -48,3 +48,8 @@ def test_workers_at_endpoints_set_their_own():
         from_options([{**ENDPOINTS, "concurrency": 8}], {})
     with pytest.raises(ConfigError, match="'worker --concurrency N'"):
         from_options([ENDPOINTS], {"concurrency": 8})
+
+
+def test_a_worker_with_concurrency_is_told_how_long_its_streams_may_delay_its_end():
+    config = load({"concurrency": "8", "stop_grace": "7s"}, ["a:b"], {})
+    assert "--stop-grace 7s" in " ".join(common_arguments(config, config.pools[0]))

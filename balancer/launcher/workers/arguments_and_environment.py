@@ -42,15 +42,18 @@ def worker_arguments(
 def common_arguments(config: Config, pool: PoolConfig) -> list[str]:
     """Return the command line arguments that local workers and workers on Dask have in common."""
     arguments = ["--max-body", str(config.limits.max_body_bytes)]
+    concurrency = config.concurrency_of(pool)
     if config.app is not None:
-        arguments += ["--app", "--stop-grace", format_duration_s(config.stop_grace_s)]
+        arguments.append("--app")
     elif config.http is not None:
         arguments.append("--describe")
+    if config.app is not None or concurrency > 1:
+        arguments += ["--stop-grace", format_duration_s(config.stop_grace_s)]
     if config.max_requests is not None:
         arguments += ["--max-requests", str(config.max_requests)]
     if config.max_rss_bytes is not None:
         arguments += ["--max-rss", str(config.max_rss_bytes)]
-    return [*arguments, *concurrency_arguments(config.concurrency_of(pool))]
+    return [*arguments, *concurrency_arguments(concurrency)]
 
 
 def concurrency_arguments(concurrency: int) -> list[str]:
