@@ -212,3 +212,21 @@ def test_young_streams_and_other_requests_get_no_advice() -> None:
     pool.wait_until(5)
     assert pool.status()["queue"]["length"] == 1
     assert pool.advice() == []
+
+
+@pytest.mark.parametrize("leaving", [ev.SlotRetired("a-1"), ev.WorkerClosing(FIRST)], ids=repr)
+def test_a_process_that_is_to_stop_keeps_its_streams_for_one_deadline(leaving: ev.Event) -> None:
+    pool = Watched()
+    streams = [pool.open_stream() for _ in range(10)]
+    pool.tell(leaving)
+    pool.wait_until(Limits().deadline_s - 1)
+    pool.tell(ev.StreamKept(CLIENT, streams[0]))
+    assert pool.status()["totals"]["open"] == 10
+    pool.wait_until(Limits().deadline_s)
+    pool.tell(ev.StreamKept(CLIENT, streams[0]))
+    for stream in streams[1:]:
+        pool.tell(ev.ChunkAsked(pool.arrival(), stream))
+    assert pool.status()["totals"]["by_reason"] == {"stream_over": 10}
+    assert [line.split(";")[0] for line in pool.lines] == [
+        "an old process of a-1 is to stop, so its streams are ended"
+    ]
