@@ -17,7 +17,7 @@ from balancer.core.fast_dataclass import record
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import idle_by_key
-from balancer.core.pools.worker_states import State
+from balancer.core.pools.worker_states import IN_ROTATION
 from balancer.core.requests.request_lifecycle import Request
 
 
@@ -70,7 +70,7 @@ def choose(request: Request) -> Choice:
             for member in idle:
                 if member.slot not in excluded:
                     return member
-        if pool.serving > len(excluded) or (pool.serving and _has_untried_busy(pool, excluded)):
+        if pool.serving > len(excluded) or (pool.serving and _has_untried_serving(pool, excluded)):
             return pool
         unavailable = pool.unavailable()
         is_down = is_down or _has_untried(unavailable.down, excluded)
@@ -111,8 +111,8 @@ def _has_untried(members: Collection[Member], excluded: Set[str]) -> bool:
     return len(members) > len(excluded) or next(_untried(members, excluded), None) is not None
 
 
-def _has_untried_busy(pool: Pool, excluded: Set[str]) -> bool:
-    return any(member.state is State.BUSY for member in _untried(pool.members.values(), excluded))
+def _has_untried_serving(pool: Pool, excluded: Set[str]) -> bool:
+    return any(member.state in IN_ROTATION for member in _untried(pool.members.values(), excluded))
 
 
 def has_unasked_pool(request: Request) -> bool:
