@@ -12,7 +12,7 @@ from balancer.core.pools.error_streak import PROBATION_FROM, ErrorStreak
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import prefers
 from balancer.core.pools.worker_ejection import doubled_ejection_s, eject
-from balancer.core.pools.worker_states import IN_ROTATION, Signal, State
+from balancer.core.pools.worker_states import IN_ROTATION, LEAVING, Signal, State
 from balancer.core.requests.request_lifecycle import Request
 
 CALM_SUCCESSES = 50
@@ -36,7 +36,7 @@ class SpoiltWorkers:
         is_calm = not (pool.streaks or pool.needless_pauses or pool.replaced_slots)
         if is_calm and _is_success(replies[0]):
             return  # there is no error for a success to make up for
-        if self._core.limits.ejection_s is None or member.state is State.DOWN:
+        if self._core.limits.ejection_s is None or member.state in LEAVING:
             return
         if any(map(_is_success, replies)):
             _record_success(member)

@@ -15,6 +15,7 @@ from balancer.core.pools.lanes import Lanes
 from balancer.core.pools.worker_states import (
     AT_WORK,
     IN_ROTATION,
+    LEAVING,
     WORKER_TRANSITIONS,
     Signal,
     State,
@@ -218,8 +219,6 @@ class Pool:
         """Clear the cached list of workers that get no requests, after one has changed state."""
         self._unavailable = None
 
-
-_LEAVING = {State.DRAINING, State.DOWN}
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _DOWN = State.DOWN
@@ -476,7 +475,7 @@ class Pools:
         elif state is _DOWN:
             del self._up[member.worker]
             self._aside.pop(member.worker, None)
-        if state in _LEAVING:
+        if state in LEAVING:
             pool.streaks.pop(member, None)
         elif state is _IDLE and member.lanes is not None:
             self.update_room(member)

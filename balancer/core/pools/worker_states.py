@@ -73,6 +73,7 @@ class State(StrEnum):
 IN_ROTATION = {State.IDLE, State.BUSY}
 AT_WORK = {State.BUSY, State.LAST_RESORT}
 """The states of a pool's worker whose attempt has not timed out."""
+LEAVING = {State.DRAINING, State.DOWN}
 
 
 class Signal(StrEnum):
