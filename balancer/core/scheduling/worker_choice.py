@@ -85,7 +85,8 @@ def choose(request: Request) -> Choice:
         if last_resort is None and unavailable.ejected:
             last_resort = next(_untried(unavailable.ejected, excluded), None)
     if last_resort is not None:
-        return last_resort
+        is_shared = placement.needs_own_process and last_resort.lanes is not None
+        return AwaitWorker(is_alive=True) if is_shared else last_resort
     if request.runs.overdue:
         return _AWAITS_OVERDUE
     if is_down or is_alive:
