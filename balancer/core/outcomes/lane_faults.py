@@ -86,8 +86,7 @@ class LaneFaults:
         self._core.timers.cancel(lanes.block_alarm)
         lanes.block_alarm = None
         lanes.blocker = None
-        if member.state is State.OVERDUE and not lanes.is_closing:
-            self._core.pools.move(member, Signal.REPLIED)
+        self._core.pools.update_room(member)
         self._scheduler.reschedule_all(now)
 
     def on_block_confirmed(self, event: BlockConfirmed, now: float) -> None:
@@ -114,7 +113,7 @@ class LaneFaults:
             if not any(keeps_streams or not one.is_streaming for one in others):
                 self._kill(member, now, is_unneeded=event.is_unneeded)
                 return
-            if not (lanes.is_replaced or lanes.is_closing or member.state is State.DRAINING):
+            if not (lanes.is_replaced or lanes.is_withdrawn or member.state is State.DRAINING):
                 self._replace(member, lanes, lane)
         held.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
 
@@ -125,9 +124,12 @@ class LaneFaults:
             lanes.is_replaced = True
             self._core.actions.append(Replace(member.worker, lane.held.requests))
         else:
-            lanes.is_closing = True
-            self._withdraw(member)
-            self._scheduler.must_reschedule = True
+            self._set_stuck(member, lanes)
+
+    def _set_stuck(self, member: Member, lanes: Lanes) -> None:
+        lanes.is_stuck = True
+        self._withdraw(member)
+        self._scheduler.must_reschedule = True
 
     # --- a worker that ends by itself -------------------------------------------------------------
 

@@ -109,9 +109,10 @@ class Replies:
         held = lane.held
         assert held is not None
         self._core.timers.cancel(held.alarm)
+        is_late = lane.process.state is _OVERDUE
         lane.held = None
         self._core.pools.move(lane, _REPLIED)
-        self._serve_next(lane.process, held, False, now)
+        self._serve_next(lane.process, held, is_late, now)
 
     def _handle(
         self,

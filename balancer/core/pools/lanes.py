@@ -26,6 +26,8 @@ class Lanes:
         """True while the process takes only suspects, and each of them alone."""
         self.is_closing = False
         """True if the process takes no further request, and ends after those that it has."""
+        self.is_stuck = False
+        """True if it takes no further request until a cancelled lane replies."""
         self.is_replaced = False
         """True if another process was requested for its slot."""
         self.block_alarm: Alarm | None = None
@@ -36,6 +38,10 @@ class Lanes:
     @property
     def has_room(self) -> bool:
         return len(self.running) < self.limit and not self.is_reserved
+
+    @property
+    def is_withdrawn(self) -> bool:
+        return self.is_blocked or self.is_closing or self.is_stuck
 
     @property
     def is_blocked(self) -> bool:

@@ -411,6 +411,9 @@ class Pools:
         elif member.state is _BUSY:
             if lanes.has_room:
                 self.move(member, _REPLIED)
+        elif member.state is State.OVERDUE:
+            if not lanes.is_withdrawn:
+                self.move(member, _REPLIED)
         elif member.state is State.DRAINING and not lanes.running:
             self.move(member, _REPLIED)
 
@@ -427,6 +430,8 @@ class Pools:
             self.update_room(member)
         elif lane.state is _IDLE:
             lane.is_streaming = False
+            if before is State.CANCELLED:
+                lanes.is_stuck = False
             del lanes.running[lane]
             lanes.free.append(lane)
             if member.state is _IDLE:  # it has replied last
