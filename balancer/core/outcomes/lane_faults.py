@@ -3,7 +3,7 @@
 - Its event loop is **blocked**. It gets no new requests until the loop runs again, and is killed
   after ``try_timeout``.
 - A request **ignores its cancellation**, as a thread must. The process is replaced, and killed when
-  its other requests have ended.
+  its other requests have ended. One that cannot be killed goes on with the lanes that are left.
 - It is **closing**: it ends by itself after the requests that it has.
 """
 
@@ -107,9 +107,13 @@ class LaneFaults:
         lanes = member.lanes
         assert held is not None
         assert lanes is not None
-        if member.can_be_killed and not lanes.is_blocked:
+        others = [one for one in lanes.running if one.state is not State.CANCELLED]
+        if not member.can_be_killed:
+            if len(lanes.running) - len(others) == lanes.limit:
+                self._set_stuck(member, lanes)
+            return
+        if not lanes.is_blocked:
             keeps_streams = now < held.started_at + self._core.limits.deadline_s
-            others = [one for one in lanes.running if one.state is not State.CANCELLED]
             if not any(keeps_streams or not one.is_streaming for one in others):
                 self._kill(member, now, is_unneeded=event.is_unneeded)
                 return
