@@ -10,10 +10,11 @@ from time import monotonic
 
 from tests.simulation.campaign import OFTEN, Tally, run, usable_cores
 from tests.simulation.report import shortest, tell
-from tests.simulation.simulator import Result, play, replay
+from tests.simulation.simulator import Result
 from tests.simulation.situations import names
 from tests.simulation.tape import Recording, from_text
 from tests.simulation.watchdog import Stuck
+from tests.simulation.worlds import play, replay
 
 _ALL_SITUATIONS_FROM = 20_000
 """So many seeds must have reached every rare situation."""

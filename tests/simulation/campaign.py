@@ -9,8 +9,9 @@ from dataclasses import dataclass, field
 from multiprocessing import get_context
 from time import monotonic
 
-from tests.simulation.simulator import Result, play
+from tests.simulation.simulator import Result
 from tests.simulation.watchdog import Stuck
+from tests.simulation.worlds import play
 
 BATCH = 50
 OFTEN = 100

@@ -6,9 +6,12 @@ from random import Random
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Event, RequestCancelled, RequestId
 from tests.simulation.cancel_checks import check_stopped
+from tests.simulation.clients import Clients
+from tests.simulation.scenario import Scenario
 from tests.simulation.simulator import Result, Simulation
 from tests.simulation.situations import names
 from tests.simulation.tape import Tape
+from tests.simulation.world import World
 
 _CANCELS_MAX = 40
 _RECENT = 12
@@ -20,19 +23,24 @@ def play_cancelling(seed: int, core: type[Dispatcher] = Dispatcher) -> Result:
     return CancellingSimulation(Tape(dice=Random(seed)), core, ignored=set(names())).play()
 
 
+def plan_cancellations(world: World, scenario: Scenario, clients: Clients) -> None:
+    """Have recent requests cancelled at random times."""
+
+    def cancel(age: int) -> None:
+        world.mail.append(RequestCancelled(RequestId(max(1, clients.sent - age))))
+
+    lane = world.lane("cancelling")
+    for _ in lane.repeat(1, _CANCELS_MAX):
+        delay_s = lane.duration_s(0.0, scenario.period_s + 2.0)
+        world.later(delay_s, partial(cancel, lane.below(_RECENT)))
+
+
 class CancellingSimulation(Simulation):
     """A world in which requests are cancelled at random times, whatever their state."""
 
     def _prepare(self) -> None:
         super()._prepare()
-        lane = self._world.lane("cancelling")
-        for _ in lane.repeat(1, _CANCELS_MAX):
-            delay_s = lane.duration_s(0.0, self._scenario.period_s + 2.0)
-            self._world.later(delay_s, partial(self._cancel, lane.below(_RECENT)))
-
-    def _cancel(self, age: int) -> None:
-        request = RequestId(max(1, self._clients.sent - age))
-        self._world.mail.append(RequestCancelled(request))
+        plan_cancellations(self._world, self._scenario, self._clients)
 
     def _step(self, event: Event | None) -> None:
         ledger = self._checkers._ledger

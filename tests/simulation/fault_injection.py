@@ -28,7 +28,7 @@ from tests.simulation.scenario import (
     draw_limits,
     keeping_slow_workers,
 )
-from tests.simulation.tasks import Reply, Task, belongs_to, value_of
+from tests.simulation.tasks import Reply, Task, belongs_to, process_of, value_of
 from tests.simulation.world import World
 
 _HEARTBEAT_TIMEOUT_S = 1.5
@@ -208,7 +208,8 @@ class Links:
         self._awaited: dict[WorkerId, Task] = {}
 
     def forward(self, task: Task) -> None:
-        process, lane = self._launcher.processes[task.worker], self._world.lane(task.worker.slot)
+        process = self._launcher.processes[process_of(task.worker)]
+        lane = self._world.lane(task.worker.slot)
         self._awaited[task.worker] = task
         if process.hears(task.worker):
             self._world.later(lane.steps_s(0, 1), partial(process.deliver, task))
@@ -216,7 +217,10 @@ class Links:
             pass  # the link has not noticed yet: the bytes are gone, the notice will come
         else:
             self._world.faults["undelivered"] += 1
-            self._launcher.tell(WorkerLost(task.worker, "gone", undelivered=True))
+            self._report_undelivered(task.worker)
+
+    def _report_undelivered(self, worker: WorkerId) -> None:
+        self._launcher.tell(WorkerLost(worker, "gone", undelivered=True))
 
     def is_heard(self, event: Event) -> bool:
         """A strict socket throws away whatever came before its latest request was sent."""

@@ -1,5 +1,6 @@
 """The launcher of a simulated world: who lives, who comes back, and who is told of it when."""
 
+from collections.abc import Callable
 from functools import partial
 
 from balancer.core.events import (
@@ -37,6 +38,7 @@ class Launcher:
         self.pool_of: dict[str, str] = {}
         self.buried: list[WorkerId] = []
         """Whose death the balancer has been told, or will be before any other news."""
+        self.new_process: Callable[..., Process] = Process
         self._world = world
         self._scenario = scenario
         self._incarnations: dict[str, int] = {}
@@ -86,7 +88,7 @@ class Launcher:
     def _start(self, slot: str) -> None:
         if slot not in self.current or self.current[slot] is not None or slot in self._failed:
             return  # removed meanwhile, or filled again, or given up
-        process = self.current[slot] = Process(
+        process = self.current[slot] = self.new_process(
             self._world,
             self._scenario,
             self.next_incarnation(slot),

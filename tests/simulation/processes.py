@@ -87,6 +87,9 @@ class Process:
                 if self._lane.chance(0.5):
                     self._world.note_execution(one.request, self.pool)
             return
+        self._accept(task)
+
+    def _accept(self, task: Task) -> None:
         if self._task is not None:
             raise Violation("P3 one at a time", f"{self.worker} got {task} on top of {self._task}")
         self._task = task

@@ -9,9 +9,10 @@ from balancer.core.events import Event
 from tests.core.story import say
 from tests.simulation.scenario import Scenario, draw
 from tests.simulation.shrinking import RUNS_MAX, Cost, Shrinker
-from tests.simulation.simulator import Result, replay
+from tests.simulation.simulator import Result
 from tests.simulation.tape import Recording, Tape, to_text
 from tests.simulation.world import START_AT
+from tests.simulation.worlds import replay
 
 _LINES_MAX = 80
 
@@ -81,6 +82,8 @@ def _say_event(event: Event | None) -> str:
             return f"{', '.join(reply.outcome for reply in replies)} from {_name(worker)}"
         case ev.WorkerConnected(worker):
             return f"WorkerConnected {_name(worker)}"
+        case ev.WorkerReady(worker) if event.lanes > 1:
+            return f"WorkerReady {_name(worker)} ({event.lanes} lanes)"
         case ev.WorkerReady(worker, batching):
             knows = "" if batching is ev.Batching.NONE else f" ({batching} of a batch)"
             return f"WorkerReady {_name(worker)}{knows}"
@@ -91,4 +94,4 @@ def _say_event(event: Event | None) -> str:
 
 
 def _name(worker: ev.WorkerId) -> str:
-    return f"{worker.slot}#{worker.incarnation}"
+    return f"{worker.slot}#{worker.incarnation}" + (f".{worker.lane}" if worker.lane else "")

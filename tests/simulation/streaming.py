@@ -1,6 +1,7 @@
 """Clients that take results chunk by chunk: worlds of their own, so that other seeds keep their
 meaning. The books of other worlds know no streams, so these have a check of their own."""
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -37,7 +38,7 @@ from balancer.core.events import (
 from tests.simulation.checkers import Checkers, Rest
 from tests.simulation.ledger import arrivals_of
 from tests.simulation.records import Violation
-from tests.simulation.scenario import Fault
+from tests.simulation.scenario import Fault, Scenario
 from tests.simulation.simulator import Result, Simulation
 from tests.simulation.tape import Lane, Tape
 
@@ -76,9 +77,11 @@ class Generator:
 class StreamChecks(Checkers):
     """Check that each request gets one reply, and nothing that the other books know."""
 
-    open: set[RequestId]
-    further_chunks: set[RequestId]
-    """The requests that only the worker of their stream can answer."""
+    def __init__(self, scenario: Scenario, executions: Counter[RequestId]) -> None:
+        super().__init__(scenario, executions)
+        self.open: set[RequestId] = set()
+        self.further_chunks: set[RequestId] = set()
+        """The requests that only the worker of their stream can answer."""
 
     def observe(
         self,
@@ -117,10 +120,11 @@ class StreamChecks(Checkers):
 class StreamingSimulation(Simulation):
     """A world in which some clients ask for streams, and read on, pause, close them or leave."""
 
-    def __init__(self, tape: Tape, core: type[Dispatcher]) -> None:
-        super().__init__(tape, core)
-        self._checkers = checks = StreamChecks(self._scenario, self._world.executions)
-        checks.open, checks.further_chunks = set(), set()
+    def __init__(
+        self, tape: Tape, core: type[Dispatcher], scenario: Scenario | None = None
+    ) -> None:
+        super().__init__(tape, core, scenario)
+        self._checkers = StreamChecks(self._scenario, self._world.executions)
         self._lane: Lane = self._world.lane("streams")
         self._sent = _FIRST_ID
         self._waiting: dict[RequestId, Stream] = {}
@@ -133,6 +137,9 @@ class StreamingSimulation(Simulation):
 
     def _prepare(self) -> None:
         super()._prepare()
+        self._plan_streams()
+
+    def _plan_streams(self) -> None:
         lane = self._lane
         for number in lane.repeat(1, _STREAMS_MAX):
             client = ClientId(b"client-%d" % lane.below(self._scenario.clients))

@@ -20,6 +20,11 @@ def tries_of(task: Task) -> tuple[Forward, ...]:
     return task.tries if isinstance(task, ForwardBatch) else (task,)
 
 
+def process_of(worker: WorkerId) -> WorkerId:
+    """The process of a lane, or the worker itself."""
+    return WorkerId(worker.slot, worker.incarnation)
+
+
 def value_of(request: RequestId, worker: WorkerId) -> bytes:
     """What a worker makes of a request: nobody else's answer looks the same."""
     return b"%d by %s#%d" % (request, worker.slot.encode(), worker.incarnation)

@@ -1,0 +1,400 @@
+"""What must be true in a world with lanes, by the events and actions so far.
+
+The ``Ledger`` of other worlds predicts each decision, and rests on one attempt for each process.
+These books know only what the rules for lanes need. Where they cannot tell, they keep both bounds.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from balancer.core import events as ev
+from balancer.core.events import Outcome, RequestId, Why, WorkerId
+from tests.simulation.ledger import arrivals_of
+from tests.simulation.records import NEVER
+from tests.simulation.scenario import Scenario
+from tests.simulation.tasks import process_of, replies_in
+
+
+@dataclass(slots=True, eq=False)
+class Run:
+    """What a lane, or a process without lanes, holds until it replies."""
+
+    worker: WorkerId
+    requests: tuple[RequestId, ...]
+    expires_at: float
+    task_ends_at: float = NEVER
+    is_isolated: bool = False
+    """It began as a suspect."""
+    is_streaming: bool = False
+    cancelled_at: float = NEVER
+    ignored_at: float = NEVER
+    """From then on, the worker has ignored its cancellation."""
+
+
+@dataclass(slots=True, eq=False)
+class Worker:
+    """A process that the balancer believes to be alive."""
+
+    id: WorkerId
+    pool: str
+    can_be_killed: bool
+    lanes: int = 0
+    """0 until it is ready."""
+    task_timeout_s: float = NEVER
+    runs: dict[WorkerId, Run] = field(default_factory=dict)
+    errors: int = 0
+    is_retired: bool = False
+    is_ejected: bool = False
+    is_closing: bool = False
+    is_replaced: bool = False
+    is_stuck: bool = False
+    """The balancer has certainly seen that it ignores a cancellation."""
+    is_seen_late: bool = False
+    """After a block or a late reply, the balancer may look at its cancelled lanes a second late."""
+    blocked_until: float | None = None
+    """While its loop is blocked: when it is to be killed."""
+    blocker: Run | None = None
+
+    @property
+    def is_blocked(self) -> bool:
+        return self.blocked_until is not None
+
+    @property
+    def is_in_rotation(self) -> bool:
+        is_out = self.is_retired or self.is_ejected or self.is_closing or self.is_blocked
+        return self.lanes > 0 and not is_out
+
+    def ignored_runs(self, now: float) -> list[Run]:
+        return [run for run in self.runs.values() if run.ignored_at <= now]
+
+    def has_room(self, now: float) -> bool:
+        """Whether it certainly takes another request, unless it is reserved for suspects."""
+        return self.is_in_rotation and len(self.runs) < self.lanes and not self.ignored_runs(now)
+
+
+@dataclass(slots=True, eq=False)
+class Case:
+    """A request that has no outcome yet."""
+
+    arrived: ev.RequestArrived
+    deadline: float
+    is_next_chunk: bool = False
+    attempts: int = 0
+    current: set[WorkerId] = field(default_factory=set)
+    """Where it has an attempt that has not failed."""
+    overdue: set[WorkerId] = field(default_factory=set)
+    """Where an attempt has timed out and may still answer."""
+    avoided: set[str] = field(default_factory=set)
+    """The slots that it may not want to ask again."""
+    is_usual: bool = True
+    """False once a rule may hold it back that is not about lanes."""
+    was_shared: bool = False
+    """Another request may be the cause of its latest failure."""
+    strikes_min: int = 0
+    strikes_max: int = 0
+    lost_processes: int = 0
+    has_blocked: bool = False
+    alone_until: float = 0.0
+    """Until then it is certainly a suspect."""
+    may_be_suspect: bool = False
+
+    @property
+    def may_run_twice(self) -> bool:
+        return not (self.arrived.once or self.arrived.exclusive)
+
+
+class LaneBooks:
+    """Tell it each event before the actions, each action in order, and the end of the step."""
+
+    def __init__(self, scenario: Scenario) -> None:
+        self.limits = scenario.limits
+        self.slots: dict[str, str] = {}
+        """The pool of each slot."""
+        self.workers: dict[WorkerId, Worker] = {}
+        self.lost: dict[WorkerId, Worker] = {}
+        """The processes that were lost in this step."""
+        self.replied: Run | None = None
+        """What the event of this step is the reply to."""
+        self.cases: dict[RequestId, Case] = {}
+        self.used_lanes: set[WorkerId] = set()
+        self.event: ev.Event | None = None
+        self.has_streams = False
+        self.drain_ends_at = NEVER
+        self.may_wait_for_batch = scenario.limits.batch_wait_s > 0
+        self._scenario = scenario
+        self._now = 0.0
+        self._static: set[str] = set()
+        self._owners: dict[str, Worker] = {}
+        """The process that fills each slot, or did so last."""
+        self._latest: dict[str, int] = {}
+
+    # --- what can be asked --------------------------------------------------------------------
+
+    @property
+    def has_first_limits(self) -> bool:
+        return self.limits is self._scenario.limits
+
+    def slots_of(self, pool: str) -> list[str]:
+        return [slot for slot, name in self.slots.items() if name == pool]
+
+    def process(self, id: WorkerId) -> Worker | None:
+        """The process of this lane, also if it was lost in this step."""
+        return self.workers.get(process_of(id)) or self.lost.get(process_of(id))
+
+    def run(self, id: WorkerId) -> Run | None:
+        worker = self.workers.get(process_of(id))
+        return worker.runs.get(id) if worker is not None else None
+
+    def is_cancelled(self, id: WorkerId) -> bool:
+        run = self.run(id)
+        return run is not None and run.cancelled_at < NEVER
+
+    def cases_of(self, run: Run) -> list[Case]:
+        return [self.cases[request] for request in run.requests if request in self.cases]
+
+    def in_rotation(self, pool: str) -> list[Worker]:
+        return [one for one in self.workers.values() if one.pool == pool and one.is_in_rotation]
+
+    def pools_for(self, case: Case) -> Iterator[str]:
+        """The pools that serve its route. Without any routes, all serve all."""
+        settings, route = self._scenario.settings, case.arrived.route
+        has_routes = any(one.routes for one in settings.values())
+        for pool in self._scenario.pools:
+            if not has_routes or route in (settings[pool].routes or (None,)):
+                yield pool
+
+    # --- events -------------------------------------------------------------------------------
+
+    def note_event(self, now: float, event: ev.Event | None) -> None:
+        self._now = now
+        self.event = event
+        self.replied = None
+        self.lost = {}
+        is_of_stream = isinstance(event, ev.StreamArrived | ev.ChunkAsked)
+        self.has_streams |= is_of_stream
+        for arrived in (event.arrival,) if is_of_stream else arrivals_of(event):
+            deadline = self.limits.deadline(now, arrived.timeout_s)
+            self.cases[arrived.request] = Case(arrived, deadline, isinstance(event, ev.ChunkAsked))
+        match event:
+            case ev.Reconfigured():
+                self.limits = event.limits
+                self.may_wait_for_batch |= event.limits.batch_wait_s > 0
+            case ev.DrainStarted():
+                self.drain_ends_at = now + event.timeout_s
+            case ev.SlotAdded() if event.slot not in self.slots:
+                self.slots[event.slot] = event.pool
+                self._static |= set() if event.is_ours else {event.slot}
+            case ev.SlotRemoved() | ev.SlotRetired():
+                self._note_slot_gone(event)
+            case ev.WorkerConnected():
+                self._note_connected(event)
+            case ev.ReplyArrived() | ev.BatchReplied() | ev.ChunkArrived():
+                self._note_reply(event)
+            case _ if (worker := self.workers.get(getattr(event, "worker", None))) is not None:
+                self._note_news(now, worker, event)
+
+    def _in_slot(self, slot: str) -> list[Worker]:
+        """Its process, and those that are to succeed it."""
+        return [one for one in self.workers.values() if one.id.slot == slot and not one.is_retired]
+
+    def _note_slot_gone(self, event: ev.SlotRemoved | ev.SlotRetired) -> None:
+        self.slots.pop(event.slot, None)
+        for worker in self._in_slot(event.slot):
+            if isinstance(event, ev.SlotRemoved):
+                self._lose(worker)
+            else:
+                worker.is_retired = True
+
+    def _note_connected(self, event: ev.WorkerConnected) -> None:
+        slot = event.worker.slot
+        if slot not in self.slots or event.worker.incarnation <= self._latest.get(slot, 0):
+            return
+        self._latest[slot] = event.worker.incarnation
+        for older in () if event.beside_older else self._in_slot(slot):
+            self._lose(older)
+        can_be_killed = slot not in self._static or event.takes_kill_orders
+        worker = Worker(event.worker, self.slots[slot], can_be_killed)
+        if not self._in_slot(slot):
+            self._owners[slot] = worker
+        self.workers[event.worker] = worker
+
+    def _note_news(self, now: float, worker: Worker, event: ev.Event) -> None:
+        match event:
+            case ev.WorkerReady() if not worker.lanes:
+                self._note_ready(worker, event)
+            case ev.WorkerLost():
+                self._lose(worker)
+            case ev.WorkerClosing() if worker.lanes > 1:
+                worker.is_closing = True
+            case ev.WorkerBlocked() if worker.lanes > 1 and not worker.is_blocked:
+                worker.blocked_until = now + max(0.0, self.limits.try_timeout_s - event.blocked_s)
+                worker.blocker = worker.runs.get(worker.id._replace(lane=event.lane))
+                worker.is_seen_late = True
+                worker.is_ejected = False
+                for case in self.cases_of(worker.blocker) if worker.blocker is not None else ():
+                    case.has_blocked = True
+                    case.may_be_suspect = True
+                    case.alone_until = NEVER
+            case ev.WorkerUnblocked():
+                worker.blocked_until = None
+                worker.blocker = None
+
+    def _note_ready(self, worker: Worker, event: ev.WorkerReady) -> None:
+        owner = self._owners[worker.id.slot]
+        if owner is not worker:
+            owner.is_retired = True
+            self._owners[worker.id.slot] = worker
+        worker.lanes = event.lanes
+        worker.task_timeout_s = (event.task_timeouts_s or {}).get("", NEVER)
+
+    def _lose(self, worker: Worker) -> None:
+        self.lost[worker.id] = self.workers.pop(worker.id)
+        for run in worker.runs.values():
+            for case in self.cases_of(run) if run.worker.lane else ():
+                if run.worker in case.overdue and self._is_death(run):
+                    self._note_lost_process(case, case.lost_processes + 1)
+            self._end_overdue(run, may_be_strike=len(worker.runs) == 1)
+        successors = self._in_slot(worker.id.slot)
+        if successors and self._owners[worker.id.slot] is worker:
+            self._owners[worker.id.slot] = successors[-1]
+
+    def _is_death(self, run: Run) -> bool:
+        """Whether the loss of its process may be due to this run."""
+        event = self.event
+        if not isinstance(event, ev.WorkerLost):
+            return True
+        return not event.is_silent and run.worker.lane not in event.undelivered_lanes
+
+    def _end_overdue(self, run: Run, *, may_be_strike: bool) -> None:
+        for case in self.cases_of(run):
+            if run.worker in case.overdue:
+                case.overdue.remove(run.worker)
+                case.strikes_max += 1 if may_be_strike else 0
+
+    def _note_reply(self, event: ev.ReplyArrived | ev.BatchReplied | ev.ChunkArrived) -> None:
+        run = self.run(event.worker)
+        self.replied = run
+        if run is None:
+            return
+        worker = self.process(event.worker)
+        if isinstance(event, ev.ChunkArrived) and event.reply.status == ev.CHUNK_STATUS:
+            run.is_streaming = True
+            return
+        del worker.runs[event.worker]
+        if run.cancelled_at < NEVER:
+            worker.is_stuck = False
+            worker.is_seen_late = any(one.cancelled_at < NEVER for one in worker.runs.values())
+        self._end_overdue(run, may_be_strike=False)
+        replies = replies_in(event)
+        worker.errors += [reply.status for reply in replies].count(500)
+        is_turned_away = worker.is_closing and replies[0].outcome is Outcome.EXPIRED
+        for case in self.cases_of(run) if not is_turned_away else ():
+            case.avoided.add(worker.id.slot)
+            case.is_usual &= all(reply.outcome is Outcome.EXPIRED for reply in replies)
+
+    # --- actions ------------------------------------------------------------------------------
+
+    def note_action(self, now: float, action: ev.Action) -> None:
+        match action:
+            case ev.Forward():
+                self._begin(now, action.worker, (action,))
+            case ev.Hedge() | ev.Continue():
+                self._begin(now, action.forward.worker, (action.forward,))
+            case ev.ForwardBatch():
+                self._begin(now, action.worker, action.tries)
+            case ev.TryFailed():
+                self._note_failure(now, action)
+            case ev.Answer() | ev.Refuse() | ev.Forget():
+                self.cases.pop(action.request, None)
+            case ev.Cancel():
+                run = self.run(action.worker)
+                run.cancelled_at = now
+                run.ignored_at = now + self.limits.hang_kill_after_s
+                self._end_overdue(run, may_be_strike=run.task_ends_at < NEVER)
+            case ev.Kill():
+                self._lose(self.workers[action.worker])
+            case ev.Released():
+                del self.workers[action.worker]
+            case ev.Replace():
+                self.workers[action.worker].is_replaced = True
+            case ev.Ejected() | ev.Readmitted():
+                self.workers[action.worker].is_ejected = isinstance(action, ev.Ejected)
+
+    def _begin(self, now: float, id: WorkerId, tries: tuple[ev.Forward, ...]) -> None:
+        worker = self.process(id)
+        run = Run(id, tuple(one.request for one in tries), max(one.expires_at for one in tries))
+        run.task_ends_at = now + worker.task_timeout_s
+        for case in self.cases_of(run):
+            case.attempts += 1
+            case.current.add(id)
+            run.is_streaming = case.is_next_chunk
+            run.is_isolated = now < case.alone_until
+        if worker.blocker is not None and worker.blocker.worker == id:
+            worker.blocker = run  # it is asked for its next chunk
+        worker.runs[id] = run
+        if not run.is_streaming:
+            worker.is_ejected = False
+        self.used_lanes.add(id)
+
+    def _note_failure(self, now: float, action: ev.TryFailed) -> None:
+        case, worker, why = self.cases[action.request], self.process(action.worker), action.why
+        case.current.remove(action.worker)
+        case.was_shared = False
+        if action.is_overdue:
+            case.overdue.add(action.worker)
+        if why is Why.TIMEOUT:
+            case.avoided.add(worker.id.slot)
+        if why not in (Why.TIMEOUT, Why.DIED):
+            return
+        case.is_usual &= case.may_run_twice or (why is Why.DIED and not case.arrived.once)
+        if isinstance(self.event, ev.WorkerLost) and self.event.is_silent:
+            case.is_usual &= case.may_run_twice
+        elif not action.worker.lane:
+            case.strikes_max += 1
+            case.is_usual = False  # it may have to let others go first
+        else:
+            self._note_lane_failure(now, case, worker, action)
+
+    def _note_lane_failure(
+        self, now: float, case: Case, worker: Worker, action: ev.TryFailed
+    ) -> None:
+        """A death concerns all lanes, and so does a timeout while the loop is blocked."""
+        concerns_all = action.why is Why.DIED or worker.is_blocked
+        is_blocker = worker.blocker is not None and worker.blocker.worker == action.worker
+        case.was_shared = concerns_all and len(worker.runs) > 1 and not is_blocker
+        if concerns_all and not case.was_shared and case.may_be_suspect and not case.strikes_min:
+            self._note_culprit(case, is_certain=now < case.alone_until and not case.strikes_max)
+        if not case.was_shared and not action.is_overdue:
+            case.strikes_min += 1
+            case.strikes_max += 1
+        if worker.is_blocked and worker.blocker is None:
+            self._note_lost_process(case, max(case.lost_processes + 1, 2))
+        elif action.why is Why.DIED:
+            self._note_lost_process(case, case.lost_processes + 1)
+
+    def _note_lost_process(self, case: Case, count: int) -> None:
+        case.lost_processes = count
+        if count >= 2:
+            is_patient = count > 2 or case.strikes_min or case.has_blocked
+            case.alone_until = NEVER if is_patient else (self._now + case.deadline) / 2
+            case.may_be_suspect = True
+
+    def _note_culprit(self, culprit: Case, *, is_certain: bool) -> None:
+        """A suspect has failed alone, so those share again against which nothing is known."""
+        for case in self.cases.values():
+            if case is not culprit and not case.strikes_min and not case.has_blocked:
+                case.alone_until = 0.0
+                if is_certain and not case.strikes_max:
+                    case.may_be_suspect = False
+
+    def note_time(self, now: float, waited: list[Case]) -> None:
+        """All dates up to now have passed. These requests had no attempt before or after that."""
+        for case in waited:
+            if 0 < case.alone_until <= now and not case.strikes_max:
+                case.may_be_suspect = False
+        for case in self.cases.values():
+            if case.alone_until <= now:
+                case.alone_until = 0.0
+        for worker in self.workers.values():
+            is_seen = worker.can_be_killed and not worker.is_seen_late
+            worker.is_stuck = is_seen and bool(worker.ignored_runs(now))
