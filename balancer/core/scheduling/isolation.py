@@ -115,7 +115,7 @@ class Isolation:
 
     def _runs_suspect(self, pool: Pool) -> bool:
         member = self._reserved.get(pool)
-        if member is None or member.lanes is None or member.state not in IN_ROTATION:
+        if member is None or member.lanes is None:
             return False
         lanes = member.lanes.running
         in_time = [one.held for one in lanes if one.state is State.BUSY and not one.is_streaming]
