@@ -5,6 +5,9 @@ lost two such processes, or has blocked one, is a *suspect* and needs a process 
 process of the pool is then reserved. It finishes what it has, and takes the suspects one at a time.
 The others go on as usual.
 
+A request that is past its timeout may never end, so it is not waited for. Only a suspect that is
+known to do harm stays away from its process.
+
 A suspect that kills its process now gets a strike. That explains the earlier deaths, so the other
 suspects may share again.
 """
@@ -133,7 +136,7 @@ class Isolation:
             if member is None:
                 continue
             self._reserve(pool, member, now)
-            if _lanes_of(member).running or request.id not in queue:
+            if member.load > _count_late(member) or request.id not in queue:
                 return False
             queue.remove(request)
             self._attempts.start(request, member, now)
@@ -142,7 +145,8 @@ class Isolation:
         return False
 
     def _emptiest_for(self, request: Request, pool: Pool) -> Member | None:
-        """Return the process with the fewest requests. One with a stream may never be empty."""
+        """Return the process with the fewest requests, if possible one without a late request.
+        One with a stream may never be empty."""
         reserved = self._reserved.get(pool)
         usable = [
             member
@@ -151,8 +155,11 @@ class Isolation:
             and member.slot not in request.placement.excluded
             and member.lanes is not None
             and not member.lanes.has_stream
+            and _count_late(member) < (1 if _is_proven(request) else member.lanes.limit)
         ]
-        return min(usable, key=lambda one: (one.load, one is not reserved), default=None)
+        return min(
+            usable, key=lambda one: (_count_late(one), one.load, one is not reserved), default=None
+        )
 
     def _reserve(self, pool: Pool, member: Member | None, now: float) -> None:
         """Make this the pool's reserved process. The one before it takes any request again."""
@@ -172,9 +179,15 @@ def _is_proven(request: Request) -> bool:
     return request.history.strikes > 0 or request.history.has_blocked
 
 
-def _turn(request: Request) -> tuple[bool, int]:
-    """Sort the newest request first: most that crash a process do so at once."""
-    return _is_proven(request), -request.id
+def _count_late(member: Member) -> int:
+    """Return how many lanes of the process hold an attempt that has timed out or was cancelled."""
+    return len([lane for lane in member.at_work() if lane.state is not State.BUSY])
+
+
+def _turn(request: Request) -> tuple[bool, bool, int]:
+    """Sort the newest request first: most that crash a process do so at once. One that has timed
+    out comes later, or it would be there again whenever the next one crashes."""
+    return _is_proven(request), request.history.has_hung, -request.id
 
 
 def _lanes_of(member: Member) -> Lanes:
