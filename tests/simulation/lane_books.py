@@ -26,6 +26,8 @@ class Run:
     is_isolated: bool = False
     """It began as a suspect."""
     is_streaming: bool = False
+    is_late: bool = False
+    """The balancer has certainly seen its timeout, or has cancelled it."""
     cancelled_at: float = NEVER
     ignored_at: float = NEVER
     """From then on, the worker has ignored its cancellation."""
@@ -99,6 +101,10 @@ class Case:
     may_be_suspect: bool = False
 
     @property
+    def may_be_proven(self) -> bool:
+        return self.strikes_max > 0 or self.has_blocked
+
+    @property
     def may_run_twice(self) -> bool:
         return not (self.arrived.once or self.arrived.exclusive)
 
@@ -122,7 +128,6 @@ class LaneBooks:
         self.drain_ends_at = NEVER
         self.may_wait_for_batch = scenario.limits.batch_wait_s > 0
         self._scenario = scenario
-        self._now = 0.0
         self._static: set[str] = set()
         self._owners: dict[str, Worker] = {}
         """The process that fills each slot, or did so last."""
@@ -166,7 +171,6 @@ class LaneBooks:
     # --- events -------------------------------------------------------------------------------
 
     def note_event(self, now: float, event: ev.Event | None) -> None:
-        self._now = now
         self.event = event
         self.replied = None
         self.lost = {}
@@ -250,20 +254,10 @@ class LaneBooks:
     def _lose(self, worker: Worker) -> None:
         self.lost[worker.id] = self.workers.pop(worker.id)
         for run in worker.runs.values():
-            for case in self.cases_of(run) if run.worker.lane else ():
-                if run.worker in case.overdue and self._is_death(run):
-                    self._note_lost_process(case, case.lost_processes + 1)
             self._end_overdue(run, may_be_strike=len(worker.runs) == 1)
         successors = self._in_slot(worker.id.slot)
         if successors and self._owners[worker.id.slot] is worker:
             self._owners[worker.id.slot] = successors[-1]
-
-    def _is_death(self, run: Run) -> bool:
-        """Whether the loss of its process may be due to this run."""
-        event = self.event
-        if not isinstance(event, ev.WorkerLost):
-            return True
-        return not event.is_silent and run.worker.lane not in event.undelivered_lanes
 
     def _end_overdue(self, run: Run, *, may_be_strike: bool) -> None:
         for case in self.cases_of(run):
@@ -279,6 +273,7 @@ class LaneBooks:
         worker = self.process(event.worker)
         if isinstance(event, ev.ChunkArrived) and event.reply.status == ev.CHUNK_STATUS:
             run.is_streaming = True
+            run.is_late = run.cancelled_at < NEVER
             return
         del worker.runs[event.worker]
         if run.cancelled_at < NEVER:
@@ -308,6 +303,7 @@ class LaneBooks:
                 self.cases.pop(action.request, None)
             case ev.Cancel():
                 run = self.run(action.worker)
+                run.is_late = True
                 run.cancelled_at = now
                 run.ignored_at = now + self.limits.hang_kill_after_s
                 self._end_overdue(run, may_be_strike=run.task_ends_at < NEVER)
@@ -344,16 +340,22 @@ class LaneBooks:
             case.overdue.add(action.worker)
         if why is Why.TIMEOUT:
             case.avoided.add(worker.id.slot)
+        if isinstance(self.event, ev.WorkerBlocked) and action.worker in worker.runs:
+            worker.runs[action.worker].is_late = True
+        if not action.worker.lane:
+            case.is_usual = False  # it may have to let others go first
         if why not in (Why.TIMEOUT, Why.DIED):
             return
-        case.is_usual &= case.may_run_twice or (why is Why.DIED and not case.arrived.once)
-        if isinstance(self.event, ev.WorkerLost) and self.event.is_silent:
-            case.is_usual &= case.may_run_twice
-        elif not action.worker.lane:
-            case.strikes_max += 1
-            case.is_usual = False  # it may have to let others go first
-        else:
+        is_silent = isinstance(self.event, ev.WorkerLost) and self.event.is_silent
+        has_ended = why is Why.DIED and not is_silent
+        if case.arrived.once or (case.arrived.exclusive and not has_ended):
+            case.is_usual = False  # it may get no further attempt
+        if is_silent:
+            return
+        if action.worker.lane:
             self._note_lane_failure(now, case, worker, action)
+        else:
+            case.strikes_max += 1
 
     def _note_lane_failure(
         self, now: float, case: Case, worker: Worker, action: ev.TryFailed
@@ -368,15 +370,15 @@ class LaneBooks:
             case.strikes_min += 1
             case.strikes_max += 1
         if worker.is_blocked and worker.blocker is None:
-            self._note_lost_process(case, max(case.lost_processes + 1, 2))
+            self._note_lost_process(now, case, max(case.lost_processes + 1, 2))
         elif action.why is Why.DIED:
-            self._note_lost_process(case, case.lost_processes + 1)
+            self._note_lost_process(now, case, case.lost_processes + 1)
 
-    def _note_lost_process(self, case: Case, count: int) -> None:
+    def _note_lost_process(self, now: float, case: Case, count: int) -> None:
         case.lost_processes = count
         if count >= 2:
             is_patient = count > 2 or case.strikes_min or case.has_blocked
-            case.alone_until = NEVER if is_patient else (self._now + case.deadline) / 2
+            case.alone_until = NEVER if is_patient else (now + case.deadline) / 2
             case.may_be_suspect = True
 
     def _note_culprit(self, culprit: Case, *, is_certain: bool) -> None:
@@ -396,5 +398,7 @@ class LaneBooks:
             if case.alone_until <= now:
                 case.alone_until = 0.0
         for worker in self.workers.values():
+            for run in worker.runs.values():
+                run.is_late |= run.expires_at <= now and not run.is_streaming
             is_seen = worker.can_be_killed and not worker.is_seen_late
             worker.is_stuck = is_seen and bool(worker.ignored_runs(now))

@@ -88,10 +88,12 @@ def _check_room(worker: Worker | None, action: ev.Forward) -> None:
 
 
 def _check_alone(books: LaneBooks, now: float, case: Case, worker: Worker) -> None:
-    """A suspect begins in an empty process, and nothing joins it during its attempt."""
-    if now < case.alone_until and worker.runs:
-        raise Violation("suspects", f"{case} joins others in {worker}")
+    """A suspect begins in an empty process, and nothing joins it during its attempt. Late requests
+    do not count, unless it is known to do harm."""
     for run in worker.runs.values():
+        is_late = run.is_late or run.expires_at <= now
+        if now < case.alone_until and (case.strikes_min or case.has_blocked or not is_late):
+            raise Violation("suspects", f"{case} joins {run}")
         for other in books.cases_of(run) if run.is_isolated else ():
             if now < other.alone_until and run.worker in other.current:
                 raise Violation("suspects", f"{case} joins {other} in {worker.id}")
@@ -268,7 +270,7 @@ def _check_waiting(books: LaneBooks, now: float) -> None:
             continue
         if _has_worker(books, now, case):
             raise Violation("P4 failover", f"{case} waits, and a worker has room")
-        may_spare_last = (case.strikes_max or case.has_blocked) and len(waiting) > 1
+        may_spare_last = case.may_be_proven and len(waiting) > 1
         if now < case.alone_until and not may_spare_last and _has_empty_process(books, case):
             raise Violation("suspects", f"{case} waits, and a process is empty")
 
@@ -299,12 +301,20 @@ def _has_worker(books: LaneBooks, now: float, case: Case) -> bool:
 
 def _has_empty_process(books: LaneBooks, case: Case) -> bool:
     """Whether each pool that it may wait for has one, and no other suspect has its turn."""
-    if any(other.may_be_suspect and other is not case for other in books.cases.values()):
+    others = [one for one in books.cases.values() if one.may_be_suspect and one is not case]
+    if any(other.current or other.avoided for other in others):
         return False
     pools = _pools_to_wait_for(books, case)
-    return bool(pools) and all(
-        any(not one.runs for one in _untried(books, case, pool)) for pool in pools
-    )
+    return bool(pools) and all(_is_one_empty(_untried(books, case, pool), case) for pool in pools)
+
+
+def _is_one_empty(workers: list[Worker], case: Case) -> bool:
+    """A process with only late requests will do, if there is no other."""
+    if len(workers) != 1 or case.may_be_proven:
+        return any(not worker.runs for worker in workers)
+    runs = workers[0].runs.values()
+    may_be_out = any(run.is_streaming or run.cancelled_at < NEVER for run in runs)
+    return all(run.is_late for run in runs) and len(runs) < workers[0].lanes and not may_be_out
 
 
 def check_core_at_rest(books: LaneBooks, core: Dispatcher, scenario: Scenario) -> None:

@@ -36,16 +36,16 @@ class Concurrency:
 
     lanes: dict[str, int]
     """Of each pool. The first pool always has several."""
-    pools_with_threads: frozenset[str]
-    is_mixed: bool
+    pools_with_threads: frozenset[str] = frozenset()
+    is_mixed: bool = False
     """Some processes have another number of lanes than their pool, as during a reload."""
-    may_block: bool
-    has_closings: bool
-    has_streams: bool
-    has_cancellations: bool
-    has_supervisors: bool
+    may_block: bool = False
+    has_closings: bool = False
+    has_streams: bool = False
+    has_cancellations: bool = False
+    has_supervisors: bool = False
     """Workers that are not ours can be killed."""
-    task_timeout_s: float | None
+    task_timeout_s: float | None = None
 
 
 def _draw_concurrency(dice: Lane, pools: tuple[str, ...]) -> Concurrency:
@@ -74,10 +74,16 @@ def _draw_scenario(tape: Tape) -> Scenario:
 class LaneSimulation(StreamingSimulation):
     """A world in which the processes of some pools have lanes."""
 
-    def __init__(self, tape: Tape, core: type[Dispatcher]) -> None:
-        super().__init__(tape, core, _draw_scenario(tape))
+    def __init__(
+        self,
+        tape: Tape,
+        core: type[Dispatcher],
+        scenario: Scenario | None = None,
+        concurrency: Concurrency | None = None,
+    ) -> None:
+        super().__init__(tape, core, scenario or _draw_scenario(tape))
         self._dice = self._world.lane("lanes")
-        self._concurrency = _draw_concurrency(self._dice, self._scenario.pools)
+        self._concurrency = concurrency or _draw_concurrency(self._dice, self._scenario.pools)
         self._checkers = LaneCheckers(self._scenario, self._world.executions)
         self._links = LaneLinks(self._world, self._launcher)
         self._launcher.new_process = self._new_process

@@ -9,7 +9,7 @@ import pytest
 from balancer.core.events import (
     Reason,
 )
-from tests.simulation import campaign
+from tests.simulation import campaign, worlds
 from tests.simulation.__main__ import main
 from tests.simulation.scenario import Behaviour, Fault
 from tests.simulation.simulator import Result, play
@@ -45,12 +45,12 @@ def test_most_rare_situations_are_reached_by_few_seeds(results: list[Result]) ->
     assert len(reached) >= 65
 
 
-def test_the_command_adds_up_the_seeds_of_all_cores(results, monkeypatch, capsys):
+def test_the_command_adds_up_the_seeds_of_all_cores(monkeypatch, capsys):
     monkeypatch.setattr(campaign, "BATCH", 2)
     assert main(["--seeds", "5", "--cores", "2"]) == 0
     output = capsys.readouterr().out
     assert output.startswith("5 seeds in ")
-    assert f" {sum(len(result.trace) for result in results[:5])} steps" in output
+    assert f" {sum(len(worlds.play(seed).trace) for seed in range(5))} steps" in output
     assert "no promise broken\nnever reached: " in output
 
 
