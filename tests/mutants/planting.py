@@ -5,7 +5,7 @@ import builtins
 import resource
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
@@ -13,6 +13,7 @@ from typing import Any
 from balancer.core.dispatcher import Dispatcher
 from tests.mutants.table import Mutant
 from tests.simulation.campaign import collect_garbage_rarely
+from tests.simulation.lanes import play_lanes
 from tests.simulation.records import Violation
 from tests.simulation.report import kind_of
 from tests.simulation.simulator import play
@@ -120,10 +121,12 @@ def prepare_process() -> None:
 
 def hunt(mutant: Mutant, seeds: int) -> Catch:
     """Play the known seed and then so many others, until a checker objects."""
-    core, known, situations = planted(mutant), known_seeds().get(mutant.name), set(names())
+    core = planted(mutant)
+    known = known_seeds().get(mutant.name)
+    play_seed = play_lanes if mutant.needs_lanes else partial(play, ignored=set(names()))
     for seed in range(seeds) if known is None else (known, *range(seeds)):
         try:
-            error = play(seed, core, ignored=situations).error
+            error = play_seed(seed, core).error
         except (Stuck, MemoryError) as error:
             raise NoVerdict(f"seed {seed}: {error!r}") from error
         if error is not None:

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from tests.mutants.table_of_batches import BATCHES
 from tests.mutants.table_of_hedges import HEDGES
+from tests.mutants.table_of_lanes import LANES
 from tests.mutants.table_of_overflow import OVERFLOW
 from tests.mutants.table_of_overload import OVERLOAD
 from tests.mutants.table_of_overtime import OVERTIME
@@ -23,12 +24,14 @@ class Mutant:
     old: str
     """Must occur in the file exactly once."""
     new: str
+    needs_lanes: bool = False
+    """True if only a world with concurrency can show it."""
 
 
 _TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOW)
 MUTANTS = tuple(
-    Mutant(name, file, old, new)
-    for table in (*_TABLES, OVERLOAD, SPOILT_WORKERS, SLOW_REQUESTS)
+    Mutant(name, file, old, new, needs_lanes=table is LANES)
+    for table in (*_TABLES, OVERLOAD, SPOILT_WORKERS, SLOW_REQUESTS, LANES)
     for file, slips in table.items()
     for name, (old, new) in slips.items()
 )

@@ -75,8 +75,8 @@ BATCHES: dict[str, Slips] = {
     },
     "requests/queue.py": {
         "the room is for one request of each worker": (
-            "len(pools) * limits.batch_max if",
-            "len(pools) if",
+            "pools.count_lanes() * limits.batch_max if",
+            "pools.count_lanes() if",
         ),
     },
     "scheduling/attempts.py": {
@@ -145,12 +145,12 @@ BATCHES: dict[str, Slips] = {
             "        requests = held.requests[:1] if held is not None else ()\n",
         ),
         "only the first of a batch that fails goes on": (
-            "        for request in self._requests.open_of(held):\n",
-            "        for request in self._requests.open_of(held)[:1]:\n",
+            "self._requests.open_of(held):\n            if member.worker in",
+            "self._requests.open_of(held)[:1]:\n            if member.worker in",
         ),
         "a batch that fails comes back last first": (
-            "        for request in self._requests.open_of(held):\n",
-            "        for request in self._requests.open_of(held)[::-1]:\n",
+            "self._requests.open_of(held):\n            if member.worker in",
+            "self._requests.open_of(held)[::-1]:\n            if member.worker in",
         ),
         "a worker says anew what it does with a batch": (
             "        if member is None or member.state is not State.CONNECTING:\n"

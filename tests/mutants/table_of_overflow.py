@@ -31,8 +31,8 @@ OVERFLOW: dict[str, Slips] = {
             "if (self._scheduler.must_reschedule or",
         ),
         "nothing overflows after a timeout": (
-            "            self._overflow.serve(now)\n\n    def _choose_handlers",
-            "\n    def _choose_handlers",
+            "            self._overflow.serve(now)\n            self._isolation.serve(now)\n",
+            "            self._isolation.serve(now)\n",
         ),
     },
     "scheduling/scheduler.py": {

@@ -124,6 +124,7 @@ OVERTIME: dict[str, Slips] = {
         ),
     },
     "pools/pool.py": {
+        "a second run is given up without need": ("return count < len(", "return 2 * count < len("),
         "those that finish beside their slot are not counted": (
             "if one.held is not None and one.held.is_replaced]",
             "if one.held is None]",
@@ -156,10 +157,6 @@ OVERTIME: dict[str, Slips] = {
         "a request's only run is given up for others": (
             "return all(request.runs.is_second_run(member.worker) for",
             "return all(member.worker in request.runs.overdue for",
-        ),
-        "a second run is given up without need": (
-            "return len(self._core.pools.replaced(pool)) < len(pool.members)",
-            "return 2 * len(self._core.pools.replaced(pool)) < len(pool.members)",
         ),
         "a late answer is waited for beyond the deadline": (
             "now < min(request.deadline, held.task_ends_at)",

@@ -131,7 +131,7 @@ REQUESTS: dict[str, Slips] = {
             "if not request.runs.attempts else rank",
         ),
         "the first in line blocks those behind": (
-            "return next(self.all_for(slot), None)",
+            "return next(self.all_for(member), None)",
             "return None",
         ),
         "a low priority starves": (
@@ -169,8 +169,8 @@ REQUESTS: dict[str, Slips] = {
             "                    return member",
         ),
         "a busy pool is passed over": (
-            "(pool.serving and _has_untried_busy(pool, excluded)):",
-            "(not excluded and _has_untried_busy(pool, excluded)):",
+            "(pool.serving and _has_untried_serving(pool, excluded)):",
+            "(not excluded and _has_untried_serving(pool, excluded)):",
         ),
         "an ejected worker is never the last resort": (
             "    if last_resort is not None:\n",

@@ -95,7 +95,7 @@ SCHEDULING: dict[str, Slips] = {
             "size_bytes = request.arrival.size_bytes",
         ),
         "a failed try has no extra room": (
-            "extra = len(pools) * limits.batch_max if request.runs.attempts else 0",
+            "extra = pools.count_lanes() * limits.batch_max if request.runs.attempts else 0",
             "extra = 0",
         ),
     },

@@ -5,7 +5,9 @@ from tests.mutants.table_of_requests import Slips
 WORKERS: dict[str, Slips] = {
     "outcomes/workers.py": {
         "a killed worker is not said to be": (
-            "self._core.actions.append(Kill(member.worker, requests, is_unneeded, exceeded_s))",
+            "self._core.actions.append(\n"
+            "            Kill(member.worker, requests, is_unneeded, exceeded_s, is_blocked)\n"
+            "        )",
             "pass",
         ),
         "an ejection ends without anybody hearing of it": (
@@ -141,7 +143,7 @@ WORKERS: dict[str, Slips] = {
             "        if held.had_full_timeout:\n            # If this timer fired late",
         ),
         "a pause of ours costs the worker its last chance": (
-            "held.timer_late_s = now - held.expires_at\n",
+            "held.timer_late_s = max(0.0, now - held.expires_at)\n",
             "held.timer_late_s = 0.0\n",
         ),
     },

@@ -1,0 +1,221 @@
+"""Planted bugs in the rules for workers that take several requests at once."""
+
+Slips = dict[str, tuple[str, str]]
+
+LANES: dict[str, Slips] = {
+    "pools/lanes.py": {
+        "lanes: a process takes one request too many": ("< self.limit and", "<= self.limit and"),
+        "lanes: the last lane is never used": ("< self.limit and", "< self.limit - 1 and"),
+        "lanes: a reserved process takes any request": (" and not self.is_reserved", ""),
+        "lanes: a blocked process is back with a late reply": (
+            "return self.is_blocked or self.is_closing",
+            "return self.is_closing",
+        ),
+        "lanes: a closing process is back with a reply": (" or self.is_closing", ""),
+    },
+    "pools/pool.py": {
+        "lanes: two lanes have one number": ("len(lanes.running) + 1)", "1)"),
+        "lanes: a process stays out when its thread returns": (
+            "                lanes.is_stuck = False\n",
+            "                pass\n",
+        ),
+        "lanes: a retired process is released with its first reply": (
+            "is State.DRAINING and not lanes.running:",
+            "is State.DRAINING:",
+        ),
+        "lanes: a full process is idle after a pause": (
+            "elif state is _IDLE and member.lanes is not None:",
+            "elif False:",
+        ),
+        "lanes: a lane that had a stream keeps that mark": (
+            "            lane.is_streaming = False\n",
+            "",
+        ),
+    },
+    "pools/policies.py": {
+        "lanes: requests do not spread": ("if pool.concurrency > 1:", "if False:"),
+    },
+    "scheduling/isolation.py": {
+        "lanes: a shared death is a strike": ("was_shared = is_shared", "was_shared = False"),
+        "lanes: a death alone is no strike": ("len(lanes.running) > 1 and", "True and"),
+        "lanes: a timeout behind a blocked loop is a strike": (
+            " or (why is Why.TIMEOUT and lanes.is_blocked)",
+            "",
+        ),
+        "lanes: one death makes a suspect": ("\nSUSPECT_FROM = 2\n", "\nSUSPECT_FROM = 1\n"),
+        "lanes: two deaths make no suspect": ("\nSUSPECT_FROM = 2\n", "\nSUSPECT_FROM = 3\n"),
+        "lanes: an unknown blocker makes no suspects": ("max(lost + 1, SUSPECT_FROM)", "lost"),
+        "lanes: suspects stay alone when the cause is found": (
+            "self._release_all_but(request)",
+            "pass",
+        ),
+        "lanes: a known cause shares again": (
+            "request is not culprit and not _is_proven(request)",
+            "request is not culprit",
+        ),
+        "lanes: a suspect waits until its deadline": (
+            "(now + request.deadline) / 2",
+            "request.deadline",
+        ),
+        "lanes: a suspect does not wait for the process to be empty": (
+            "member.load > _count_late(member) or ",
+            "",
+        ),
+        "lanes: a suspect waits for a request that never ends": (
+            "member.load > _count_late(member)",
+            "member.load > 0",
+        ),
+        "lanes: a known cause joins a late request": ("1 if _is_proven(request) else ", ""),
+        "lanes: a process stays reserved": ("before.lanes.is_reserved = False", "pass"),
+        "lanes: nothing goes to a process that was reserved": (
+            "update_room(before)\n            self._scheduler.must_reschedule = True",
+            "update_room(before)",
+        ),
+        "lanes: a process is given back while its suspect runs": (
+            "not self._runs_suspect(pool) and ",
+            "",
+        ),
+        "lanes: a block ends the reservation": (
+            "if member is None or member.lanes is None:",
+            "if member is None or member.lanes is None or member.state not in IN_ROTATION:",
+        ),
+        "lanes: the fullest process is reserved": (" one.load, one is", " -one.load, one is"),
+    },
+    "scheduling/worker_choice.py": {
+        "lanes: a suspect takes any process with room": ("idle = _without_lanes(idle)", "pass"),
+        "lanes: a suspect does not wait for a process with room": (
+            "member.state in IN_ROTATION for",
+            'member.state == "busy" for',
+        ),
+        "lanes: a suspect shares its last resort": ("if is_shared else", "if False else"),
+    },
+    "scheduling/overflow.py": {
+        "lanes: a suspect overflows": ("if request.placement.needs_own_process:", "if False:"),
+    },
+    "scheduling/hedging.py": {
+        "lanes: a hedge goes to the slow process": (" if one is not slow.process", ""),
+        "lanes: a suspect is hedged": (" and not placement.needs_own_process", ""),
+    },
+    "requests/request_parts.py": {
+        "lanes: a free lane takes a suspect from the queue": (
+            "if self.needs_own_process and member.lanes is not None:",
+            "if False:",
+        ),
+    },
+    "outcomes/workers.py": {
+        "lanes: a timeout kills the process": (
+            "        if member.is_lane:\n            self._core.actions.append(Cancel(",
+            "        member = member.process\n"
+            "        if member.is_lane:\n            self._core.actions.append(Cancel(",
+        ),
+        "lanes: a death fails only the first lane": (
+            "for lane in member.at_work():",
+            "for lane in member.at_work()[:1]:",
+        ),
+        "lanes: one lane that was not reached stands for all": (
+            "if lane.worker.lane in undelivered else",
+            "if undelivered else",
+        ),
+        "lanes: a shared death after the timeout is a strike": (
+            "member.state is State.DOWN and member.process.load > 1",
+            "False",
+        ),
+        "lanes: free lanes outlive their process": (
+            "                self._core.pools.move(lane, Signal.LOST)\n",
+            "",
+        ),
+        "lanes: the timer of a block outlives its process": (
+            "            self._core.timers.cancel(member.lanes.block_alarm)\n",
+            "",
+        ),
+        "lanes: a cancelled task has no time to end": (
+            "ends_at = now + self._core.limits.hang_kill_after_s",
+            "ends_at = now",
+        ),
+    },
+    "outcomes/lane_faults.py": {
+        "lanes: a once request leaves a blocked loop": (
+            "not (request.arrival.once or request.arrival.exclusive)",
+            "not request.arrival.exclusive",
+        ),
+        "lanes: an exclusive request leaves a blocked loop": (
+            "not (request.arrival.once or request.arrival.exclusive)",
+            "not request.arrival.once",
+        ),
+        "lanes: the neighbours of a blocker stay": (
+            "self._timeouts.time_out(lane, held, now)",
+            "pass",
+        ),
+        "lanes: an unknown blocker goes elsewhere with its neighbours": (
+            " if lanes.blocker is not None else []",
+            "",
+        ),
+        "lanes: a blocker shares the next process": (
+            "self._isolation.record_blocker(request)",
+            "pass",
+        ),
+        "lanes: a blocked process is killed at once": (
+            "self._core.limits.try_timeout_s - event.blocked_s",
+            "0.0",
+        ),
+        "lanes: a blocked process is never killed": (
+            "self._kill(member, now, is_unneeded=False)",
+            "pass",
+        ),
+        "lanes: a loop that runs again is killed": (
+            "        self._core.timers.cancel(lanes.block_alarm)\n",
+            "",
+        ),
+        "lanes: a loop that runs again gets nothing": (
+            "        self._core.pools.update_room(member)\n",
+            "",
+        ),
+        "lanes: a thread is killed with its neighbours": (
+            "if not any(keeps_streams or not one.is_streaming for one in others):",
+            "if True:",
+        ),
+        "lanes: a thread is killed with a stream at once": ("keeps_streams or not", "not"),
+        "lanes: a thread is looked at only once": (
+            "        held.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)\n",
+            "",
+        ),
+        "lanes: a process with a stuck thread is not replaced": (
+            "self._replace(member, lanes, lane)",
+            "pass",
+        ),
+        "lanes: a process is replaced again and again": ("lanes.is_replaced = True", "pass"),
+    },
+    "outcomes/failover_and_retry.py": {
+        "lanes: a second run goes to the process of the first": (
+            "request.placement.excluded |= {lane.slot}",
+            "pass",
+        ),
+        "lanes: an exclusive request runs beside its cancelled thread": (
+            "request.placement.is_final = True",
+            "pass",
+        ),
+    },
+    "outcomes/replies.py": {
+        "lanes: the reply of a cancelled lane counts": (
+            "if member.state is _CANCELLED:",
+            "if False:",
+        ),
+        "lanes: a closing process excludes its slot": ("and lanes.is_closing)", "and False)"),
+        "lanes: a cancelled lane gets no next request": (
+            "        self._serve_next(lane.process, held, is_late, now)\n",
+            "",
+        ),
+    },
+    "outcomes/spoilt_workers.py": {
+        "lanes: a retired process is put on probation": (
+            "member.state in LEAVING",
+            "member.state is State.DOWN",
+        ),
+    },
+    "outcomes/streams.py": {
+        "lanes: a chunk that crosses a cancellation counts": (
+            "if member.state is State.CANCELLED:",
+            "if False:",
+        ),
+    },
+}
