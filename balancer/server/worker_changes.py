@@ -112,6 +112,7 @@ class WorkerChanges:
                 "incarnation": action.worker.incarnation,
                 "request": self._monitoring.names(action.requests),
                 "task_timeout_s": action.task_timeout_s,
+                "is_blocked": action.is_blocked,
             }
         )
         self._endpoint_slots.await_restart(action.worker)

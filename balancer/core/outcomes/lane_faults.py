@@ -141,6 +141,7 @@ class LaneFaults:
         member = self._core.pools.find(event.worker)
         if member is not None and member.lanes is not None:
             member.lanes.is_closing = True
+            member.lanes.limit_streams(now + self._core.limits.deadline_s)
             self._withdraw(member)
             self._scheduler.reschedule_all(now)
 

@@ -96,7 +96,7 @@ class Streams:
     def on_chunk_asked(self, event: ChunkAsked, now: float) -> None:
         """Pass a client's request for the next chunk to the stream's worker, or refuse it."""
         arrival = event.arrival
-        stream = self._streams.get((arrival.client, event.stream))
+        stream = self._find((arrival.client, event.stream), now)
         if stream is None or not stream.is_open or stream.alarm is None:
             refusal = Refuse(arrival.request, Reason.STREAM_OVER, may_have_run=True, arrived_at=now)
             self._core.actions.append(refusal)
@@ -119,10 +119,20 @@ class Streams:
     def on_kept(self, event: StreamKept, now: float) -> None:
         """Start the idle time of a stream again."""
         key = event.client, event.stream
-        stream = self._streams.get(key)
+        stream = self._find(key, now)
         if stream is not None and stream.alarm is not None:
             self._stop_waiting(stream)
             self._wait_for_client(key, stream, now)
+
+    def _find(self, key: tuple[ClientId, StreamId], now: float) -> HeldStream | None:
+        """Return a stream whose client wants more. End it instead if its process has lanes, and
+        has waited long enough to stop."""
+        stream = self._streams.get(key)
+        lanes = stream.member.process.lanes if stream is not None else None
+        if lanes is not None and now >= lanes.streams_end_at:
+            self._end(key, now)
+            return None
+        return stream
 
     def on_client_gone(self, event: ClientGone, now: float) -> None:
         """End all streamed results of a client that has disconnected."""

@@ -102,7 +102,7 @@ class Workers:
             member.lanes = Lanes(event.lanes)
         older = self._core.pools.take_over_slot(member)
         if older is not None:
-            self._retire(older)
+            self._retire(older, now)
         if member.pool.settings.policy is Policy.FASTEST:
             assume_slowest(member)
         lanes = [one.lanes for one in member.pool.members.values()]
@@ -124,15 +124,16 @@ class Workers:
     def on_slot_retired(self, slot: str, now: float) -> None:
         """Remove a slot, and let its process finish its requests."""
         for member in self._core.pools.remove(slot):
-            self._retire(member)
+            self._retire(member, now)
         self._scheduler.reschedule_all(now)
 
-    def _retire(self, member: Member) -> None:
+    def _retire(self, member: Member, now: float) -> None:
         """Send a worker no new requests. Release it now if it has none, else after its reply."""
         if member.state is State.DOWN:
             return
         self._core.timers.cancel(member.alarm)
         if member.lanes is not None:
+            member.lanes.limit_streams(now + self._core.limits.deadline_s)
             self._core.pools.move(member, Signal.WITHDRAWN)  # its state does not say if it is empty
         self._core.pools.move(member, Signal.RETIRED)
         if member.lanes is not None:

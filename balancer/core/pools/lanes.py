@@ -5,6 +5,7 @@ worker, and is idle for as long as it has a free lane. It holds no request itsel
 in a lane, which is a ``Member`` too, with its own id, state and timers.
 """
 
+from math import inf
 from typing import TYPE_CHECKING
 
 from balancer.core.timers import Alarm
@@ -28,12 +29,18 @@ class Lanes:
         """True if the process takes no further request, and ends after those that it has."""
         self.is_stuck = False
         """True if it takes no further request until a cancelled lane replies."""
+        self.streams_end_at = inf
+        """When its streams are ended, because the process is to stop. They may be endless, and old
+        processes would pile up."""
         self.is_replaced = False
         """True if another process was requested for its slot."""
         self.block_alarm: Alarm | None = None
         """Set while its event loop is blocked. The process is killed when this is due."""
         self.blocker: Member | None = None
         """The lane whose request blocks the loop, if the worker could tell."""
+
+    def limit_streams(self, ends_at: float) -> None:
+        self.streams_end_at = min(self.streams_end_at, ends_at)
 
     @property
     def has_room(self) -> bool:
