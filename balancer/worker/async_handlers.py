@@ -23,6 +23,7 @@ from typing import Any
 
 from balancer.text.printable_text import printable_line
 from balancer.worker.exception_text import describe
+from balancer.worker.handler import current_request
 from balancer.worker.sockets.polls import DescriptorSet
 
 TASKS_PRINTED_MAX = 10
@@ -195,6 +196,8 @@ def _print_tasks_and_end(number: int, _: FrameType | None) -> None:
     loop = process_loop()
     for task in loop.tasks()[:TASKS_PRINTED_MAX]:
         name = "The request" if task is loop.request_task else f"Background task {task.get_name()}"
+        if current_request.has_lanes:  # it may be any request's
+            name = f"Task {task.get_name()}"
         lines += [f"{name} waits here (most recent call first):"]
         lines += where_task_waits(task)
     os.write(STDERR, "\n".join([*lines, ""]).encode(errors="replace"))  # as faulthandler does

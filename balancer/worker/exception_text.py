@@ -81,6 +81,8 @@ _OUR_MODULES = {
     "balancer.worker.fast_path",
     "balancer.worker.replies",
     "balancer.worker.handler_calls",
+    "balancer.worker.lanes.functions",
+    "balancer.worker.listening",
     "balancer.worker.loading.handler_import",
     "balancer.worker.handler",
     "balancer.worker.request_loop",

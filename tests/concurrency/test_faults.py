@@ -104,3 +104,17 @@ def test_a_worker_that_asks_to_be_replaced_finishes_its_other_requests(tmp_path,
         results = calls.finish(held)
         wait_until(lambda: not is_alive(pid), what="the end of the old process")
     assert [(one["pid"], one["attempt"]) for one in results] == [(pid, 1)] * 3
+
+
+@pytest.mark.parametrize("route", ["count", "count_in_thread"])
+def test_a_new_balancer_gets_the_worker_without_the_streams_of_the_old_one(tmp_path, route):
+    with lane_cluster(tmp_path, workers=1, lanes=2) as (cluster, calls):
+        pid = calls.submit("nap").result(PATIENCE_S)["pid"]
+        request = {"folder": str(tmp_path), "to": 100}
+        streams = [iter(calls.client.stream(request, route=route)) for _ in range(2)]
+        assert [next(stream)[0] for stream in streams] == [0, 0]
+        os.kill(cluster.look()["balancer"]["pid"], signal.SIGKILL)
+        calls.wait_for("closed", 2)
+        assert pids(calls.finish(calls.hold("wait", 2))) == {pid}
+        with pytest.raises(ClusterError):
+            list(streams[0])

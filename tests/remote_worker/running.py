@@ -23,10 +23,11 @@ class Worker:
         secrets=(SECRET,),
         prefix=(),
         cwd=PROJECT,
+        arguments=(),
     ):
         self.key, self._log = folder / "worker.key", folder / "worker.log"
         options = ["--key", write_keys(self.key, *secrets)] if secrets else []
-        command = [sys.executable, "-m", "workers", handler]
+        command = [sys.executable, "-m", "workers", handler, *arguments]
         with self._log.open("w") as log:
             self.process = subprocess.Popen(
                 [*prefix, *command, "--bind", "tcp://127.0.0.1:*", *options],

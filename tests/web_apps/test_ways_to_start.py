@@ -8,7 +8,7 @@ import pytest
 
 import balancer
 from balancer.config.cluster import from_options
-from balancer.worker.__main__ import _parse_arguments
+from balancer.worker.arguments import parse_arguments
 from tests.http_gateway.running import gateway
 from tests.support.cluster import LONG_TIMEOUTS, command_here, run_cluster_command
 from tests.support.http import HttpClient
@@ -57,7 +57,7 @@ def test_a_worker_with_a_key_serves_an_application(tmp_path):
 
 def test_a_worker_has_the_stop_grace_of_a_cluster_or_its_own():
     def stop_grace_s(*words):
-        return _parse_arguments(["--app", "main:app", "--check", *words]).stop_grace
+        return parse_arguments(["--app", "main:app", "--check", *words]).stop_grace
 
     assert stop_grace_s() == from_options([], {"app": "main:app"}).stop_grace_s
     assert stop_grace_s("--stop-grace", "2m") == 120

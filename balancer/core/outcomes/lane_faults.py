@@ -64,7 +64,7 @@ class LaneFaults:
             self._leave_blocked(lane, lanes, now)
         self._scheduler.reschedule_all(now)
 
-    def _leave_blocked(self, lane: Member, lanes: Lanes, now: float) -> None:
+    def _leave_blocked(self, lane: Member, lanes: Lanes[Member], now: float) -> None:
         held = lane.held
         assert held is not None
         for request in self._requests.open_of(held):
@@ -121,7 +121,7 @@ class LaneFaults:
                 self._replace(member, lanes, lane)
         held.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
 
-    def _replace(self, member: Member, lanes: Lanes, lane: Member) -> None:
+    def _replace(self, member: Member, lanes: Lanes[Member], lane: Member) -> None:
         """Request another process. If none may run beside this one, let this one run empty."""
         assert lane.held is not None
         if member.is_ours and self._core.pools.has_place_beside(member.pool):
@@ -130,7 +130,7 @@ class LaneFaults:
         else:
             self._set_stuck(member, lanes)
 
-    def _set_stuck(self, member: Member, lanes: Lanes) -> None:
+    def _set_stuck(self, member: Member, lanes: Lanes[Member]) -> None:
         lanes.is_stuck = True
         self._withdraw(member)
         self._scheduler.must_reschedule = True

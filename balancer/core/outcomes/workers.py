@@ -271,7 +271,7 @@ def _held_by(members: list[Member]) -> list[Assignment]:
     return [member.held for member in members if member.held is not None]
 
 
-def _causes_of_kill(lanes: Lanes) -> list[Member]:
+def _causes_of_kill(lanes: Lanes[Member]) -> list[Member]:
     """Return the lanes that the log is to name when their process is killed."""
     if not lanes.is_blocked:
         return [lane for lane in lanes.running if lane.state is State.CANCELLED]

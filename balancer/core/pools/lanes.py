@@ -6,22 +6,22 @@ in a lane, which is a ``Member`` too, with its own id, state and timers.
 """
 
 from math import inf
-from typing import TYPE_CHECKING
+from typing import Generic, TypeVar
 
 from balancer.core.timers import Alarm
 
-if TYPE_CHECKING:
-    from balancer.core.pools.pool import Member
+Lane = TypeVar("Lane")
+"""Always ``Member``, whose module imports this one."""
 
 
-class Lanes:
+class Lanes(Generic[Lane]):
     """The lanes of one worker process, and whether it may get a further request."""
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
-        self.running: dict[Member, None] = {}
+        self.running: dict[Lane, None] = {}
         """The lanes that hold a request, oldest first. Used as an ordered set."""
-        self.free: list[Member] = []
+        self.free: list[Lane] = []
         """The lanes that were used before. A new one is made only if none of these is left."""
         self.is_reserved = False
         """True while the process takes only suspects, and each of them alone."""
@@ -36,7 +36,7 @@ class Lanes:
         """True if another process was requested for its slot."""
         self.block_alarm: Alarm | None = None
         """Set while its event loop is blocked. The process is killed when this is due."""
-        self.blocker: Member | None = None
+        self.blocker: Lane | None = None
         """The lane whose request blocks the loop, if the worker could tell."""
 
     def limit_streams(self, ends_at: float) -> None:
@@ -53,7 +53,3 @@ class Lanes:
     @property
     def is_blocked(self) -> bool:
         return self.block_alarm is not None
-
-    @property
-    def has_stream(self) -> bool:
-        return any(lane.is_streaming for lane in self.running)

@@ -77,7 +77,7 @@ class Member:
         self.route: str | None = None
         """That of its latest request."""
         self.held: Assignment | None = None
-        self.lanes: Lanes | None = None
+        self.lanes: Lanes[Member] | None = None
         """Set for a process that takes several requests at once. It then holds none itself."""
         self.is_streaming = False
         """True for a lane that has sent a chunk, until its stream ends."""

@@ -154,7 +154,7 @@ class Isolation:
             if member.state in IN_ROTATION
             and member.slot not in request.placement.excluded
             and member.lanes is not None
-            and not member.lanes.has_stream
+            and not any(lane.is_streaming for lane in member.lanes.running)
             and _count_late(member) < (1 if _is_proven(request) else member.lanes.limit)
         ]
         return min(
@@ -190,6 +190,6 @@ def _turn(request: Request) -> tuple[bool, bool, int]:
     return _is_proven(request), request.history.has_hung, -request.id
 
 
-def _lanes_of(member: Member) -> Lanes:
+def _lanes_of(member: Member) -> Lanes[Member]:
     assert member.lanes is not None
     return member.lanes

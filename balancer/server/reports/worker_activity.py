@@ -42,7 +42,7 @@ class Activities:
             activity.update(self._describe_lanes(member, member.lanes))
         return activity
 
-    def _describe_lanes(self, member: Member, lanes: Lanes) -> WorkerActivity:
+    def _describe_lanes(self, member: Member, lanes: Lanes[Member]) -> WorkerActivity:
         activity: WorkerActivity = {"running": member.load, "concurrency": lanes.limit}
         if member.state in IN_ROTATION:
             # The core calls a process idle while it has room.

@@ -22,7 +22,7 @@ class Tasks:
     def run(self, lane: Lane, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Start ``work``, which must finish the lane, even if it is cancelled."""
         lane.enter()
-        task = self._loop.create_task(work())
+        task = self._loop.create_task(work(), name=f"of request {lane.task.id}")
         self.running.add(task)
         task.add_done_callback(self.running.discard)
         lane.on_cancel = partial(self._cancel, lane, task)

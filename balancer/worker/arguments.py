@@ -1,0 +1,112 @@
+"""The command line of a worker."""
+
+import argparse
+import os
+import re
+import signal
+from typing import NoReturn
+
+from balancer.text.printable_text import quoted, short_message
+from balancer.text.units import parse_duration_s, parse_size_bytes
+from balancer.wire.size_limits import LANES_MAX
+
+MAX_BODY_BYTES = 16 * 1024 * 1024
+
+
+class _WorkerParser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        super().error(short_message(message))
+
+
+def parse_arguments(
+    arguments: list[str] | None = None, *, is_own_command: bool = True
+) -> argparse.Namespace:
+    """Read the options, by default from the command line. Without ``is_own_command`` the worker was
+    started under its older name."""
+    parser = _WorkerParser(
+        prog="failover-cluster worker" if is_own_command else "python -m workers",
+        description="Run one worker until SIGTERM. It serves one handler on a ZeroMQ REP socket, "
+        "for a cluster that has its address among the endpoints of a pool.",
+    )
+    parser.add_argument("handler", metavar="module:attribute", help="for example jobs:resize")
+    help = "the handler is an ASGI or WSGI application, for a cluster that has --app"
+    parser.add_argument("--app", action="store_true", help=help)
+    task = parser.add_mutually_exclusive_group(required=True)
+    help = "where the cluster connects: tcp://HOST:PORT or ipc://PATH; beyond loopback with --key"
+    task.add_argument("--bind", metavar="ADDR", help=help)
+    task.add_argument("--check", action="store_true", help="import the handler and end")
+    task.add_argument("--fork-workers", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--template", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument(
+        "--key",
+        type=lambda path: os.path.abspath(os.path.expanduser(path)),
+        metavar="FILE",
+        help="the key file of the cluster: encrypt, allow any tcp address, restart after a hang",
+    )
+    parser.add_argument("--private-dir", metavar="DIR", help=argparse.SUPPRESS)
+    parser.add_argument("--name", help="what this worker is called in its messages")
+    help = "largest request or reply; give the --max-body of the cluster (default: 16MiB)"
+    parser.add_argument(
+        "--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="SIZE", help=help
+    )
+    help = "how many requests the worker takes at once (default: 1)"
+    parser.add_argument("--concurrency", type=_lanes, default=1, metavar="N", help=help)
+    parser.add_argument("--balancer-can-kill", action="store_true", help=argparse.SUPPRESS)
+    help = "with --app: time for background tasks and the shutdown at a stop (default: %(default)s)"
+    parser.add_argument(
+        "--stop-grace", type=_duration_s, default="25s", metavar="DURATION", help=help
+    )
+    parser.add_argument("--import-in-loop", metavar="MODULE", help=argparse.SUPPRESS)
+    parser.add_argument("--describe", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
+    parser.add_argument("--max-requests", type=int, metavar="N", help=argparse.SUPPRESS)
+    parser.add_argument("--max-rss", type=_size_bytes, metavar="SIZE", help=argparse.SUPPRESS)
+    parser.add_argument(
+        "--stop-signal", type=int, default=signal.SIGTERM, metavar="N", help=argparse.SUPPRESS
+    )
+    parser.add_argument("--import-path", action="append", metavar="DIR", help=argparse.SUPPRESS)
+    parser.add_argument("--launcher-fd", type=int, metavar="N", help=argparse.SUPPRESS)
+    parser.add_argument("--launcher-pid", type=int, metavar="P", help=argparse.SUPPRESS)
+    options = parser.parse_args(arguments)
+    if options.bind is not None and (problem := _address_problem(options.bind, options.key)):
+        parser.error(f"argument --bind: {quoted(options.bind)} {problem}")
+    return options
+
+
+def _address_problem(text: str, key: str | None) -> str:
+    if key is not None:
+        found = re.fullmatch(r"tcp://(?:\*|[\w.-]+|\[[\w:.%]+\]):(?:([0-9]{1,5})|\*)", text)
+        is_valid = found is not None and int(found[1] or 0) <= 65535
+        return "" if is_valid else "is not tcp://HOST:PORT, which --key needs"
+    if re.fullmatch(r"ipc://.+|tcp://(127\.[0-9.]+|localhost|\[::1\]):([0-9]+|\*)", text):
+        return ""
+    from balancer.net.keys.key_file import KEY_COMMAND
+
+    return (
+        "is neither ipc://PATH nor tcp://127.0.0.1:PORT (workers listen locally without a key); "
+        "add --key with a copy of the cluster's key file (if it has none yet, run "
+        f"'{KEY_COMMAND}')"
+    )
+
+
+def _lanes(text: str) -> int:
+    if not (text.isdecimal() and len(text) < 10 and 1 <= int(text) <= LANES_MAX):
+        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number from 1 to {LANES_MAX}")
+    return int(text)
+
+
+def _duration_s(text: str) -> float:
+    try:
+        return parse_duration_s(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def _size_bytes(text: str) -> int:
+    try:
+        size_bytes = parse_size_bytes(text.replace("_", ""))  # as ``int`` reads 1_000
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    if size_bytes < 1:
+        raise argparse.ArgumentTypeError(f"{text} is not a number of bytes above 0")
+    return size_bytes

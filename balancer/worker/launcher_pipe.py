@@ -1,0 +1,45 @@
+"""What a worker reports to the process that started it."""
+
+import contextlib
+import json
+import sys
+
+from balancer.worker.exception_text import describe, format_traceback
+
+
+class LauncherPipe:
+    """Reports the worker's state to the process that started it, as JSON lines, or on stderr."""
+
+    def __init__(self, fd: int | None) -> None:
+        self._fd = fd
+
+    def report(self, event: str, text: str, **fields: str) -> None:
+        """Report an event such as "ready": as JSON to the launcher, or as ``text`` on stderr."""
+        if self._fd is None:
+            print(text, file=sys.stderr, flush=True)
+            return
+        line = json.dumps({"event": event, **fields}, ensure_ascii=False) + "\n"
+        with open(self._fd, "wb", closefd=False) as stream:
+            stream.write(line.encode("utf-8", "backslashreplace"))
+
+    def request_recycling(self, why: str, **fields: str) -> None:
+        # User code may have closed this descriptor; then the report is lost.
+        with contextlib.suppress(OSError):
+            self.report("worn", f"worn: {why}", why=why, **fields)
+
+    def report_spoilt(self, why: str) -> None:
+        """Report that this process ends now at its handler's request, and needs a replacement."""
+        # A supervisor and an engine log only the output of the worker.
+        with contextlib.suppress(Exception):  # user code may have closed stderr
+            print(f"the worker ends: {why}", file=sys.stderr, flush=True)
+        if self._fd is not None:
+            self.request_recycling(why, ends="now")
+
+    def report_sigterm(self) -> None:
+        """Report a SIGTERM to the launcher, which replaces this worker unless the whole cluster
+        stops."""
+        self.request_recycling("it got SIGTERM", signal="SIGTERM")
+
+    def report_boot_error(self, error: BaseException) -> None:
+        trace = format_traceback(error)
+        self.report("boot_error", trace, error=describe(error), traceback=trace)

@@ -1,0 +1,147 @@
+"""Open the sockets of a worker, with or without lanes and a key, and report that it is ready."""
+
+import argparse
+import gc
+import signal
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from typing import TYPE_CHECKING, Any
+
+import zmq
+
+from balancer.text.app_names import without_arguments
+from balancer.worker.handler import Handler
+from balancer.worker.launcher_pipe import LauncherPipe
+from balancer.worker.recycling import RecycleLimits
+from balancer.worker.request_loop import WorkerSetup
+from balancer.worker.sockets.inbox import Inbox, Poll
+from balancer.worker.sockets.rep_socket import RepSocket
+from balancer.worker.stop_signal import StopSignal, set_signal_handler
+
+if TYPE_CHECKING:  # most workers have no lanes
+    from balancer.worker.lanes.router import LaneSetup
+
+
+class CannotListen(Exception):
+    """Raised after the reason was reported to the launcher."""
+
+
+@contextmanager
+def listen_alone(
+    handler: Handler | None,
+    context: zmq.SyncContext,
+    options: argparse.Namespace,
+    launcher: LauncherPipe,
+    poll: Poll | None,
+) -> Iterator[WorkerSetup]:
+    """Open the worker's sockets, and report that it is ready. Raise CannotListen if that fails."""
+    with closing(_prepare_to_listen(options)) as stop, ExitStack() as sockets:
+        inbox: Any
+        if options.key is None:
+            try:
+                rep = RepSocket(context, options.bind, options.max_body)
+                sockets.callback(rep.close)
+                inbox = Inbox(rep, options.stream, options.max_body, stop, poll)
+            except (zmq.ZMQError, OSError) as error:
+                launcher.report_boot_error(error)
+                raise CannotListen from error
+            sockets.callback(inbox.close)
+            address = rep.endpoint
+        else:
+            from balancer.worker.sockets.keyed_inbox import KeyedInbox  # most workers have no key
+
+            inbox = KeyedInbox(context, options.private_dir, options.max_body, stop, poll)
+            sockets.callback(inbox.close)
+            _listen_with_key(inbox, options.key, handler, launcher)
+            address = options.bind
+        _report_ready(handler, options, launcher, address)
+        yield WorkerSetup(inbox, stop, options.max_body, _recycle_limits(options, launcher))
+
+
+@contextmanager
+def listen_with_lanes(
+    handler: Handler | None,
+    context: zmq.SyncContext,
+    options: argparse.Namespace,
+    launcher: LauncherPipe,
+) -> "Iterator[LaneSetup]":
+    """Do the same as ``listen_alone``, for a worker with ``--concurrency``."""
+    from balancer.worker.lanes.router import LaneSetup
+    from balancer.worker.lanes.sockets import KeyedLaneSockets, LaneSockets
+
+    with closing(_prepare_to_listen(options)) as stop, ExitStack() as stack:
+        if options.key is None:
+            sockets = stack.enter_context(closing(LaneSockets(stop)))
+            try:
+                address = sockets.bind(context, options.bind, options.max_body)
+            except zmq.ZMQError as error:
+                launcher.report_boot_error(error)
+                raise CannotListen from error
+        else:
+            sockets = KeyedLaneSockets(context, options.private_dir, options.max_body, stop)
+            stack.callback(sockets.close)
+            _listen_with_key(sockets, options.key, handler, launcher)
+            address = options.bind
+        _report_ready(handler, options, launcher, address)
+        limits = options.concurrency, options.max_body, options.stop_grace
+        recycling = _recycle_limits(options, launcher), launcher.request_recycling
+        yield LaneSetup(sockets, stop, *limits, *recycling)
+
+
+def _prepare_to_listen(options: argparse.Namespace) -> StopSignal:
+    """End the start of the worker, and return the signal that stops it."""
+    if not options.template:  # else the template has frozen what it loaded
+        _freeze_what_is_loaded()
+    stop_signals = {options.stop_signal}
+    if options.launcher_fd is None:
+        stop_signals.add(signal.SIGINT)
+    return StopSignal(*stop_signals)
+
+
+def _freeze_what_is_loaded() -> None:
+    """Exclude all objects that exist now, such as modules and models, from garbage collection
+    until the process ends."""
+    gc.collect()  # What is garbage by now would else stay, too.
+    gc.freeze()
+
+
+def _listen_with_key(
+    inbox: Any, key_path: str, handler: Handler | None, launcher: LauncherPipe
+) -> None:
+    from balancer.net.keys.curve import Unprotected
+    from balancer.net.keys.key_file import KeyFileError
+
+    try:
+        inbox.listen(key_path)
+    except (KeyFileError, Unprotected, zmq.ZMQError) as error:
+        launcher.report("boot_error", str(error), error=str(error), traceback=str(error))
+        raise CannotListen from error
+    for one in (handler, *handler.methods.values()) if handler else ():
+        one.has_key = True
+
+
+def _recycle_limits(options: argparse.Namespace, launcher: LauncherPipe) -> RecycleLimits | None:
+    if options.max_requests is None and options.max_rss is None:
+        return None
+    return RecycleLimits(
+        options.max_requests,
+        options.max_rss,
+        launcher.request_recycling,
+        counts_shared=not options.template,
+    )
+
+
+def _report_ready(
+    handler: Handler | None, options: argparse.Namespace, launcher: LauncherPipe, address: str
+) -> None:
+    if options.stop_signal != signal.SIGTERM:
+        set_signal_handler(signal.SIGTERM, launcher.report_sigterm)
+    text = f"worker {options.name or without_arguments(options.handler)} is ready on {address}"
+    fields = {"routes": " ".join(handler.routes)} if handler and handler.routes else {}
+    if options.concurrency > 1:
+        fields["lanes"] = str(options.concurrency)
+    if options.describe:
+        from balancer.worker.loading.descriptions import describe_handler  # inspect is slow to load
+
+        fields["descriptions"] = describe_handler(options.handler)
+    launcher.report("ready", text, endpoint=address, load_ms=options.load_ms, **fields)
