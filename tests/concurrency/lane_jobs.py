@@ -26,6 +26,12 @@ def report(request):
     return {**about, "n": request.get("n"), "is_main": thread is threading.main_thread()}
 
 
+def note_after_main_thread(request):
+    threading.main_thread().join()
+    time.sleep(0.2)
+    note(request, "ended")
+
+
 def misbehave(request):
     match request.get("do"):
         case "crash":
@@ -36,6 +42,8 @@ def misbehave(request):
             re.fullmatch("(a+)+b", "a" * 64)
         case "replace":
             replace_worker("it is spoilt")
+        case "start_thread":
+            threading.Thread(target=note_after_main_thread, args=[request]).start()
         case "raise":
             raise ValueError("no")
 

@@ -58,7 +58,7 @@ def test_a_worker_that_gets_sigterm_finishes_its_requests(tmp_path, secrets):
 
 
 def test_a_hung_thread_is_killed_by_its_supervisor_after_the_other_requests(tmp_path):
-    limits = "--hang-kill-after", "0.3s", "--try-timeout", "60s"
+    limits = "--hang-kill-after", "0.3s", "--try-timeout", "20s"
     with linked(tmp_path, (SECRET,), *limits) as (worker, cluster, calls):
         held = calls.hold("wait_in_thread", 2)
         hung = calls.submit("wait_in_thread", {"do": "block"}, try_timeout=0.2)
@@ -88,11 +88,14 @@ def test_the_key_changes_under_requests_that_may_run_only_once(tmp_path, first):
 
 
 def test_a_plain_req_socket_is_answered(tmp_path):
-    with lane_worker(tmp_path, ()) as worker, zmq.Context() as context:
-        with context.socket(zmq.REQ) as req:
-            req.rcvtimeo = int(PATIENCE_S * 1000)
-            req.connect(worker.address)
-            req.send_multipart([msgpack.packb({"route": "nap"}), msgpack.packb({"n": 7})])
-            assert msgpack.unpackb(req.recv())["n"] == 7
-            req.send_multipart([b"\xc1", b"garbage", b"more"])
-            assert msgpack.unpackb(req.recv_multipart()[0])["status"] == 400
+    with (
+        lane_worker(tmp_path, ()) as worker,
+        zmq.Context() as context,
+        context.socket(zmq.REQ) as req,
+    ):
+        req.rcvtimeo = int(PATIENCE_S * 1000)
+        req.connect(worker.address)
+        req.send_multipart([msgpack.packb({"route": "nap"}), msgpack.packb({"n": 7})])
+        assert msgpack.unpackb(req.recv())["n"] == 7
+        req.send_multipart([b"\xc1", b"garbage", b"more"])
+        assert msgpack.unpackb(req.recv_multipart()[0])["status"] == 400

@@ -6,6 +6,7 @@ import signal
 import pytest
 
 from balancer import ClusterError
+from tests.cluster.steps import balancer_pid
 from tests.concurrency.lane_cluster import lane_cluster
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -113,7 +114,7 @@ def test_a_new_balancer_gets_the_worker_without_the_streams_of_the_old_one(tmp_p
         request = {"folder": str(tmp_path), "to": 100}
         streams = [iter(calls.client.stream(request, route=route)) for _ in range(2)]
         assert [next(stream)[0] for stream in streams] == [0, 0]
-        os.kill(cluster.look()["balancer"]["pid"], signal.SIGKILL)
+        os.kill(balancer_pid(cluster), signal.SIGKILL)
         calls.wait_for("closed", 2)
         assert pids(calls.finish(calls.hold("wait", 2))) == {pid}
         with pytest.raises(ClusterError):

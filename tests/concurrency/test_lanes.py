@@ -62,6 +62,12 @@ def test_an_exception_is_the_answer_to_its_own_request(tmp_path, route):
         assert [one["attempt"] for one in calls.finish(held)] == [1, 1, 1]
 
 
+def test_a_worker_waits_at_its_end_for_a_thread_that_a_handler_has_started(tmp_path):
+    with lane_cluster(tmp_path, workers=1) as (_, calls):
+        calls.finish([calls.submit("wait_in_thread", {"do": "start_thread"})])
+    assert len(calls.noted("ended")) == 1
+
+
 def test_a_worker_refuses_batch_with_the_option():
     command = [sys.executable, "-m", "balancer.worker", "tests.concurrency.lane_jobs:Batches"]
     command += ["--check", "--concurrency", "2"]

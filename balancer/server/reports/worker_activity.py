@@ -50,7 +50,7 @@ class Activities:
         if lanes.is_blocked:
             blocker = f" by request {self._names_in([lanes.blocker])}" if lanes.blocker else ""
             activity["why"] = f"its event loop is blocked{blocker}"
-        elif lanes.is_closing:
+        elif lanes.is_withdrawn:
             activity["state"] = "draining"
             activity["why"] = "ends after its current requests"
         elif lanes.is_reserved:

@@ -97,7 +97,7 @@ def serve_app_in_lanes(app: App, listen: "ListenWithLanes", stop_grace_s: float)
         process_loop().adopt_current()
         process_loop().run(apps.serve_asgi(app, listen, stop_grace_s))
     else:
-        process_loop().run(apps.serve_wsgi(app, listen))
+        process_loop().run(apps.serve_wsgi(app, listen, stop_grace_s))
 
 
 def _is_factory(target: Any) -> bool:

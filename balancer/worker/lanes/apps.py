@@ -10,7 +10,7 @@ from wsgiref.types import WSGIApplication
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import WireError
-from balancer.worker.app.asgi import running
+from balancer.worker.app.asgi import TASKS_SHARE_OF_GRACE, running
 from balancer.worker.app.asgi_call import AsgiCall
 from balancer.worker.app.exchange import SILENCE_S, Exchange, StartsTicks
 from balancer.worker.app.http_tasks import open_exchange
@@ -45,7 +45,7 @@ async def serve_asgi(app: AsgiApp, listen: ListenWithLanes, stop_grace_s: float)
             await router.serve()
 
 
-async def serve_wsgi(app: WSGIApplication, listen: ListenWithLanes) -> None:
+async def serve_wsgi(app: WSGIApplication, listen: ListenWithLanes, stop_grace_s: float) -> None:
     """Answer HTTP requests until the worker stops."""
     threads = Threads()
 
@@ -56,12 +56,14 @@ async def serve_wsgi(app: WSGIApplication, listen: ListenWithLanes) -> None:
 
     with listen() as setup:
         await Router(setup, start, {}).serve()
+    # An application whose stream was ended learns that only at its next write.
+    await threads.wait_until_idle(stop_grace_s * TASKS_SHARE_OF_GRACE)
 
 
 class AppSockets:
     """A lane as an ``Exchange`` uses it. The event loop does the work of the ticker."""
 
-    is_stopped = False
+    has_other_message = False
 
     def __init__(self, lane: Lane, max_body_bytes: int) -> None:
         self.max_body_bytes = max_body_bytes
@@ -86,7 +88,7 @@ class AppSockets:
         return opened
 
     @property
-    def has_other_message(self) -> bool:
+    def is_stopped(self) -> bool:
         return self._lane.is_abandoned
 
     def receive_continuation(self, timeout_ms: int) -> Task | None:

@@ -6,21 +6,18 @@ while C code holds the GIL.
 
 import asyncio
 import sys
-import traceback
 from _thread import get_ident, start_new_thread  # gevent does not turn these into greenlets
 from collections.abc import Callable
-from contextlib import suppress
 from contextvars import Context
 from time import sleep
 from types import FrameType
 
-from balancer.text.printable_text import printable_block
 from balancer.worker.lanes.lane import Lane, own_lane
+from balancer.worker.lanes.stacks import log_stack, stack_of
 
 TICK_S = 0.25
 LOOKS_MAX = 5
 """The loop is blocked if it is found in the same task so many times in a row."""
-FRAMES_MAX = 8
 _HANDLE_CODE = asyncio.Handle._run.__code__
 
 
@@ -67,14 +64,9 @@ class Watchdog:
         if lane is not None:
             self._report(lane)
         who = "a task" if lane is None else f"request {lane.task.id!r}"
-        stack = printable_block("".join(traceback.format_stack(frame, FRAMES_MAX)).rstrip())
-        with suppress(Exception):  # user code may have closed stderr
-            print(
-                f"{who} has blocked the event loop for {LOOKS_MAX * TICK_S:g} s, so all requests "
-                f"of this worker wait: move this call to a thread with asyncio.to_thread\n{stack}",
-                file=sys.stderr,
-                flush=True,
-            )
+        problem = f"has blocked the event loop for {LOOKS_MAX * TICK_S:g} s"
+        fix = "all requests of this worker wait: move this call to asyncio.to_thread"
+        log_stack(f"{who} {problem}, so {fix}", stack_of(frame))
 
 
 def _context_of(task: "asyncio.Task[object] | None", frame: FrameType | None) -> Context | None:

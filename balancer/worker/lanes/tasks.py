@@ -1,15 +1,13 @@
 """The tasks in which async handlers and ASGI applications run."""
 
 import asyncio
-import sys
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from balancer.text.printable_text import printable_block
 from balancer.worker.async_handlers import where_task_waits
 from balancer.worker.lanes.lane import Lane
+from balancer.worker.lanes.stacks import log_stack
 
 
 class Tasks:
@@ -29,9 +27,6 @@ class Tasks:
 
     def _cancel(self, lane: Lane, task: asyncio.Task[None], is_late: bool) -> None:
         if is_late:
-            stack = printable_block("\n".join(where_task_waits(task)))
-            with suppress(Exception):  # user code may have closed stderr
-                text = f"request {lane.task.id!r} is cancelled here (most recent call first):"
-                print(f"{text}\n{stack}", file=sys.stderr)
+            log_stack(f"request {lane.task.id!r} is cancelled here", where_task_waits(task))
         # A task that is cancelled before its first step would run none of its code.
         self._loop.call_soon(task.cancel)

@@ -5,6 +5,7 @@
 
 import asyncio
 import os
+import sys
 import threading
 import traceback
 from collections.abc import Callable
@@ -12,12 +13,37 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from queue import SimpleQueue
+from time import monotonic
 
 from balancer.wire import worker_messages
 from balancer.worker.lanes.lane import Lane
+from balancer.worker.lanes.stacks import log_stack, stack_of
 
 NO_THREAD_RETRY_S = 0.1
-Jobs = SimpleQueue[Callable[[], None]]
+IDLE_CHECK_S = 0.01
+
+
+class LaneThread(threading.Thread):
+    """A daemon thread that runs one job after another."""
+
+    def __init__(self, on_idle: Callable[["LaneThread"], None]) -> None:
+        super().__init__(name="lane", daemon=True)
+        self.jobs = SimpleQueue[Callable[[], None]]()
+        self._on_idle = on_idle
+
+    def run(self) -> None:
+        # A thread that a handler starts inherits this, and the worker waits for it at its end. For
+        # this thread the interpreter has read the flag already.
+        self._daemonic = False
+        try:
+            while True:
+                self.jobs.get()()
+                self._on_idle(self)
+        except SystemExit as error:  # only in a child that the handler has forked
+            os._exit(error.code if isinstance(error.code, int) else int(error.code is not None))
+        except BaseException:  # its lane would never be answered
+            traceback.print_exc()
+            os._exit(1)
 
 
 class Threads:
@@ -25,36 +51,40 @@ class Threads:
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._idle: list[Jobs] = []
+        self._idle: list[LaneThread] = []
+        self._count = 0
 
     def run(self, lane: Lane, work: Callable[[Lane], None]) -> None:
         """Call ``work`` in a thread, with a context of its own. It must finish the lane."""
         try:
-            jobs = self._idle.pop() if self._idle else self._start_thread()
+            thread = self._idle.pop() if self._idle else self._start_thread()
         except RuntimeError:
             why = "the worker cannot start a thread: lower --concurrency, or raise `ulimit -u`"
             lane.finish(worker_messages.encode_retry(why, NO_THREAD_RETRY_S))
             return
         lane.in_loop = self._in_loop
+        lane.on_cancel = partial(_log_if_late, lane, thread)
         lane.enter()
-        jobs.put(partial(copy_context().run, work, lane))
+        thread.jobs.put(partial(copy_context().run, work, lane))
 
-    def _start_thread(self) -> Jobs:
-        jobs = Jobs()
-        threading.Thread(target=self._serve, args=[jobs], name="lane", daemon=True).start()
-        return jobs
+    async def wait_until_idle(self, timeout_s: float) -> None:
+        ends_at = monotonic() + timeout_s
+        while len(self._idle) < self._count and monotonic() < ends_at:
+            await asyncio.sleep(IDLE_CHECK_S)
 
-    def _serve(self, jobs: Jobs) -> None:
-        try:
-            while True:
-                jobs.get()()
-                self._idle.append(jobs)
-        except SystemExit as error:  # only in a child that the handler has forked
-            os._exit(error.code if isinstance(error.code, int) else int(error.code is not None))
-        except BaseException:  # its lane would never be answered
-            traceback.print_exc()
-            os._exit(1)
+    def _start_thread(self) -> LaneThread:
+        thread = LaneThread(self._idle.append)
+        thread.start()
+        self._count += 1
+        return thread
 
     def _in_loop(self, function: Callable[..., object], *arguments: object) -> None:
         with suppress(RuntimeError):  # the loop is closed, because the worker ends
             self._loop.call_soon_threadsafe(function, *arguments)
+
+
+def _log_if_late(lane: Lane, thread: LaneThread, is_late: bool) -> None:
+    """Log where a thread is. Among the stacks of all threads at a kill, it is hard to find."""
+    frame = sys._current_frames().get(thread.ident or 0) if is_late else None
+    if frame is not None:  # a greenlet has none
+        log_stack(f"request {lane.task.id!r} takes too long here", stack_of(frame))

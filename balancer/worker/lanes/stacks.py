@@ -1,0 +1,24 @@
+"""Log where one request of a worker with lanes is, while the worker goes on."""
+
+import sys
+from contextlib import suppress
+from traceback import extract_stack
+from types import FrameType
+
+from balancer.text.printable_text import printable_block
+from balancer.worker.async_handlers import FRAMES_PRINTED_MAX
+
+
+def stack_of(frame: FrameType | None) -> list[str]:
+    """Return a thread's stack, the most recent call first, with the source of that call."""
+    entries = extract_stack(frame, FRAMES_PRINTED_MAX)[::-1] if frame is not None else []
+    lines = [f'  File "{one.filename}", line {one.lineno} in {one.name}' for one in entries]
+    if entries and entries[0].line:
+        lines.insert(1, f"    {entries[0].line}")
+    return lines
+
+
+def log_stack(what: str, stack: list[str]) -> None:
+    text = printable_block("\n".join([f"{what} (most recent call first):", *stack]))
+    with suppress(Exception):  # user code may have closed stderr
+        print(text, file=sys.stderr, flush=True)
