@@ -23,13 +23,14 @@ from typing import Any
 
 from balancer.text.printable_text import printable_line
 from balancer.worker.exception_text import describe
-from balancer.worker.handler import current_request
 from balancer.worker.sockets.polls import DescriptorSet
 
 TASKS_PRINTED_MAX = 10
 FRAMES_PRINTED_MAX = 15
 """The launcher keeps 200 lines of a stack. The frames of the threads come first."""
 STDERR = 2
+LANE_TASK = "Request "
+"""How the name of a request's task begins in a worker with lanes."""
 
 
 def run_async(call: Callable[..., Any]) -> Callable[..., Any]:
@@ -196,8 +197,8 @@ def _print_tasks_and_end(number: int, _: FrameType | None) -> None:
     loop = process_loop()
     for task in loop.tasks()[:TASKS_PRINTED_MAX]:
         name = "The request" if task is loop.request_task else f"Background task {task.get_name()}"
-        if current_request.has_lanes:  # it may be any request's
-            name = f"Task {task.get_name()}"
+        if task.get_name().startswith(LANE_TASK):
+            name = task.get_name()
         lines += [f"{name} waits here (most recent call first):"]
         lines += where_task_waits(task)
     os.write(STDERR, "\n".join([*lines, ""]).encode(errors="replace"))  # as faulthandler does

@@ -5,7 +5,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
 
-from balancer.worker.async_handlers import where_task_waits
+from balancer.worker.async_handlers import LANE_TASK, process_loop, where_task_waits
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.stacks import log_stack
 
@@ -16,11 +16,12 @@ class Tasks:
     def __init__(self) -> None:
         self.running: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
+        process_loop().request_task = None  # that is the router, which is no request
 
     def run(self, lane: Lane, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Start ``work``, which must finish the lane, even if it is cancelled."""
         lane.enter()
-        task = self._loop.create_task(work(), name=f"of request {lane.task.id}")
+        task = self._loop.create_task(work(), name=LANE_TASK + repr(lane.task.id))
         self.running.add(task)
         task.add_done_callback(self.running.discard)
         lane.on_cancel = partial(self._cancel, lane, task)
