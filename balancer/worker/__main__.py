@@ -86,7 +86,7 @@ def main() -> int:
         launcher.report_boot_error(error)
         return EXIT_BOOT_ERROR
     if options.concurrency > 1:
-        current_request.has_lanes = True
+        current_request.concurrency = options.concurrency
         current_request.set_task_timer = lambda seconds: None  # the balancer cancels such a task
     elif options.balancer_can_kill:
         current_request.set_task_timer = partial(set_alarm, delay_s=ALARM_DELAY_S)

@@ -76,11 +76,11 @@ class CurrentRequest:
     """The process-wide state of the running request, which ``current()`` and ``replace_worker``
     use."""
 
-    __slots__ = ("has_lanes", "make_current", "set_task_timer", "spoilt_because", "task_ends_at")
+    __slots__ = ("concurrency", "make_current", "set_task_timer", "spoilt_because", "task_ends_at")
 
     def __init__(self) -> None:
-        self.has_lanes = False
-        """True with ``--concurrency``. Only ``own_request`` then tells which request is meant."""
+        self.concurrency = 1
+        """Above 1, only ``own_request`` tells which request is meant."""
         self.make_current: Callable[[], Current] | None = None
         """Creates the description, but only if user code calls ``current()``, which is rare."""
         self.set_task_timer: Callable[[float], object] = set_alarm
@@ -105,7 +105,7 @@ def current() -> Current:
     In ``batch()`` the result covers the whole batch: the id of the first request, the highest
     attempt and the earliest deadline. Raises RuntimeError if no request is being handled.
     """
-    if current_request.has_lanes:
+    if current_request.concurrency > 1:
         return _in_own_lane("current()")()
     make_current = own_request.get() or current_request.make_current
     if make_current is None:
@@ -133,7 +133,7 @@ def replace_worker(reason: object = "") -> None:
     further request. ``reason`` is for the log: a text, or the exception that was the cause.
     Raises RuntimeError if no request is being handled.
     """
-    if current_request.has_lanes:
+    if current_request.concurrency > 1:
         _in_own_lane("replace_worker()")
     elif current_request.make_current is None:
         raise RuntimeError("replace_worker() can only be called while a handler works on a request")

@@ -67,6 +67,14 @@ class Jobs:
             time.sleep(0.02)
         return report(request)
 
+    async def wait_by_to_thread(self, request):
+        return await asyncio.to_thread(self.wait_in_thread, request)
+
+    async def wait_by_anyio(self, request):
+        import anyio.to_thread  # most tests need not wait for this import
+
+        return await anyio.to_thread.run_sync(self.wait_in_thread, request)
+
     async def nap(self, request):
         misbehave(request)
         await asyncio.sleep(request.get("s", 0.02))

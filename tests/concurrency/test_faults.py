@@ -58,11 +58,12 @@ def test_a_cancelled_call_cancels_only_its_task(tmp_path):
         assert [one["attempt"] for one in calls.finish(others)] == [1, 1]
 
 
-def test_a_thread_that_hangs_has_its_process_replaced_after_the_others(tmp_path):
+@pytest.mark.parametrize("route", ["wait_in_thread", "wait_by_to_thread", "wait_by_anyio"])
+def test_a_thread_that_hangs_has_its_process_replaced_after_the_others(tmp_path, route):
     with lane_cluster(tmp_path, "--hang-kill-after", "0.3s", workers=1) as (cluster, calls):
-        held = calls.hold("wait_in_thread", 3)
+        held = calls.hold(route, 3)
         pid = int(calls.noted("begun")[0][1])
-        hung = calls.submit("wait_in_thread", {"do": "block"}, try_timeout=0.2)
+        hung = calls.submit(route, {"do": "block"}, try_timeout=0.2)
         assert hung.exception(PATIENCE_S).status == 503
         wait_until(lambda: calls.submit("nap").result(PATIENCE_S)["pid"] != pid, what="a successor")
         results = calls.finish(held)
@@ -119,3 +120,18 @@ def test_a_new_balancer_gets_the_worker_without_the_streams_of_the_old_one(tmp_p
         assert pids(calls.finish(calls.hold("wait", 2))) == {pid}
         with pytest.raises(ClusterError):
             list(streams[0])
+
+
+def test_a_request_of_an_earlier_balancer_keeps_only_its_own_lane(tmp_path):
+    with lane_cluster(tmp_path, workers=1, lanes=2) as (cluster, calls):
+        [earlier] = calls.hold("wait", 1, once=True)
+        os.kill(balancer_pid(cluster), signal.SIGKILL)
+        assert earlier.exception(PATIENCE_S) is not None
+        first = calls.submit("wait", {"gate": "second gate"})
+        second = calls.submit("nap")
+        calls.wait_for("begun", 2)
+        wait_until(lambda: cluster.look()["workers"][0]["running"] == 2, what="two requests")
+        assert not second.done()
+        (tmp_path / "second gate").touch()
+        assert len(pids([first.result(PATIENCE_S), second.result(PATIENCE_S)])) == 1
+        calls.finish([])

@@ -17,6 +17,7 @@ from balancer.worker.app.http_tasks import open_exchange
 from balancer.worker.app.lifespan import AsgiApp
 from balancer.worker.app.ticker import TICK_S
 from balancer.worker.app.wsgi import WsgiCall
+from balancer.worker.handler import current_request
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.router import ListenWithLanes, Router
 from balancer.worker.lanes.tasks import Tasks
@@ -28,7 +29,7 @@ SILENT_MESSAGES_PER_S = 200
 
 async def serve_asgi(app: AsgiApp, listen: ListenWithLanes, stop_grace_s: float) -> None:
     """Run the application's startup, answer HTTP requests until the worker stops, and shut down."""
-    tasks = Tasks()
+    tasks = Tasks(current_request.concurrency)
 
     def start(lane: Lane) -> None:
         sockets = AppSockets(lane, setup.max_body_bytes)

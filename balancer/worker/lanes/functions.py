@@ -13,7 +13,7 @@ from balancer.wire.binary_task import BEGIN, Task
 from balancer.worker import streams
 from balancer.worker.decoding import TaskRefused, request_of
 from balancer.worker.exception_text import format_traceback
-from balancer.worker.handler import Handler
+from balancer.worker.handler import Handler, current_request
 from balancer.worker.handler_calls import answer_task, task_timeouts_s
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.router import ListenWithLanes, Router
@@ -24,7 +24,7 @@ from balancer.worker.replies import encode_reply, log_problem, reply_to_error
 
 async def serve(handler: Handler, listen: ListenWithLanes) -> None:
     """Answer requests until the stop signal, or until the handler has called ``replace_worker``."""
-    tasks = Tasks()
+    tasks = Tasks(current_request.concurrency)
     threads = Threads()
 
     def start(lane: Lane) -> None:

@@ -1,8 +1,10 @@
 """One request of a worker with lanes, from its arrival to the last reply."""
 
+import asyncio
 import math
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from contextvars import ContextVar
 from queue import Empty, SimpleQueue
 from time import monotonic
@@ -15,6 +17,7 @@ from balancer.worker.handler import Current, own_request
 from balancer.worker.replies import current_for
 from balancer.worker.sockets.rep_socket import RouterSocket
 
+WORK_CHECK_S = 0.25
 own_lane = ContextVar["Lane | None"]("own_lane", default=None)
 
 
@@ -52,8 +55,10 @@ class Lane:
         self.on_tick: Callable[[], object] = _nothing
         self.on_cancel: Callable[[bool], object] = _nothing
         """Stops the work, if that is possible. Its argument is True after a timeout."""
-        self.in_loop: Callable[..., object] = _call
-        """Calls a function in the event loop. A lane that runs in a thread replaces this."""
+        self._loop = asyncio.get_running_loop()
+        self._is_in_thread = False
+        self.has_work_left: Callable[[], object] = _nothing
+        """Returns True while a thread still works for the lane's cancelled task."""
         self._owner = owner
         self._messages = SimpleQueue[Task | None]()
 
@@ -91,6 +96,7 @@ class Lane:
         self.on_message = _nothing
         self.on_tick = _nothing
         self.on_cancel = _nothing
+        self.has_work_left = _nothing
 
     # --- for the task or thread -------------------------------------------------------------------
 
@@ -101,6 +107,18 @@ class Lane:
 
     def _current(self) -> Current:
         return current_for(self.task, self.began_at)
+
+    def leave_loop(self) -> None:
+        """Note that a thread uses this lane from now on."""
+        self._is_in_thread = True
+
+    def in_loop(self, function: Callable[..., object], *arguments: object) -> None:
+        """Call a function in the thread of the event loop."""
+        if not self._is_in_thread:
+            function(*arguments)
+            return
+        with suppress(RuntimeError):  # the loop is closed, because the worker ends
+            self._loop.call_soon_threadsafe(function, *arguments)
 
     def receive(self, timeout_s: float | None) -> Task | None:
         """Return the next message, or None if none has come in time or the lane is abandoned."""
@@ -119,11 +137,10 @@ class Lane:
     def finish(self, reply: list[bytes] | None) -> None:
         """Free the lane, with a last reply if anybody waits for one."""
         _exit_if_forked()
-        self.in_loop(self._owner.finish, self, reply)
-
-
-def _call(function: Callable[..., object], *arguments: object) -> None:
-    function(*arguments)
+        if self.has_work_left():
+            self._loop.call_later(WORK_CHECK_S, self.finish, reply)
+        else:
+            self.in_loop(self._owner.finish, self, reply)
 
 
 def _exit_if_forked() -> None:

@@ -23,6 +23,7 @@ from balancer.worker.lanes.blocked_loop import TICK_S, Watchdog
 from balancer.worker.lanes.lane import Address, Lane
 from balancer.worker.lanes.sockets import LaneSockets
 from balancer.worker.recycling import RecycleLimits
+from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
 from balancer.worker.stop_signal import StopSignal
 
 MESSAGES_PER_TURN = 64
@@ -65,12 +66,16 @@ class Router:
         self._lock = RLock()
         """Held while the sockets are used, because the watchdog's thread sends, too."""
         self.lanes: dict[Address, Lane] = {}
+        self._waiting: dict[Lane, None] = {}
+        """Lanes that begin when another ends. There are some only while the worker also has
+        requests of other peers, or of an earlier balancer. Used as an ordered set."""
         self._balancer: Address | None = None
         """Lane 0 of the latest balancer, once it has its answer to the ping."""
         self._pinged_by: Address | None = None
         self._streams_end_at: float | None = None
         """Set once the worker is closing."""
         self._will_read = False
+        self._has_reported_hang = False
         self._watchdog = Watchdog(self._loop, self._report_blocker)
         self._stopped: asyncio.Future[None] = self._loop.create_future()
 
@@ -99,10 +104,17 @@ class Router:
         for lane in list(self.lanes.values()):
             lane.on_tick()
             if lane.is_abandoned and now > lane.ends_at:
-                lane.cancel(is_late=True)  # no balancer is left to order that
+                self._give_up(lane, now)
         with self._lock:
             self._setup.sockets.watch(self.lanes.values())
         self._on_readable()
+
+    def _give_up(self, lane: Lane, now: float) -> None:
+        """Do what the balancer would do about a late request, because it has left."""
+        lane.cancel(is_late=True)
+        if now > lane.ends_at + HANG_GRACE_S and not self._has_reported_hang:
+            self._has_reported_hang = True
+            self._setup.request_recycling(f"request {lane.task.id} of an earlier balancer hangs")
 
     # --- messages ---------------------------------------------------------------------------------
 
@@ -136,7 +148,10 @@ class Router:
         if frames == lane_messages.PULSE:
             self.send(address, lane_messages.PULSE)
         elif frames in _ORDERS:
-            if lane is not None:  # else its last reply has crossed the order
+            if lane in self._waiting:
+                del self._waiting[lane]
+                self.finish(lane, worker_messages.END_REPLY)
+            elif lane is not None:  # else its last reply has crossed the order
                 lane.cancel(is_late=frames == lane_messages.CANCEL_LATE)
         else:
             try:
@@ -157,6 +172,13 @@ class Router:
         else:
             lane = Lane(self, address, task)
             self.lanes[address] = lane
+            self._waiting[lane] = None
+            self._start_waiting()
+
+    def _start_waiting(self) -> None:
+        while self._waiting and len(self.lanes) - len(self._waiting) < self._setup.concurrency:
+            lane = next(iter(self._waiting))
+            del self._waiting[lane]
             self._context.copy().run(self._start, lane)
 
     def _refusal(self, address: Address, lane: Lane | None) -> list[bytes] | None:
@@ -165,7 +187,7 @@ class Router:
             return worker_messages.EXPIRED_REPLY
         if self._setup.sockets.has_removed_key(address.socket):
             return worker_messages.KEY_REMOVED_REPLY
-        if lane is not None or len(self.lanes) >= self._setup.concurrency:  # only other peers
+        if lane is not None or len(self._waiting) >= self._setup.concurrency:  # only other peers
             why = "the worker has no free lane: raise its --concurrency"
             return worker_messages.encode_retry(why, FULL_RETRY_S)
         return None
@@ -190,6 +212,8 @@ class Router:
             self.send(lane.address, reply)
         if self._setup.recycle_limits is not None:
             self._setup.recycle_limits.record_requests(1)
+        if self._waiting:
+            self._loop.call_soon(self._start_waiting)
         if self._pinged_by is not None:
             self._answer_ping()
         if self._streams_end_at is not None:
@@ -210,8 +234,7 @@ class Router:
     # --- a new balancer, and the end --------------------------------------------------------------
 
     def _on_ping(self, address: Address) -> None:
-        """Answer a new balancer once the requests of the earlier one have ended. It could neither
-        count nor cancel them."""
+        """End the streams of the earlier balancer, and answer the new one once a lane is free."""
         self._pinged_by = address
         self._setup.sockets.set_balancer(address.envelope[0])
         for lane in list(self.lanes.values()):
@@ -220,8 +243,8 @@ class Router:
 
     def _answer_ping(self) -> None:
         address = self._pinged_by
-        is_waiting = any(lane.is_abandoned for lane in self.lanes.values())
-        if address is not None and not is_waiting and self._streams_end_at is None:
+        has_room = len(self.lanes) < self._setup.concurrency
+        if address is not None and has_room and self._streams_end_at is None:
             self._pinged_by = None
             self._balancer = address if address.envelope[1] == PROCESS else None
             self.send(address, [self._pong])

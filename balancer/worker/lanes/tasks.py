@@ -8,15 +8,17 @@ from typing import Any
 from balancer.worker.async_handlers import LANE_TASK, process_loop, where_task_waits
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.stacks import log_stack
+from balancer.worker.lanes.thread_jobs import ThreadJobs
 
 
 class Tasks:
     """Runs each lane as a task of the event loop, and cancels it with the lane."""
 
-    def __init__(self) -> None:
+    def __init__(self, concurrency: int) -> None:
         self.running: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
         process_loop().request_task = None  # that is the router, which is no request
+        self._thread_jobs = ThreadJobs(self._loop, concurrency)
 
     def run(self, lane: Lane, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Start ``work``, which must finish the lane, even if it is cancelled."""
@@ -29,5 +31,6 @@ class Tasks:
     def _cancel(self, lane: Lane, task: asyncio.Task[None], is_late: bool) -> None:
         if is_late:
             log_stack(f"request {lane.task.id!r} is cancelled here", where_task_waits(task))
+        lane.has_work_left = partial(self._thread_jobs.works_for, lane)
         # A task that is cancelled before its first step would run none of its code.
         self._loop.call_soon(task.cancel)

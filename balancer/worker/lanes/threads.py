@@ -9,7 +9,6 @@ import sys
 import threading
 import traceback
 from collections.abc import Callable
-from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from queue import SimpleQueue
@@ -50,7 +49,6 @@ class Threads:
     """Runs each lane in a thread. It starts one only if none is idle, and uses the latest first."""
 
     def __init__(self) -> None:
-        self._loop = asyncio.get_running_loop()
         self._idle: list[LaneThread] = []
         self._count = 0
 
@@ -62,7 +60,7 @@ class Threads:
             why = "the worker cannot start a thread: lower --concurrency, or raise `ulimit -u`"
             lane.finish(worker_messages.encode_retry(why, NO_THREAD_RETRY_S))
             return
-        lane.in_loop = self._in_loop
+        lane.leave_loop()
         lane.on_cancel = partial(_log_if_late, lane, thread)
         lane.enter()
         thread.jobs.put(partial(copy_context().run, work, lane))
@@ -77,10 +75,6 @@ class Threads:
         thread.start()
         self._count += 1
         return thread
-
-    def _in_loop(self, function: Callable[..., object], *arguments: object) -> None:
-        with suppress(RuntimeError):  # the loop is closed, because the worker ends
-            self._loop.call_soon_threadsafe(function, *arguments)
 
 
 def _log_if_late(lane: Lane, thread: LaneThread, is_late: bool) -> None:

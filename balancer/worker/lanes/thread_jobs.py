@@ -1,0 +1,64 @@
+"""Find out whether a thread still works for a task that was cancelled.
+
+A cancellation does not stop such a thread. Unnoticed, calls that hang would take up all threads or
+connections of the worker for ever. So the lane stays taken, and the balancer replaces the process.
+"""
+
+import asyncio
+import os
+import sys
+from _thread import get_ident
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextvars import Context
+from traceback import walk_stack
+from typing import Any
+
+from balancer.worker.lanes.lane import Lane, own_lane
+
+USUAL_THREADS = min(32, (os.cpu_count() or 1) + 4)
+"""As in asyncio's own executor. Each lane adds one."""
+OUTER_FRAMES = 4
+"""A pool of threads has the context of its job in one of so many outermost frames."""
+
+
+class ThreadJobs(ThreadPoolExecutor):
+    """The loop's default executor, which ``asyncio.to_thread`` uses. It knows each job's lane."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, concurrency: int) -> None:
+        """Become the default executor of the loop, unless user code has set one."""
+        super().__init__(concurrency + USUAL_THREADS, "asyncio")
+        self._lanes: dict[Future[Any], Lane | None] = {}
+        before = getattr(loop, "_default_executor", None)
+        if getattr(before, "_thread_name_prefix", "asyncio") == "asyncio":
+            loop.set_default_executor(self)
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **keywords: Any) -> Future[Any]:
+        job = super().submit(function, *args, **keywords)
+        self._lanes[job] = own_lane.get()
+        job.add_done_callback(self._lanes.pop)
+        return job
+
+    def works_for(self, lane: Lane) -> bool:
+        """Return True if a thread runs a job of this lane, in this pool or in another."""
+        return lane in list(self._lanes.values()) or _runs_in_context_of(lane)
+
+
+def _runs_in_context_of(lane: Lane) -> bool:
+    """Return True if a thread has entered a copy of the lane's context. AnyIO runs the plain
+    endpoints of FastAPI and Starlette in this way."""
+    for thread, innermost in sys._current_frames().items():
+        frames = [frame for frame, _ in walk_stack(innermost)] if thread != get_ident() else []
+        for frame in frames[-OUTER_FRAMES:]:
+            for value in list(frame.f_locals.values()):
+                if type(value) is Context and value.get(own_lane) is lane and _is_entered(value):
+                    return True
+    return False
+
+
+def _is_entered(context: Context) -> bool:
+    try:
+        context.run(int)
+    except RuntimeError:
+        return True
+    return False
