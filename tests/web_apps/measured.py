@@ -1,25 +1,28 @@
 """The same small application in Flask and in FastAPI, to measure servers with.
 
-Each run of ``/work`` adds its query to the file RUNS_FILE.
+Each run of ``/work`` or ``/wait`` adds its query to the file RUNS_FILE.
 """
 
-import os
+import asyncio
 import time
 
 import fastapi
 import flask
+from fastapi.responses import StreamingResponse
+
+from tests.web_apps.measured_function import WAIT_S, note_run, wait
 
 WORK_S = 0.02
-_runs = os.open(os.environ.get("RUNS_FILE", os.devnull), os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
 
-def work(query):
-    os.write(_runs, query + b"\n")
-    time.sleep(WORK_S)
+def work(query, seconds=WORK_S):
+    note_run(query)
+    time.sleep(seconds)
     return "done"
 
 
-wsgi, asgi = flask.Flask(__name__), fastapi.FastAPI()
+wsgi = flask.Flask(__name__)
+asgi = fastapi.FastAPI()
 
 
 @wsgi.get("/items/<int:number>")
@@ -40,3 +43,24 @@ def wsgi_work():
 @asgi.api_route("/work", methods=["GET", "POST"])
 async def asgi_work(request: fastapi.Request):
     return work(request.scope["query_string"])
+
+
+@wsgi.route("/wait", methods=["GET", "POST"])
+def wsgi_wait():
+    return work(flask.request.query_string, WAIT_S)
+
+
+@asgi.api_route("/wait", methods=["GET", "POST"])
+async def asgi_wait(request: fastapi.Request):
+    return await wait(request.scope["query_string"])
+
+
+@asgi.get("/events")
+async def asgi_events():
+    """Send one event, and then nothing until the client leaves."""
+
+    async def events():
+        yield "data: open\n\n"
+        await asyncio.Event().wait()
+
+    return StreamingResponse(events(), media_type="text/event-stream")
