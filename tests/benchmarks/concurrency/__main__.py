@@ -63,7 +63,7 @@ def _parser() -> argparse.ArgumentParser:
         ("--clients", "clients", "requests in flight, and the concurrency of each worker"),
         ("--rounds", "rounds", "turns of each server"),
         ("--seconds", "turn_s", "length of a turn"),
-        ("--kill-seconds", "kill_s", "length of each load with kills"),
+        ("--kills", "kills", "workers that are killed in each server"),
     ):
         default = getattr(Setting, field)
         parser.add_argument(flag, dest=field, type=_count, default=default, metavar="N", help=text)

@@ -3,7 +3,6 @@
 The load is not wrk's, because wrk does not count a request that is still open at its end.
 """
 
-import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
@@ -12,8 +11,9 @@ from typing import Any
 from balancer import Client
 from tests.benchmarks.concurrency.servers import ASGI, FUNCTION, OURS, Server, Setting, started
 from tests.benchmarks.processes import PeerFailed
-from tests.http_gateway.wrk import KILL_EVERY_S, killing
+from tests.http_gateway.wrk import killing
 from tests.support.load import Load, Result
+from tests.support.waiting import wait_until
 
 METHODS = ("GET", "POST")
 CALLS = ("call", "once")
@@ -56,10 +56,11 @@ def _losses(
     with Load(send, at_once=setting.clients) as load:
         load.wait_for_more(setting.clients)
         with killing(server.pid, server.runs_path) as killed:
-            time.sleep(setting.kill_s + KILL_EVERY_S / 2)
+            while (count := len(killed)) < setting.kills:
+                wait_until(lambda: len(killed) > count, what="a worker to kill")
     runs = Counter(map(int, Path(server.runs_path).read_bytes().split()))
-    if not killed or not runs:
-        raise PeerFailed(f"{name}: nothing was measured")
+    if not runs:
+        raise PeerFailed(f"{name}: no run was noted")
     for remainder, kind in enumerate(kinds):
         results = [result for result in load.results if result.number % 2 == remainder]
         yield f"{f'{name}, {kind}':22}{len(killed):5}{counts(results, runs)}"

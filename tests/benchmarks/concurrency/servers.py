@@ -30,7 +30,7 @@ class Setting:
     """Also the concurrency of each worker, and the number of threads of gunicorn's."""
     rounds: int = 5
     turn_s: int = 3
-    kill_s: int = 12
+    kills: int = 12
     streams: tuple[int, ...] = (100, 1000)
     silence_s: float = 5.0
 

@@ -13,7 +13,7 @@ from tests.support.load import Result
 
 pytestmark = pytest.mark.system
 
-SMALL = Setting(clients=4, rounds=1, turn_s=1, kill_s=1, streams=(10,), silence_s=0.1)
+SMALL = Setting(clients=4, rounds=1, turn_s=1, kills=1, streams=(10,), silence_s=0.1)
 
 
 @pytest.mark.skipif(shutil.which("wrk") is None, reason="wrk is not installed")
