@@ -33,7 +33,10 @@ IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}
 NO_WEBSOCKETS = "WebSockets are not supported: serve them with uvicorn"
 APP_FAILED = PlainTextResponse("Internal Server Error", 500)
 """The text of the exception is only in the log, because it may tell secrets."""
-ALL_BUSY = "no worker was free, and each open stream holds one: add workers"
+ALL_BUSY = (
+    "no worker was free, and each open stream holds one or one of its lanes: "
+    "add workers, or raise --concurrency"
+)
 NO_TURN = "other uploads filled the queue until the deadline: raise --queue-limit-bytes"
 NO_APP = "the worker serves no web application: start it with --app"
 
