@@ -13,12 +13,14 @@ AT_ONCE = 100
 
 @contextmanager
 def event_streams(
-    server: HttpClient, path: str, count: int, method: str = "GET"
+    server: HttpClient, path: str, count: int, body: str = ""
 ) -> Iterator[list[http.client.HTTPResponse]]:
-    """Yield the responses to ``count`` requests. Only their heads have been read."""
+    """Yield the responses to ``count`` requests. Only their heads have been read. A request with
+    a body is a POST."""
     raise_descriptor_limit()
+    method = "POST" if body else "GET"
     head = f"{method} {path} HTTP/1.1\r\nHost: {server.host}\r\nAccept: text/event-stream"
-    request = f"{head}\r\nContent-Length: 0\r\n\r\n".encode()
+    request = f"{head}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
     responses: list[http.client.HTTPResponse] = []
     with ExitStack() as stack:
         for start in range(0, count, AT_ONCE):
