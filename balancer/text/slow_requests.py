@@ -1,7 +1,9 @@
 """The texts for requests and workers that are stopped because they take too long."""
 
 BLOCKED_LOOP = "its event loop was blocked"
-UNBLOCK_LOOP = "move blocking calls to asyncio.to_thread"
+UNBLOCK_LOOP = (
+    "move blocking calls to asyncio.to_thread, or lower --concurrency if requests compute"
+)
 
 
 def longer_limit(task_timeout_s: float | None) -> str:

@@ -217,6 +217,8 @@ def test_only_more_requests_than_all_lanes_can_answer_are_an_overload():
         with Load(send, at_once=8, count=40) as load:
             load.wait_for_more(40)
         assert load.endings == {"200": 40}
+        assert cluster.look()["workers"][0]["concurrency"] == 8
+        assert "overloaded" not in cluster.log()
         timeout_s = 1.0
         with Load(send, at_once=100, rate_per_s=200):
             cluster.wait_for_log("the workers are overloaded")

@@ -17,7 +17,7 @@ from balancer.worker.lanes.stacks import log_stack, stack_of
 
 TICK_S = 0.25
 LOOKS_MAX = 5
-"""The loop is blocked if it is found in the same task so many times in a row."""
+"""The loop is blocked if it is found in tasks so many times without a turn of its timers."""
 _HANDLE_CODE = asyncio.Handle._run.__code__
 
 
@@ -44,34 +44,43 @@ class Watchdog:
         self._turns += 1
 
     def _watch(self) -> None:
-        before = None
-        looks = 0
+        turns = self._turns
+        tasks: list[int] = []
+        """The id of the running task, for each look since the loop's last turn."""
         while self._is_watching:
-            task = asyncio.current_task(self._loop)
-            looks = looks + 1 if (self._turns, id(task)) == before else 0
-            before = self._turns, id(task)
-            if looks == LOOKS_MAX:
-                self._on_blocked(task)
-            del task  # it would keep the objects of a request alive
             sleep(TICK_S)
+            if turns != self._turns:
+                turns = self._turns
+                tasks.clear()
+            elif len(tasks) < LOOKS_MAX:
+                self._look(tasks)
 
-    def _on_blocked(self, task: "asyncio.Task[object] | None") -> None:
+    def _look(self, tasks: list[int]) -> None:
+        task = asyncio.current_task(self._loop)
+        if task is None:
+            return  # the loop itself runs, and other threads leave it little time
+        tasks.append(id(task))
+        if len(tasks) == LOOKS_MAX:
+            self._on_blocked(task, is_only_task=len(set(tasks)) == 1)
+
+    def _on_blocked(self, task: "asyncio.Task[object]", *, is_only_task: bool) -> None:
         frame = sys._current_frames().get(self._loop_thread)
         context = _context_of(task, frame)
         lane = None if context is None else context.get(own_lane)
         if lane is not None and lane.is_finished:
             lane = None  # a background task
-        if lane is not None:
+        if lane is not None and is_only_task:
             self._report(lane)
         who = "a task" if lane is None else f"request {lane.task.id!r}"
-        problem = f"has blocked the event loop for {LOOKS_MAX * TICK_S:g} s"
+        who += " has" if is_only_task else " and others have"
+        problem = f"blocked the event loop for {LOOKS_MAX * TICK_S:g} s"
         fix = "all requests of this worker wait: move this call to asyncio.to_thread"
         log_stack(f"{who} {problem}, so {fix}", stack_of(frame))
 
 
-def _context_of(task: "asyncio.Task[object] | None", frame: FrameType | None) -> Context | None:
+def _context_of(task: "asyncio.Task[object]", frame: FrameType | None) -> Context | None:
     """Return the context in which the loop runs now. A request's own tasks inherit its lane."""
-    if task is not None and hasattr(task, "get_context"):  # since Python 3.12
+    if hasattr(task, "get_context"):  # since Python 3.12
         context: Context = task.get_context()
         return context
     while frame is not None and frame.f_code is not _HANDLE_CODE:
