@@ -1,5 +1,7 @@
 """A planted bug is caught, and nothing else counts as one. The command plants them all."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.mutants.__main__ import main
@@ -29,8 +31,9 @@ def test_the_command_fails_if_it_plants_nothing():
     assert main(["--only", "no such name"]) == 1
 
 
-def test_a_change_that_changes_nothing_survives():
-    assert hunt(NOTHING, seeds=3) == Catch(None, 3)
+@pytest.mark.parametrize("needs_lanes", [False, True])
+def test_a_change_that_changes_nothing_survives(needs_lanes):
+    assert hunt(replace(NOTHING, needs_lanes=needs_lanes), seeds=3) == Catch(None, 3)
 
 
 def test_the_copy_of_the_core_plays_like_the_core():

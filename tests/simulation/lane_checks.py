@@ -318,13 +318,18 @@ def _is_one_empty(workers: list[Worker], case: Case) -> bool:
 
 
 def check_core_at_rest(books: LaneBooks, core: Dispatcher, scenario: Scenario) -> None:
-    """No lane outlives its process. Unless the faults last, all workers are idle and empty."""
+    """No lane outlives its process or stays cancelled. Unless the faults last, all workers are idle
+    and empty."""
     left: list[WorkerId] = [
         id for id in books.used_lanes if core.pools.find(id) and books.process(id) is None
     ]
     if left:
         raise Violation("P8 bounded", f"{sorted(left)} have outlived their processes")
+    for worker in books.workers.values():
+        if worker.can_be_killed and any(map(books.is_cancelled, worker.runs)):
+            raise Violation("ignored cancel", f"{worker} is never killed")
     is_calm = not scenario.is_lasting and Fault.DRAIN not in scenario.faults
     for member in core.pools.members() if is_calm else ():
-        if member.state is not State.IDLE or member.at_work():
+        # A core with a planted bug has its own copy of the states.
+        if member.state != State.IDLE or member.at_work():
             raise Violation("P9 self-healing", f"{member} at the end")
