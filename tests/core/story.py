@@ -10,6 +10,7 @@ from balancer.core.events import (
     Answer,
     Batching,
     BatchReplied,
+    Cancel,
     ClientGone,
     ClientId,
     CloseStream,
@@ -58,6 +59,7 @@ class Story:
         *workers: str,
         pools: Mapping[str, str] | None = None,
         batching: Batching = Batching.NONE,
+        lanes: int = 1,
         **limits: Any,
     ) -> None:
         pools = pools or {POOL: " ".join(workers)}
@@ -69,7 +71,7 @@ class Story:
             for slot in slots.split():
                 self.at(START, SlotAdded(slot.lstrip("-"), pool))
                 if not slot.startswith("-"):
-                    self.at(START, connects(slot), ready(slot, batching))
+                    self.at(START, connects(slot), ready(slot, batching, lanes))
 
     def know(self, service_s: float) -> None:
         """All requests took so long lately."""
@@ -129,6 +131,8 @@ def say(action: Action) -> str:
             names = ", ".join(str(request) for request in requests)
             killed = f"kill {_name(worker)}" + (f" for {names}" if names else "")
             return killed + " without need" * is_unneeded
+        case Cancel(worker, (request,)):
+            return f"cancel {request} in {_name(worker)}"
         case Replace(worker):
             return f"replace {_name(worker)}"
         case Spoilt(worker, errors):
@@ -213,8 +217,8 @@ def connects(worker: str, *, beside_older: bool = False) -> WorkerConnected:
     return WorkerConnected(worker_id(worker), beside_older)
 
 
-def ready(worker: str, batching: Batching = Batching.NONE) -> WorkerReady:
-    return WorkerReady(worker_id(worker), batching)
+def ready(worker: str, batching: Batching = Batching.NONE, lanes: int = 1) -> WorkerReady:
+    return WorkerReady(worker_id(worker), batching, lanes=lanes)
 
 
 def replies(worker: str, *outcomes: Outcome) -> BatchReplied:

@@ -1,17 +1,25 @@
 """Read a plain-text transcript, play it through the real core, and write down what happens.
 
-A transcript is a list of pools, maybe limits and what workers do with a batch, then dated commands;
-beneath each command stands its trace, indented. Seconds count from 0. What happens by itself is
-shown by ``time passes``.
+A transcript is a list of pools, maybe limits, lanes and what workers do with a batch, then dated
+commands; beneath each command stands its trace, indented. Seconds count from 0. What happens by
+itself is shown by ``time passes``.
 """
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from balancer.core.events import Batching, DrainStarted, Event, Outcome
+from balancer.core.events import (
+    Batching,
+    DrainStarted,
+    Event,
+    Forward,
+    Outcome,
+    WorkerBlocked,
+    WorkerId,
+)
 from tests.core import story
 from tests.core.story import START, Story
 
@@ -31,7 +39,10 @@ class _Stage:
     limits: dict[str, Any]
     incarnation: dict[str, int]
     batching: Batching = Batching.NONE
+    lanes: int = 1
     story: Story | None = None
+    lane_of: dict[tuple[str, int], WorkerId] = field(default_factory=dict)
+    """Where each slot has got each request."""
 
     def worker(self, slot: str) -> str:
         return f"{slot}#{self.incarnation[slot]}"
@@ -67,6 +78,8 @@ def _obey(stage: _Stage, line: str) -> list[str]:
         stage.limits[match[1]] = _value(match[2])
     elif match := re.fullmatch(r"batches: (\w+)", line):
         stage.batching = Batching(match[1])
+    elif match := re.fullmatch(r"lanes: (\d+)", line):
+        stage.lanes = int(match[1])
     elif match := re.fullmatch(r"(\d+\.\d{3}) (.+)", line):
         return _happen(stage, START + float(match[1]), match[2])
     else:
@@ -79,7 +92,9 @@ def _obey(stage: _Stage, line: str) -> list[str]:
 def _happen(stage: _Stage, now: float, command: str) -> list[str]:
     events = _events(stage, command)
     if stage.story is None:
-        stage.story = Story(pools=stage.pools, batching=stage.batching, **stage.limits)
+        stage.story = Story(
+            pools=stage.pools, batching=stage.batching, lanes=stage.lanes, **stage.limits
+        )
     if now < stage.story.now:
         raise ValueError("time runs backwards")
     due = stage.story.core.next_deadline()
@@ -87,7 +102,11 @@ def _happen(stage: _Stage, now: float, command: str) -> list[str]:
         if stage.story.at(due):
             raise ValueError(f"something happens before, at {due - START:.3f}: let time pass")
         due = stage.story.core.next_deadline()
-    return stage.story.at(now, *events)
+    sentences = stage.story.at(now, *events)
+    for action in stage.story.actions:
+        if isinstance(action, Forward):
+            stage.lane_of[action.worker.slot, action.request] = action.worker
+    return sentences
 
 
 def _events(stage: _Stage, command: str) -> tuple[Event, ...]:
@@ -120,7 +139,16 @@ def _replies(stage: _Stage, slot: str, words: str) -> tuple[Event, ...]:
 
 def _come_back(stage: _Stage, slot: str) -> tuple[Event, ...]:
     worker = stage.next_worker(slot)
-    return story.connects(worker), story.ready(worker, stage.batching)
+    return story.connects(worker), story.ready(worker, stage.batching, stage.lanes)
+
+
+def _answer_in_lane(stage: _Stage, slot: str, number: str) -> tuple[Event, ...]:
+    return (replace(story.answer(slot), worker=stage.lane_of[slot, int(number)]),)
+
+
+def _block(stage: _Stage, slot: str, number: str, seconds: str) -> tuple[Event, ...]:
+    lane = stage.lane_of[slot, int(number)].lane
+    return (WorkerBlocked(story.worker_id(stage.worker(slot)), lane, float(seconds)),)
 
 
 def _value(text: str) -> float | bool | str:
@@ -134,6 +162,8 @@ def _value(text: str) -> float | bool | str:
 _COMMANDS: dict[str, Callable[..., tuple[Event, ...]]] = {
     r"request (\d+)((?: \w+(?:=\S+)?)*)": _request,
     r"(\w+) answers": lambda s, slot: (story.answer(s.worker(slot)),),
+    r"(\w+) (?:answers|has cancelled) (\d+)": _answer_in_lane,
+    r"(\w+) has been blocked by (\d+) for (\d+) s": _block,
     r"(\w+) raises an error": lambda s, slot: (story.answer(s.worker(slot), 500),),
     r"(\w+) replies with nothing": lambda s, slot: (story.empty(s.worker(slot)),),
     r"(\w+) replies with garbage": lambda s, slot: (story.garbled(s.worker(slot)),),
@@ -141,7 +171,7 @@ _COMMANDS: dict[str, Callable[..., tuple[Event, ...]]] = {
     r"(\w+) dies": lambda s, slot: (story.dies(s.worker(slot)),),
     r"(\w+) turns out to be gone": lambda s, slot: (story.undelivered(s.worker(slot)),),
     r"(\w+) connects": lambda s, slot: (story.connects(s.next_worker(slot)),),
-    r"(\w+) is ready": lambda s, slot: (story.ready(s.worker(slot), s.batching),),
+    r"(\w+) is ready": lambda s, slot: (story.ready(s.worker(slot), s.batching, s.lanes),),
     r"(\w+) comes back": _come_back,
     r"(\w+) replies to each: (.+)": _replies,
     r"client (\w+) leaves": lambda s, client: (story.leaves(client),),
