@@ -34,12 +34,13 @@ WORKERS: dict[str, Slips] = {
             "self._core.pools.move(member, Signal.LOST)",
         ),
         "a retired worker is lost with its request": (
-            "            self._retire(member)\n",
+            "            self._retire(member, now)\n",
             "            self._lose(member, Why.DIED, now)\n",
         ),
         "a successor does not retire the older one": (
-            "        if older is not None:\n            self._retire(older)",
-            "        if older is not None and older.held is None:\n            self._retire(older)",
+            "        if older is not None:\n            self._retire(older, now)",
+            "        if older is not None and older.held is None:\n"
+            "            self._retire(older, now)",
         ),
         "a successor does not get the slot of the dead": (
             "if newest is not None:",
@@ -61,14 +62,12 @@ WORKERS: dict[str, Slips] = {
     },
     "outcomes/replies.py": {
         "who refused in time is asked again": (
-            "        request.placement.excluded |= {member.slot}",
-            "        if reply.outcome is not Outcome.EXPIRED:\n"
-            "            request.placement.excluded |= {member.slot}",
+            "if not (reply.outcome is",
+            "if reply.outcome is not Outcome.EXPIRED and not (reply.outcome is",
         ),
         "an empty reply does not exclude the slot": (
-            "        request.placement.excluded |= {member.slot}",
-            "        if reply.outcome is not Outcome.EMPTY:\n"
-            "            request.placement.excluded |= {member.slot}",
+            "if not (reply.outcome is",
+            "if reply.outcome is not Outcome.EMPTY and not (reply.outcome is",
         ),
         "a late bad reply fails the try of another": (
             "        if request.runs.is_tried_by(worker):\n",

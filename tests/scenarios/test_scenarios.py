@@ -43,6 +43,9 @@ def test_there_is_a_transcript_for_every_way_in_which_a_try_ends() -> None:
         "batch_died",
         "batch_poison",
         "batch_filled",
+        "lanes_poison",
+        "lanes_timeout",
+        "lanes_blocked",
     }
 
 
