@@ -51,7 +51,10 @@ class LaneCheckers(StreamChecks):
         """Nothing may be left, no ``once`` request has run twice, and the probes were answered."""
         super().check_at_rest(rest)
         # A stream whose client does not read on may hold the only worker for longer than a probe.
-        Checkers.check_at_rest(self, replace(rest, probes={}) if self.books.has_streams else rest)
+        # So may late requests in all lanes, and a reload may have set a short grace for their kill.
+        has_grace = not rest.is_full and self.books.limits.revive_grace_s is not None
+        may_be_refused = self.books.has_streams or has_grace
+        Checkers.check_at_rest(self, replace(rest, probes={}) if may_be_refused else rest)
 
 
 # --- attempts begin ----------------------------------------------------------------------------
