@@ -25,6 +25,7 @@ class Run:
     task_ends_at: float = NEVER
     is_isolated: bool = False
     """It began as a suspect."""
+    began_at: float = 0.0
     is_streaming: bool = False
     is_late: bool = False
     """The balancer has certainly seen its timeout, or has cancelled it."""
@@ -56,6 +57,7 @@ class Worker:
     blocked_until: float | None = None
     """While its loop is blocked: when it is to be killed."""
     blocker: Run | None = None
+    has_blocked: bool = False
 
     @property
     def is_blocked(self) -> bool:
@@ -233,6 +235,7 @@ class LaneBooks:
             case ev.WorkerBlocked() if worker.lanes > 1 and not worker.is_blocked:
                 worker.blocked_until = now + max(0.0, self.limits.try_timeout_s - event.blocked_s)
                 worker.blocker = worker.runs.get(worker.id._replace(lane=event.lane))
+                worker.has_blocked = True
                 worker.is_seen_late = True
                 worker.is_ejected = False
                 for case in self.cases_of(worker.blocker) if worker.blocker is not None else ():
@@ -319,6 +322,7 @@ class LaneBooks:
     def _begin(self, now: float, id: WorkerId, tries: tuple[ev.Forward, ...]) -> None:
         worker = self.process(id)
         run = Run(id, tuple(one.request for one in tries), max(one.expires_at for one in tries))
+        run.began_at = now
         run.task_ends_at = now + worker.task_timeout_s
         for case in self.cases_of(run):
             case.attempts += 1

@@ -92,8 +92,13 @@ def _check_room(worker: Worker | None, action: ev.Forward) -> None:
 
 def _check_alone(books: LaneBooks, now: float, case: Case, worker: Worker) -> None:
     """A suspect begins in an empty process, and nothing joins it during its attempt. Late requests
-    do not count, unless it is known to do harm."""
+    do not count, unless it is known to do harm. Nor do other suspects that begin with it, if
+    nothing is known against any of them."""
     for run in worker.runs.values():
+        group = [case, *books.cases_of(run)]
+        is_known = any(one.strikes_min or one.has_blocked for one in group)
+        if run.began_at == now and not is_known and all(one.may_be_suspect for one in group):
+            continue
         is_late = run.is_late or run.expires_at <= now
         if now < case.alone_until and (case.strikes_min or case.has_blocked or not is_late):
             raise Violation("suspects", f"{case} joins {run}")
@@ -258,6 +263,8 @@ def _check_settled(books: LaneBooks, now: float) -> None:
         if worker.is_retired and not worker.runs:
             raise Violation("retired", f"{worker} is free and not released")
     if isinstance(event, ev.WorkerBlocked) and (worker := books.workers.get(event.worker)):
+        if any(one.has_blocked for one in books.workers.values() if one is not worker):
+            return  # its requests need not go to a process that was blocked, too
         for run in worker.runs.values() if worker.blocker is not None else ():
             for case in books.cases_of(run) if run is not worker.blocker else ():
                 is_only_run = case.current == {run.worker} and not case.overdue

@@ -22,6 +22,7 @@ from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.lanes import Lanes
 from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal, State
+from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.isolation import Isolation
 from balancer.core.scheduling.scheduler import Scheduler
@@ -58,6 +59,7 @@ class LaneFaults:
         lanes = member.lanes
         kill_at = now + max(0.0, self._core.limits.try_timeout_s - event.blocked_s)
         lanes.block_alarm = self._core.timers.set(kill_at, BlockConfirmed(event.worker))
+        lanes.has_blocked_at = now
         lanes.blocker = next((one for one in lanes.running if one.worker.lane == event.lane), None)
         self._withdraw(member)
         for lane in list(lanes.running) if lanes.blocker is not None else []:
@@ -74,8 +76,22 @@ class LaneFaults:
             may_run_twice = not (request.arrival.once or request.arrival.exclusive)
             is_only_run = not request.runs.overdue and request.runs.beside is None
             is_in_time = lane.state is State.BUSY and request.runs.worker == lane.worker
-            if may_run_twice and is_only_run and is_in_time and isinstance(choose(request), Member):
+            if (
+                may_run_twice
+                and is_only_run
+                and is_in_time
+                and self._has_better_worker(request, now)
+            ):
                 self._timeouts.time_out(lane, held, now)
+
+    def _has_better_worker(self, request: Request, now: float) -> bool:
+        """Return True if another worker would take the request now, and its loop has not been
+        blocked lately. Where all requests block, each would else run twice."""
+        member = choose(request)
+        if not isinstance(member, Member):
+            return False
+        lately = now - self._core.limits.try_timeout_s
+        return member.lanes is None or member.lanes.has_blocked_at < lately
 
     def on_unblocked(self, event: WorkerUnblocked, now: float) -> None:
         """Let the worker take requests again."""

@@ -24,7 +24,7 @@ class Lanes(Generic[Lane]):
         self.free: list[Lane] = []
         """The lanes that were used before. A new one is made only if none of these is left."""
         self.is_reserved = False
-        """True while the process takes only suspects, and each of them alone."""
+        """True while the process takes only suspects."""
         self.is_closing = False
         """True if the process takes no further request, and ends after those that it has."""
         self.is_stuck = False
@@ -32,6 +32,8 @@ class Lanes(Generic[Lane]):
         self.streams_end_at = inf
         """When its streams are ended, because the process is to stop. They may be endless, and old
         processes would pile up."""
+        self.has_blocked_at = -inf
+        """When its event loop was last found blocked."""
         self.is_replaced = False
         """True if another process was requested for its slot."""
         self.block_alarm: Alarm | None = None

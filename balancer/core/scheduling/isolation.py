@@ -10,6 +10,9 @@ known to do harm stays away from its process.
 
 A suspect that kills its process now gets a strike. That explains the earlier deaths, so the other
 suspects may share again.
+
+Slow suspects cannot all run alone before their deadlines. Then half of them run together. If that
+process dies, the cause is among them, so they are next, and are halved again.
 """
 
 from dataclasses import replace
@@ -129,7 +132,8 @@ class Isolation:
         queue = self._requests.queue
         waiting = [one for one in self._suspects.values() if one.id in queue]
         spares_last = pool.serving == 1 and pool not in self._reserved and len(queue) > len(waiting)
-        for request in sorted(waiting, key=_turn):
+        waiting.sort(key=_turn)
+        for request in waiting:
             if choose(request) is not pool or (spares_last and _is_proven(request)):
                 continue
             member = self._emptiest_for(request, pool)
@@ -138,8 +142,9 @@ class Isolation:
             self._reserve(pool, member, now)
             if member.load > _count_late(member) or request.id not in queue:
                 return False
-            queue.remove(request)
-            self._attempts.start(request, member, now)
+            for one in _group_of(request, waiting, member, now):
+                queue.remove(one)
+                self._attempts.start(one, member, now)
             return True
         self._reserve(pool, None, now)
         return False
@@ -174,6 +179,22 @@ class Isolation:
             self._scheduler.must_reschedule = True
 
 
+def _group_of(first: Request, waiting: list[Request], member: Member, now: float) -> list[Request]:
+    """Return the suspects that run next: the first alone, or half of them if they would need more
+    than a third of their time one by one. A wrong estimate costs only time or a process."""
+    pool = member.pool
+    alike = [
+        one
+        for one in waiting
+        if not _is_proven(one) and member.slot not in one.placement.excluded and choose(one) is pool
+    ]
+    if first not in alike or len(alike) * pool.service.mean_s <= (first.deadline - now) / 3:
+        return [first]
+    lost = first.history.lost_processes
+    alike = [one for one in alike if one.history.lost_processes == lost]
+    return alike[: min(max(1, len(alike) // 2), _lanes_of(member).limit - member.load)]
+
+
 def _is_proven(request: Request) -> bool:
     """Return True if the request is known to have killed or blocked a worker."""
     return request.history.strikes > 0 or request.history.has_blocked
@@ -184,10 +205,12 @@ def _count_late(member: Member) -> int:
     return len([lane for lane in member.at_work() if lane.state is not State.BUSY])
 
 
-def _turn(request: Request) -> tuple[bool, bool, int]:
-    """Sort the newest request first: most that crash a process do so at once. One that has timed
-    out comes later, or it would be there again whenever the next one crashes."""
-    return _is_proven(request), request.history.has_hung, -request.id
+def _turn(request: Request) -> tuple[bool, bool, int, int]:
+    """Sort those first that have lost most processes, and of these the newest: most that crash a
+    process do so at once. One that has timed out comes later, or it would be there again whenever
+    the next one crashes."""
+    history = request.history
+    return _is_proven(request), history.has_hung, -history.lost_processes, -request.id
 
 
 def _lanes_of(member: Member) -> Lanes[Member]:
