@@ -90,6 +90,7 @@ class Server:
         )
         self._transport.links.endpoints.configure(config.key)
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
+        self._transport.links.try_timeout_s = config.limits.try_timeout_s
         settings = {pool.name: pool.settings for pool in config.pools}
         self._dispatcher = Dispatcher(config.limits, list(settings), settings)
         self._monitoring = Monitoring(
@@ -231,6 +232,7 @@ class Server:
         self._transport.links.endpoints.configure(config.key)
         self._transport.frontend.limits = config.limits
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
+        self._transport.links.try_timeout_s = config.limits.try_timeout_s
         settings = {pool.name: pool.settings for pool in config.pools}
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))
         self._endpoint_slots.follow(config)

@@ -1,5 +1,6 @@
 """Open, poll and close the balancer's connections to all workers, and send them requests."""
 
+import math
 import selectors
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -54,6 +55,7 @@ class Links:
     ) -> None:
         """``is_open`` tells whether the client of a request still waits."""
         self._is_request_open = is_open
+        self.try_timeout_s = math.inf
         self.open: dict[WorkerId, Link] = {}
         self.endpoints = Endpoints(self.dial, self._is_linked, selector, emit, after)
         self._pools_keeping_empty: set[str] = set()
@@ -217,7 +219,7 @@ class Links:
         if link.counts_bytes:
             link.watch_silence(self._after, self._on_monitor_event)
         if isinstance(link, LaneLink):
-            link.watch_loop(self._after, self._on_monitor_event)
+            link.watch_loop(self._after, self._on_monitor_event, lambda: self.try_timeout_s)
         self.needs_check[link] = None
 
     def _new_link(self, target: Target) -> Link:

@@ -35,6 +35,7 @@ from balancer.wire.lane_messages import PROCESS, lane_frame, lane_of
 from balancer.wire.worker_reply import decode_pong
 
 PULSE_INTERVAL_S = 0.5
+PULSE_INTERVAL_MIN_S = 0.05
 PULSES_MISSED_MAX = 4
 """After so many intervals without an answer, the loop counts as blocked. Intervals are counted, not
 seconds, so that a pause of the balancer counts as one."""
@@ -206,22 +207,32 @@ class LaneLink(Link):
     # --- the worker's event loop ------------------------------------------------------------------
 
     def watch_loop(
-        self, after: Callable[[float, Callable[[], None]], None], on_change: Callable[[Link], None]
+        self,
+        after: Callable[[float, Callable[[], None]], None],
+        on_change: Callable[[Link], None],
+        try_timeout_s: Callable[[], float],
     ) -> None:
         """Send a pulse, or count that the last one has no answer yet; and again after a pause.
         ``on_change`` is called when ``read`` must follow."""
         if self._socket.closed or self.loss_cause is not None:
             return
+        interval_s = _pulse_interval_s(try_timeout_s())
         if self._pulses_missed is not None:
             self._pulses_missed += 1
             if self._pulses_missed == PULSES_MISSED_MAX:
-                blocked_s = PULSES_MISSED_MAX * PULSE_INTERVAL_S
+                blocked_s = PULSES_MISSED_MAX * interval_s
                 self._events.append(WorkerBlocked(self.worker, self._blocker, blocked_s))
         elif self._is_ready:
             self._pulses_missed = 0
             self.send(lane_messages.PULSE)
         on_change(self)
-        after(PULSE_INTERVAL_S, lambda: self.watch_loop(after, on_change))
+        after(interval_s, lambda: self.watch_loop(after, on_change, try_timeout_s))
+
+
+def _pulse_interval_s(try_timeout_s: float) -> float:
+    """Notice a block after half of ``try_timeout`` at the latest. Otherwise the requests that wait
+    for the loop would time out first, and be blamed for it."""
+    return max(PULSE_INTERVAL_MIN_S, min(PULSE_INTERVAL_S, try_timeout_s / 2 / PULSES_MISSED_MAX))
 
 
 _QUESTION = worker_messages.WAIT_MESSAGE[0]
