@@ -9,13 +9,15 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
+from tests.chaos.configuration import Jobs
 from tests.chaos.downtime import Downtime
-from tests.chaos.faults import FAULTS, TEMPLATE_FAULTS
+from tests.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS
 from tests.chaos.run import Verdict, run
 from tests.chaos.sabotage import SABOTAGES, play_all
 
 VIOLATIONS_SHOWN = 30
 BATCH_SIZES = (1, 4, 16)
+JOB_KINDS = ("plain", "async")
 
 
 def main() -> int:
@@ -26,18 +28,25 @@ def main() -> int:
     directory = Path(arguments.keep or tempfile.mkdtemp(prefix="chaos-"))
     directory.mkdir(exist_ok=True)
     print(f"chaos for {arguments.seconds:g} s, seed {arguments.seed}, histories in {directory}")
-    seconds, seed, pace = arguments.seconds, arguments.seed, arguments.pace
-    batch_max = arguments.batch_max or random.Random(f"batches {seed}").choice(BATCH_SIZES)
+    seed = arguments.seed
+    jobs = _jobs(arguments)
+    batch_sizes = BATCH_SIZES if jobs.concurrency == 1 else (1,)
+    batch_max = arguments.batch_max or random.Random(f"batches {seed}").choice(batch_sizes)
     has_overtime = arguments.overtime or random.Random(f"overtime {seed}").random() < 0.5
     has_overtime |= "long" in (kinds or ())  # a run without overtime leaves that fault out
     print(f"a free worker may be handed {batch_max} at once; overtime is {has_overtime}")
+    if jobs.concurrency > 1:
+        print(
+            f"a worker runs {jobs.concurrency} {'async' if jobs.is_async else 'plain'} jobs at once"
+        )
     playing = run(
         directory,
-        seconds,
+        arguments.seconds,
         seed,
         kinds,
-        pace,
+        arguments.pace,
         batch_max,
+        jobs=jobs,
         has_overtime=has_overtime,
         has_preload=arguments.preload,
     )
@@ -45,6 +54,12 @@ def main() -> int:
     if not verdict.violations and not arguments.keep:
         shutil.rmtree(directory)
     return report(verdict)
+
+
+def _jobs(arguments: argparse.Namespace) -> Jobs:
+    kinds = JOB_KINDS if arguments.concurrency > 1 else ("plain",)
+    kind = arguments.jobs or random.Random(f"jobs {arguments.seed}").choice(kinds)
+    return Jobs(arguments.concurrency, is_async=kind == "async")
 
 
 def _arguments() -> argparse.Namespace:
@@ -56,6 +71,8 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--batch-max", type=int, help="as for the cluster (drawn by the seed)")
     parser.add_argument("--overtime", action="store_true", help="as for the cluster (drawn, too)")
     parser.add_argument("--preload", action="store_true", help="and break the template, too")
+    parser.add_argument("--concurrency", type=int, default=1, help="and a caller for each lane")
+    parser.add_argument("--jobs", choices=JOB_KINDS, help="plain, or drawn with --concurrency")
     parser.add_argument("--sabotage", choices=[*SABOTAGES, "all"], help="see a bug being found")
     parser.add_argument("--keep", help="the directory for the histories and the cluster's log")
     arguments = parser.parse_args()
@@ -63,8 +80,10 @@ def _arguments() -> argparse.Namespace:
         parser.error(f"no faults of ours: {', '.join(sorted(unknown))}")
     if not arguments.preload and TEMPLATE_FAULTS.keys() & (arguments.faults or "").split(","):
         parser.error("the faults of the template need --preload")
-    if arguments.seconds <= 0 or arguments.pace <= 0:
-        parser.error("--seconds and --pace must be above 0")
+    if arguments.concurrency == 1 and LANE_FAULTS.keys() & (arguments.faults or "").split(","):
+        parser.error(f"{', '.join(LANE_FAULTS)} needs --concurrency")
+    if min(arguments.seconds, arguments.pace, arguments.concurrency) <= 0:
+        parser.error("--seconds, --pace and --concurrency must be above 0")
     if arguments.keep and list(Path(arguments.keep).glob("*.jsonl")):
         parser.error(f"{arguments.keep} holds the histories of another run")
     return arguments
@@ -86,6 +105,8 @@ def report(verdict: Verdict) -> int:
     )
     if down_s := [end - begin for begin, end in Downtime(history).periods]:
         print(f"the balancer was down for {sum(down_s):.1f} s, at most {max(down_s):.1f} s at once")
+    if history.concurrency > 1:
+        print(f"a worker had up to {history.most_at_once()} executions under way")
     if verdict.is_fork:
         print(f"{sum(verdict.is_fork.values())} of {len(verdict.is_fork)} workers seen were forks")
     _print_counts("faults", verdict.injected)
@@ -96,7 +117,7 @@ def report(verdict: Verdict) -> int:
     found = len(verdict.violations)
     if missed := [kind for kind, count in verdict.injected.items() if not count]:
         print(f"faults that could not be injected: {', '.join(missed)}")
-    print(f"{found} violation{'s' * (found > 1)}" if found else "no promise broken")
+    print(f"{found} violation{'s' if found > 1 else ''}" if found else "no promise broken")
     return 1 if found or missed else 0
 
 

@@ -91,6 +91,7 @@ EXCUSES: dict[str, Excuse] = {
     "stop": _WORKER,
     "crash": _WORKER,
     "hang": _WORKER,
+    "endless-wait": Excuse(3.0),  # a timeout costs its neighbours nothing
     "stop-template": Excuse(1.0),  # see _has_lacked_a_template
     "kill-balancer": _CUT,
     "stop-balancer": Excuse(0.5, delays=True, of_hurried=frozenset({UNREACHABLE})),
@@ -197,7 +198,7 @@ class Faults:
         if operation.kind == "hang" and hung >= HUNG_MIN:
             return True
         kinds = self._to_blame(operation, outcome.at)
-        rivals = sum(kind in ("crash", "hang", "stop") for kind in kinds)
+        rivals = sum(kind in ("crash", "hang", "endless-wait", "stop") for kind in kinds)
         return operation.kind in ("crash", "hang") and rivals >= TURNS_MIN
 
     def _has_met_one_each_time(self, operation: Operation, outcome: Outcome) -> bool:

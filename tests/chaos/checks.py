@@ -4,15 +4,15 @@ It knows nothing of what the cluster says of itself.
 """
 
 import math
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import pairwise
 
 from tests.chaos.allowed_failures import (
     LATE,
     STRIKES,
     STRIKES_MAX,
+    TAKE_WORKERS_AWAY,
     Faults,
     lost_its_time_to_downtime,
 )
@@ -24,6 +24,9 @@ from tests.chaos.request_kinds import LONG_MAX_S
 REPLY_MARGIN_S = 0.5
 """How long past its deadline a reply may arrive: two busy cores serve everybody."""
 START_MARGIN_S = 0.1
+SHARED_DEATHS_MAX = 2
+"""After so many a request runs alone. It shares again if it waits for long, or if another request
+is found to kill workers."""
 REFUSALS = (409, 429, 503, 504)
 """Each says whether the request may have run; so does 500 ``poisoned``."""
 
@@ -65,14 +68,10 @@ def own_body(history: History) -> Found:
 
 
 def one_at_a_time(history: History) -> Found:
-    """Executions of one worker never overlap."""
-    of_worker: dict[str, list[Run]] = defaultdict(list)
-    for run in history.runs.values():
-        of_worker[run.worker].append(run)
-    for worker, runs in of_worker.items():
-        for first, second in pairwise(sorted(runs, key=lambda run: run.started_at)):
-            if first.ended_at is None or first.ended_at > second.started_at:
-                yield worker, f"{second.op} began before {first.op} had ended"
+    """Executions of one worker never overlap, or no more of them than its concurrency."""
+    for run, others in history.starts():
+        if len(others) >= (1 if run.is_by_hand else history.concurrency):
+            yield run.worker, f"{run.op} began before {[other.op for other in others]} had ended"
 
 
 def once_is_once(history: History) -> Found:
@@ -177,13 +176,41 @@ def poison_is_stopped(history: History) -> Found:
             continue
         cuts = faults.cuts(operation, outcome.at)
         victims = len(_executions(runs.get(operation.op, ())))
-        allowed = STRIKES_MAX + history.has_batches  # once in company, where nobody is to blame
-        if victims > allowed * (1 + cuts):
+        if victims > _victims_max(history, faults, operation, outcome) * (1 + cuts):
             yield operation.op, f"{_name(operation)} took {victims} workers"
         # A worker that somebody else killed may not have begun: then only the reply tells of it.
         strikes = max(victims, sum(why in STRIKES for _, why in outcome.tried))
         if outcome.reason == "poisoned" and not cuts and strikes < STRIKES_MAX:
             yield operation.op, f"{_name(operation)} was called poisoned after {strikes} workers"
+    if history.concurrency > 1:
+        yield from _blamed_for_shared_deaths(history)
+
+
+def _victims_max(history: History, faults: Faults, operation: Operation, outcome: Outcome) -> int:
+    """A worker that is lost with several requests is no strike for any of them."""
+    if history.concurrency > 1:
+        kinds = faults.during(operation.invoked_at, outcome.at)
+        takers = sum(kind in TAKE_WORKERS_AWAY for kind in kinds)  # its own fault is one
+        return STRIKES_MAX + SHARED_DEATHS_MAX + takers
+    return STRIKES_MAX + 1 if history.has_batches else STRIKES_MAX
+
+
+def _blamed_for_shared_deaths(history: History) -> Found:
+    """No request is called poisoned for a worker that died with another request under way."""
+    unended = Counter(run.worker for run in history.runs.values() if run.ended_at is None)
+    faults = Faults(history.faults)
+    runs = history.runs_of()
+    for operation, outcome in history.endings():
+        if outcome.reason != "poisoned" or faults.cuts(operation, outcome.at):
+            continue
+        ends = Counter(why for _, why in outcome.tried)
+        deaths = {n for n, (_, why) in enumerate(outcome.tried, 1) if why == "died"}
+        shared = sum(
+            run.attempt in deaths and run.ended_at is None and unended[run.worker] > 1
+            for run in runs.get(operation.op, ())
+        )
+        if shared and ends["died"] + ends["timeout"] - shared < STRIKES_MAX:
+            yield operation.op, f"{_name(operation)} was blamed for {shared} shared deaths"
 
 
 CHECKS: dict[str, Callable[[History], Found]] = {

@@ -1,6 +1,7 @@
 """The cluster's configuration file: written anew for each reload, and now and then badly."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 WORKERS = 4
@@ -14,12 +15,24 @@ BAD = {
 }
 
 
+@dataclass(frozen=True, slots=True)
+class Jobs:
+    """How the workers run their requests."""
+
+    concurrency: int = 1
+    is_async: bool = False
+
+
+ONE_AT_A_TIME = Jobs()
+
+
 class Configuration:
     """Each edition names its handler otherwise, and every worker's command line tells its name."""
 
-    def __init__(self, path: Path, endpoints: Sequence[str]) -> None:
+    def __init__(self, path: Path, endpoints: Sequence[str], jobs: Jobs) -> None:
         self.path = path
         self.edition = 1
+        self._handler = "AsyncWorker" if jobs.is_async else "Worker"
         self._endpoints = list(endpoints)
         self._write()
 
@@ -35,7 +48,7 @@ class Configuration:
 
     def _write(self) -> None:
         self.path.write_text(
-            f'[[pool]]\nname = "work"\nhandler = "tests.chaos.jobs:Worker{self.edition}"\n'
+            f'[[pool]]\nname = "work"\nhandler = "tests.chaos.jobs:{self._handler}{self.edition}"\n'
             f"workers = {WORKERS}\n"
             f'[[pool]]\nname = "by-hand"\nendpoints = {self._endpoints}\n'
         )
@@ -43,5 +56,5 @@ class Configuration:
 
 def edition_of(arguments: Sequence[str]) -> int:
     """Of a worker process by its command line; 0 if it is none of ours."""
-    names = [argument.partition(":Worker")[2] for argument in arguments]
+    names = [argument.partition("Worker")[2] for argument in arguments]
     return next((int(name) for name in names if name.isdigit()), 0)

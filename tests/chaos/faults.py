@@ -255,8 +255,11 @@ TEMPLATE_FAULTS: dict[str, Deed] = {
     "kill-forking": _in_turn(kill_forking),
 }
 """These need a cluster with ``--preload``."""
+LANE_FAULTS: dict[str, Deed] = {"endless-wait": asking(request_kinds.endless_wait)}
+"""These need a cluster with ``--concurrency``."""
 FAULTS: dict[str, Deed] = {
     **TEMPLATE_FAULTS,
+    **LANE_FAULTS,
     "kill": kill_worker,
     "stop": stop_worker,
     "kill-balancer": kill_balancer,

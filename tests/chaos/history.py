@@ -72,6 +72,8 @@ class Run:
     digest: str | None = None
     is_empty: bool = False
     """It ended by saying *not mine*."""
+    is_by_hand: bool = False
+    """Its worker is written with pyzmq alone, and has no concurrency."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +108,8 @@ class History:
     """Workers were handed several requests at once, so that one may go down with another's."""
     has_overtime: bool = False
     """Workers may take longer than ``try_timeout``."""
+    concurrency: int = 1
+    """How many requests each worker of the cluster may hold."""
 
     def runs_of(self) -> dict[str, list[Run]]:
         """The executions of each operation that had any."""
@@ -113,6 +117,22 @@ class History:
         for run in self.runs.values():
             runs[run.op].append(run)
         return runs
+
+    def starts(self) -> Iterator[tuple[Run, list[Run]]]:
+        """Every execution, with the others that were under way in its worker when it began."""
+        under_way: dict[str, list[Run]] = defaultdict(list)
+        for run in sorted(self.runs.values(), key=lambda run: run.started_at):
+            others = [
+                other
+                for other in under_way[run.worker]
+                if other.ended_at is None or other.ended_at > run.started_at
+            ]
+            yield run, others
+            under_way[run.worker] = [*others, run]
+
+    def most_at_once(self) -> int:
+        """The largest number of executions that one worker had under way."""
+        return max((len(others) + 1 for _, others in self.starts()), default=0)
 
     def endings(self) -> Iterator[tuple[Operation, Outcome]]:
         """Every operation that was completed, with its outcome: its reply, if one came at all."""
@@ -175,5 +195,7 @@ def load(paths: Iterable[Path]) -> History:
                     history.killed_clients.add(fields["client"])
     for end in ends:
         run = history.runs[end["run"]]
-        run.ended_at, run.digest, run.is_empty = end["at"], end["digest"], end["is_empty"]
+        run.ended_at = end["at"]
+        run.digest = end["digest"]
+        run.is_empty = end["is_empty"]
     return history

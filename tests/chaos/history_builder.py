@@ -36,11 +36,14 @@ class HistoryBuilder:
         worker: str = "w1",
         answer: str | None = "x",
         is_empty: bool = False,
+        attempt: int = 1,
     ) -> None:
         run = f"{worker}/{len(self.history.runs)}"
         ended_at = None if end is None else START + end
         answer = None if end is None or is_empty else answer
-        self.history.runs[run] = Run(run, op, worker, 1, START + begin, ended_at, answer, is_empty)
+        self.history.runs[run] = Run(
+            run, op, worker, attempt, START + begin, ended_at, answer, is_empty
+        )
 
     def replied(
         self,

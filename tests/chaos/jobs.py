@@ -4,12 +4,15 @@ The file that it writes to is named by the environment variable CHAOS_RUNS, whic
 every process of the cluster.
 """
 
+import asyncio
 import itertools
 import os
 import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Any
 
 from tests.chaos.history import Journal, digest
@@ -24,6 +27,17 @@ CHATTER_LINES = 1500
 _leaked: list[bytes] = []
 
 
+@dataclass(slots=True)
+class Execution:
+    """One call of the handler."""
+
+    run: str
+    body: dict[str, Any] | None = None
+
+    def do(self, request: dict[str, Any]) -> None:
+        self.body = {"op": request["op"], "run": self.run, "more": DEEDS[request["do"]](request)}
+
+
 class Worker:
     """What it answers is different each time, so that every body can be told from all others."""
 
@@ -35,37 +49,55 @@ class Worker:
         self._numbers = itertools.count(1)
 
     def __call__(self, request: dict[str, Any]) -> Any:
-        run = f"{self._name}/{next(self._numbers)}"
+        with self._recorded(request) as execution:
+            time.sleep(request["sleep_s"])
+            execution.do(request)
+        return execution.body
+
+    @contextmanager
+    def _recorded(self, request: dict[str, Any]) -> Iterator[Execution]:
+        execution = Execution(f"{self._name}/{next(self._numbers)}")
         self._journal.append(
             "start",
-            run=run,
+            run=execution.run,
             op=request["op"],
             worker=self._name,
             attempt=current().attempt,
             started_at=time.monotonic(),
         )
-        body, is_empty = None, False
+        is_empty = False
         try:
-            time.sleep(request["sleep_s"])
-            body = {"op": request["op"], "run": run, "more": DEEDS[request["do"]](request)}
+            yield execution
         except Decline:
             is_empty = True
             raise
         finally:
+            body = execution.body
             self._journal.append(
                 "end",
-                run=run,
+                run=execution.run,
                 at=time.monotonic(),
                 digest=body and digest(body),
                 is_empty=is_empty,
             )
-        return body
+
+
+class AsyncWorker(Worker):
+    """The same as a coroutine. It awaits its sleep, and its deed blocks the event loop."""
+
+    async def __call__(self, request: dict[str, Any]) -> Any:
+        with self._recorded(request) as execution:
+            await asyncio.sleep(request["sleep_s"])
+            execution.do(request)
+        return execution.body
 
 
 def __getattr__(name: str) -> type[Worker]:
     """The handler by a name for each configuration, so that its processes can be told apart."""
     if name.startswith("Worker"):
         return Worker
+    if name.startswith("AsyncWorker"):
+        return AsyncWorker
     raise AttributeError(name)
 
 

@@ -47,7 +47,7 @@ def serve(address: str, deed: str) -> None:
         request = msgpack.unpackb(frames[-1])
         attempt = msgpack.unpackb(frames[0])["attempt"]
         begun = {"run": run, "op": request["op"], "worker": name, "attempt": attempt}
-        journal.append("start", **begun, started_at=time.monotonic())
+        journal.append("start", **begun, started_at=time.monotonic(), is_by_hand=True)
         body: Any = {"op": request["op"], "run": run} if deed == "answer" else None
         end = {"digest": body and digest(body), "is_empty": False}
         journal.append("end", run=run, at=time.monotonic(), **end)

@@ -39,6 +39,11 @@ def ordinary(dice: random.Random) -> Request:
     return Request("echo", sleep_s=sleep_s, once=throw < 0.14)
 
 
+def waiting(dice: random.Random) -> Request:
+    """A good request that keeps its lane for a while, and needs no processor."""
+    return Request("echo", sleep_s=dice.uniform(0.1, 0.3), once=dice.random() < 0.12)
+
+
 def crash(dice: random.Random) -> Request:
     number = int(dice.choice((signal.SIGKILL, signal.SIGSEGV, signal.SIGABRT)))
     return Request("crash", "crash", 0.005, dice.random() < 0.3, more={"signal": number})
@@ -46,6 +51,11 @@ def crash(dice: random.Random) -> Request:
 
 def hang(dice: random.Random) -> Request:
     return Request("hang", "hang", once=dice.random() < 0.3, more={"spins": dice.random() < 0.5})
+
+
+def endless_wait(dice: random.Random) -> Request:
+    """A hang that blocks neither the event loop nor another thread."""
+    return Request("hang", sleep_s=1_000_000, once=dice.random() < 0.3)
 
 
 def leak(_: random.Random) -> Request:

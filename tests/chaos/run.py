@@ -5,14 +5,16 @@ import random
 import signal
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from balancer.control.runtime_directory import path_of
+from tests.chaos import request_kinds
 from tests.chaos.checks import Violation, violations, violations_at_any_speed
-from tests.chaos.configuration import WORKERS
-from tests.chaos.faults import FAULTS, TEMPLATE_FAULTS, inject
+from tests.chaos.configuration import ONE_AT_A_TIME, WORKERS, Jobs
+from tests.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS, inject
 from tests.chaos.growth import SAMPLE_INTERVAL_S, Growth, watch
 from tests.chaos.history import History, load
 from tests.chaos.processes import PreloadCheck, Size, held, is_fork, marked, size_of, zombies_of
@@ -24,6 +26,7 @@ HEAL_TIMEOUT_S = 15.0
 GOODS = 1000
 UNTIMED_GOODS = 200
 GOODS_IN_FLIGHT = 50
+CALLER_PAUSE_MAX_S = 0.15
 GROWTH_MAX_BYTES = 96 * 2**20
 """What malloc keeps of some answers of 10 MiB at a time: about 40 MiB."""
 LASTING_GROWTH_MAX_BYTES = 64 * 2**20
@@ -57,6 +60,7 @@ async def run(
     pace: float = 1.0,
     batch_max: int = 1,
     *,
+    jobs: Jobs = ONE_AT_A_TIME,
     has_overtime: bool = False,
     has_preload: bool = False,
     is_timed: bool = True,
@@ -71,6 +75,7 @@ async def run(
         directory,
         seed,
         batch_max,
+        jobs=jobs,
         has_overtime=has_overtime,
         has_preload=has_preload,
         is_timed=is_timed,
@@ -78,6 +83,8 @@ async def run(
     kinds = set(kinds or FAULTS).difference(() if has_preload else TEMPLATE_FAULTS)
     if not has_overtime:
         kinds -= {"long"}  # there it is the same as a hang
+    if jobs.concurrency == 1:
+        kinds -= set(LANE_FAULTS)
     async with world:
         await world.wait_until_serving()
         await _prove_well(world, verdict, "at the start")
@@ -89,7 +96,8 @@ async def run(
         for shell, via_proxy in (*SHELLS, *PROXIED_SHELLS):
             world.start_client(shell, via_proxy)
         await world.wait_for_clients()
-        verdict.injected = await _play(world, plan(seconds, seed, kinds, pace))
+        async with _filled_lanes(world, jobs.concurrency, seed):
+            verdict.injected = await _play(world, plan(seconds, seed, kinds, pace))
         await world.stop_clients()
         began_at = time.monotonic()
         await _prove_well(world, verdict, "at the end")
@@ -105,8 +113,28 @@ async def run(
     verdict.history = load(sorted(directory.glob("*.jsonl")))
     verdict.history.has_batches = batch_max > 1
     verdict.history.has_overtime = has_overtime
+    verdict.history.concurrency = jobs.concurrency
     found += (violations if is_timed else violations_at_any_speed)(verdict.history)
     return verdict
+
+
+@asynccontextmanager
+async def _filled_lanes(world: World, concurrency: int, seed: int) -> AsyncIterator[None]:
+    """Add a caller for each lane. They pause at random, so the lanes are full only at times."""
+    dice = random.Random(seed)
+    is_over = asyncio.Event()
+
+    async def call() -> None:
+        while not is_over.is_set():
+            await world.ask(request_kinds.waiting(dice))
+            await asyncio.sleep(dice.uniform(0.0, CALLER_PAUSE_MAX_S))
+
+    lanes = WORKERS * concurrency if concurrency > 1 else 0
+    async with asyncio.TaskGroup() as callers:
+        for _ in range(lanes):
+            callers.create_task(call())
+        yield
+        is_over.set()
 
 
 async def _play(world: World, schedule: Iterable[Due]) -> Counter[str]:

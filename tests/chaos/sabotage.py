@@ -60,9 +60,10 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _JOBS,
-                "        return body\n",
-                "        self._last, body = body, getattr(self, '_last', body)\n"
-                "        return body\n",
+                "        return execution.body\n\n    @",
+                "        body = getattr(self, '_last', execution.body)\n"
+                "        self._last = execution.body\n"
+                "        return body\n\n    @",
             ),
         ),
     ),

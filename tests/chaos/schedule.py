@@ -18,6 +18,7 @@ RATES_PER_S = {
     "reload": 0.08,
     "crash": 0.12,
     "hang": 0.08,
+    "endless-wait": 0.08,
     "leak": 0.35,
     "empty": 0.9,
     "garbage": 0.5,

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.faults import FAULTS, TEMPLATE_FAULTS
+from tests.chaos.configuration import Jobs
+from tests.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS
 from tests.chaos.run import run
 
 pytestmark = [
@@ -19,7 +20,7 @@ SECONDS = 3.0
 
 def test_no_promise_is_broken_under_all_short_faults(tmp_path: Path) -> None:
     kinds = set(FAULTS) - {"hang", "long"}  # which take several seconds to be over
-    kinds -= set(TEMPLATE_FAULTS)
+    kinds -= {*TEMPLATE_FAULTS, *LANE_FAULTS}
     verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds, is_timed=False))
     assert verdict.violations == [], "\n".join(map(str, verdict.violations))
     assert set(+verdict.injected) == kinds
@@ -27,6 +28,18 @@ def test_no_promise_is_broken_under_all_short_faults(tmp_path: Path) -> None:
     assert len(verdict.history.outages) == sum(verdict.injected[kind] for kind in outages)
     answered = {one.shell for one, outcome in verdict.history.endings() if outcome.status == 200}
     assert {"sync", "async"} <= answered
+
+
+@pytest.mark.parametrize("is_async", [False, True], ids=["plain", "async"])
+def test_no_promise_is_broken_while_workers_hold_several_requests(
+    tmp_path: Path, is_async: bool
+) -> None:
+    kinds = set(FAULTS) - {"hang", "long", *TEMPLATE_FAULTS, *LANE_FAULTS}
+    jobs = Jobs(concurrency=4, is_async=is_async)
+    verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds, jobs=jobs, is_timed=False))
+    assert verdict.violations == [], "\n".join(map(str, verdict.violations))
+    assert set(+verdict.injected) == kinds
+    assert verdict.history.most_at_once() == jobs.concurrency
 
 
 def test_no_promise_is_broken_and_nothing_is_left_while_templates_die(tmp_path: Path) -> None:

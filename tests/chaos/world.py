@@ -18,7 +18,7 @@ from balancer.control.runtime_directory import path_of
 from balancer.wire.reply import Reply
 from tests.chaos.checks import Violation
 from tests.chaos.client import Recorder, send
-from tests.chaos.configuration import REVIVE_GRACE_S, TRY_TIMEOUT_S, Configuration, edition_of
+from tests.chaos.configuration import REVIVE_GRACE_S, TRY_TIMEOUT_S, Configuration, Jobs, edition_of
 from tests.chaos.history import Journal
 from tests.chaos.jobs import RUNS_VARIABLE
 from tests.chaos.processes import arguments_of, children_of, templates_of, workers_of
@@ -87,6 +87,7 @@ class World:
         seed: int,
         batch_max: int,
         *,
+        jobs: Jobs,
         has_overtime: bool,
         has_preload: bool,
         is_timed: bool,
@@ -106,7 +107,7 @@ class World:
         self._by_hand: list[subprocess.Popen[bytes]] = []
         self._environment = {RUNS_VARIABLE: str(self.runs)}
         self._endpoints = [free_address() for _ in BY_HAND]
-        self.configuration = Configuration(directory / "cluster.toml", self._endpoints)
+        self.configuration = Configuration(directory / "cluster.toml", self._endpoints, jobs)
         self.violations: list[Violation] = []
         """What was seen to be wrong while it happened."""
         options = {
@@ -121,6 +122,7 @@ class World:
         arguments = [*itertools.chain.from_iterable(options.items())]
         arguments += ["--overtime"] if has_overtime else []
         arguments += ["--preload"] if has_preload else []
+        arguments += ["--concurrency", str(jobs.concurrency)] if jobs.concurrency > 1 else []
         self.log = directory / "cluster.log"
         self.log.touch()
         self.cluster = ChaosCluster(*arguments, log=self.log, env=dict(self._environment))
@@ -198,7 +200,8 @@ class World:
         name = f"{shell}{'-proxied' if via_proxy else ''}-{next(self._numbers)}"
         address = self.proxy.address if via_proxy else self.cluster.address
         seed = str(self._dice.randrange(1 << 32))
-        arguments = [shell, address, str(self.history), name, seed, *["proxy"][: int(via_proxy)]]
+        arguments = [shell, address, str(self.history), name, seed]
+        arguments += ["proxy"] if via_proxy else []
         self.clients[shell, via_proxy] = (name, self._start("client", *arguments))
 
     def kill_client(self, shell: str, via_proxy: bool) -> None:
