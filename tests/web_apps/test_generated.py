@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from tests.support.cluster import LONG_TIMEOUTS
@@ -24,13 +24,15 @@ pytestmark = pytest.mark.system
 
 INTERPRETER = "tests.web_apps.generated.interpreter"
 PROGRAMS_TOGETHER = 8
+NO_SHRINKING = [Phase.generate]
+"""Shrinking several programs takes minutes, and the message names the one that differs."""
 SHRINKING_PATIENCE_S = 2.0
 """Once a test has failed, shorter waits let Hypothesis shrink a program that gets stuck."""
 
 
-def examples(count):
+def examples(count, **options):
     count *= int(os.environ.get("EXAMPLES_FACTOR", 1))
-    return settings(max_examples=count, report_multiple_bugs=False)
+    return settings(max_examples=count, report_multiple_bugs=False, **options)
 
 
 def together(*kinds):
@@ -157,7 +159,7 @@ def test_generated_asgi_programs_behave_as_under_uvicorn_if_the_client_leaves(as
     asgi.compare(program)
 
 
-@examples(10)
+@examples(10, phases=NO_SHRINKING)
 @given(
     programs=together(strategies.wsgi_with_patient_client(), strategies.wsgi_with_leaving_client())
 )
@@ -165,7 +167,7 @@ def test_generated_wsgi_programs_that_share_a_worker_behave_as_under_gunicorn(ws
     wsgi.compare_together(programs)
 
 
-@examples(10)
+@examples(10, phases=NO_SHRINKING)
 @given(
     programs=together(strategies.asgi_with_patient_client(), strategies.asgi_with_leaving_client())
 )

@@ -31,12 +31,12 @@ def a_close_inside_a_length_shows_with_the_next_part(program: Program) -> Progra
 
 
 def an_empty_part_does_not_send_the_head(program: Program) -> Program:
-    """WSGI: the head waits for the first part that is not empty, as PEP 3333 demands. So an error
-    before that gives a 500. gunicorn sends the head with an empty part, too."""
+    """WSGI: the head waits for the first part that is not empty, or the first ``write()``, as PEP
+    3333 demands. So an error before that gives a 500. gunicorn sends it with an empty part, too."""
     if program.interface != "wsgi":
         return program
-    early = [*takewhile(lambda step: not size_of(step), program.steps)]
-    changed = ["nothing" if step in ("part 0", "write 0") else step for step in early]
+    early = [*takewhile(lambda step: not _sends_wsgi_head(step), program.steps)]
+    changed = ["nothing" if step == "part 0" else step for step in early]
     return program._replace(steps=changed + program.steps[len(early) :])
 
 
@@ -92,7 +92,7 @@ def a_short_body_that_has_not_begun_gives_500(program: Program, theirs: Outcome)
     """WSGI: a body that ends short of its Content-Length is an error. If no part has left by then,
     as with a list, the client gets a 500. gunicorn sends the body and closes the connection."""
     sent = [*takewhile(lambda step: step != "return list", program.steps)]
-    has_begun = any(map(size_of, _ended(sent, theirs)))
+    has_begun = any(map(_sends_wsgi_head, _ended(sent, theirs)))
     is_cut = theirs.response is not None and not theirs.response.is_complete
     if program.interface == "wsgi" and is_cut and not has_begun and not theirs.has_left:
         return theirs._replace(response=_error_page(program))
@@ -112,6 +112,10 @@ def the_connection_stays_open(program: Program, theirs: Outcome) -> Outcome:
     is_kept = program.client == "keeps" and not theirs.has_left
     is_complete = theirs.response is not None and theirs.response.is_complete
     return theirs._replace(next_request="answered" if is_kept and is_complete else None)
+
+
+def _sends_wsgi_head(step: str) -> bool:
+    return size_of(step) > 0 or step == "write 0"
 
 
 def _ended(steps: list[str], outcome: Outcome) -> list[str]:
