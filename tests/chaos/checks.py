@@ -196,7 +196,8 @@ def _victims_max(history: History, faults: Faults, operation: Operation, outcome
 
 
 def _blamed_for_shared_deaths(history: History) -> Found:
-    """No request is called poisoned for a worker that died with another request under way."""
+    """No request is called poisoned for a worker that died or froze with another request under
+    way. Only a hang has its timeouts to blame on itself."""
     unended = Counter(run.worker for run in history.runs.values() if run.ended_at is None)
     faults = Faults(history.faults)
     runs = history.runs_of()
@@ -204,13 +205,14 @@ def _blamed_for_shared_deaths(history: History) -> Found:
         if outcome.reason != "poisoned" or faults.cuts(operation, outcome.at):
             continue
         ends = Counter(why for _, why in outcome.tried)
-        deaths = {n for n, (_, why) in enumerate(outcome.tried, 1) if why == "died"}
+        excused = ("died",) if operation.kind == "hang" else STRIKES
+        losses = {n for n, (_, why) in enumerate(outcome.tried, 1) if why in excused}
         shared = sum(
-            run.attempt in deaths and run.ended_at is None and unended[run.worker] > 1
+            run.attempt in losses and run.ended_at is None and unended[run.worker] > 1
             for run in runs.get(operation.op, ())
         )
         if shared and ends["died"] + ends["timeout"] - shared < STRIKES_MAX:
-            yield operation.op, f"{_name(operation)} was blamed for {shared} shared deaths"
+            yield operation.op, f"{_name(operation)} was blamed for {shared} shared workers"
 
 
 CHECKS: dict[str, Callable[[History], Found]] = {

@@ -60,6 +60,16 @@ def test_a_strike_for_a_shared_death_is_found(history, deaths: int, found: list[
     assert history.found() == found
 
 
+@pytest.mark.parametrize(("kind", "is_found"), [("echo", True), ("hang", False)])
+def test_a_strike_for_the_hang_of_a_neighbour_is_found(history, kind: str, is_found: bool) -> None:
+    history.asked(kind=kind)
+    history.replied("a", 500, "poisoned", may_have_run=True, tried=(("work-1", "timeout"),) * 3)
+    for attempt in (1, 2, 3):
+        history.ran(end=None, worker=f"w{attempt}", attempt=attempt)
+        history.ran("neighbour", end=None, worker=f"w{attempt}")
+    assert ("C10" in history.found()) == is_found
+
+
 @pytest.mark.parametrize(("fault", "found"), [("endless-wait", ["C9"]), ("hang", [])])
 def test_only_a_hang_that_blocks_may_cost_a_neighbour(history, fault, found) -> None:
     history.asked(once=True)
