@@ -158,7 +158,7 @@ class Faults:
 
     def excuse(self, operation: Operation, outcome: Outcome) -> bool:
         """Whether the operation may have ended so."""
-        if _is_early_504(operation, outcome):
+        if is_early_504(operation, outcome):
             return False
         cuts = self.cuts(operation, outcome.at)
         if outcome.label in EXPECTED[operation.kind]:
@@ -248,13 +248,13 @@ class Faults:
 def lost_its_time_to_downtime(operation: Operation, outcome: Outcome, downtime: Downtime) -> bool:
     """Return True if the request ran out of time, and the balancer was down for more than half of
     that time before the reply."""
-    if outcome.label not in (LATE, QUEUE_FULL) or _is_early_504(operation, outcome):
+    if outcome.label not in (LATE, QUEUE_FULL) or is_early_504(operation, outcome):
         return False
     down_s = downtime.seconds_between(operation.invoked_at, min(outcome.at, operation.deadline))
     return down_s > operation.timeout_s / 2
 
 
-def _is_early_504(operation: Operation, outcome: Outcome) -> bool:
+def is_early_504(operation: Operation, outcome: Outcome) -> bool:
     return outcome.label == LATE and outcome.at < operation.deadline - EARLY_MARGIN_S
 
 

@@ -5,7 +5,7 @@ It knows nothing of what the cluster says of itself.
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from tests.chaos.allowed_failures import (
@@ -14,6 +14,7 @@ from tests.chaos.allowed_failures import (
     STRIKES_MAX,
     TAKE_WORKERS_AWAY,
     Faults,
+    is_early_504,
     lost_its_time_to_downtime,
 )
 from tests.chaos.configuration import TRY_TIMEOUT_S
@@ -141,7 +142,9 @@ def not_begun_late(history: History) -> Found:
 def failed_for_a_reason(history: History) -> Found:
     """A request fails only while something is broken that can be blamed for it."""
     faults = Faults(history.faults, has_overtime=history.has_overtime)
-    runs, downtime = history.runs_of(), Downtime(history)
+    runs = history.runs_of()
+    downtime = Downtime(history)
+    unended = _unended_in_lanes(history)
     for operation, outcome in history.endings():
         if lost_its_time_to_downtime(operation, outcome, downtime):
             continue
@@ -149,6 +152,9 @@ def failed_for_a_reason(history: History) -> Found:
             operation, outcome, runs.get(operation.op, ())
         ):
             continue
+        has_lost_three = _lost_shared(runs.get(operation.op, ()), unended) > SHARED_DEATHS_MAX
+        if outcome.label == LATE and has_lost_three and not is_early_504(operation, outcome):
+            continue  # such a suspect waits for a worker of its own until its deadline
         if not faults.excuse(operation, outcome):
             during = Counter(faults.during(operation.invoked_at, outcome.at))
             down_s = downtime.seconds_between(operation.invoked_at, outcome.at)
@@ -158,6 +164,17 @@ def failed_for_a_reason(history: History) -> Found:
                 f"{outcome.at - operation.invoked_at:.1f} s, with {down_s:.1f} s of downtime, "
                 f"during {dict(during)}",
             )
+
+
+def _unended_in_lanes(history: History) -> Counter[str]:
+    """For each worker with concurrency, how many of its executions never ended."""
+    runs = history.runs.values() if history.concurrency > 1 else ()
+    return Counter(run.worker for run in runs if run.ended_at is None)
+
+
+def _lost_shared(runs: Iterable[Run], unended: Counter[str]) -> int:
+    """How many of the executions were lost together with another one."""
+    return sum(run.ended_at is None and unended[run.worker] > 1 for run in runs)
 
 
 def _began_anew_late(operation: Operation, outcome: Outcome, runs: Sequence[Run]) -> bool:
@@ -182,8 +199,7 @@ def poison_is_stopped(history: History) -> Found:
         strikes = max(victims, sum(why in STRIKES for _, why in outcome.tried))
         if outcome.reason == "poisoned" and not cuts and strikes < STRIKES_MAX:
             yield operation.op, f"{_name(operation)} was called poisoned after {strikes} workers"
-    if history.concurrency > 1:
-        yield from _blamed_for_shared_deaths(history)
+    yield from _blamed_for_shared_deaths(history)
 
 
 def _victims_max(history: History, faults: Faults, operation: Operation, outcome: Outcome) -> int:
@@ -198,7 +214,7 @@ def _victims_max(history: History, faults: Faults, operation: Operation, outcome
 def _blamed_for_shared_deaths(history: History) -> Found:
     """No request is called poisoned for a worker that died or froze with another request under
     way. Only a hang has its timeouts to blame on itself."""
-    unended = Counter(run.worker for run in history.runs.values() if run.ended_at is None)
+    unended = _unended_in_lanes(history)
     faults = Faults(history.faults)
     runs = history.runs_of()
     for operation, outcome in history.endings():
@@ -207,10 +223,8 @@ def _blamed_for_shared_deaths(history: History) -> Found:
         ends = Counter(why for _, why in outcome.tried)
         excused = ("died",) if operation.kind == "hang" else STRIKES
         losses = {n for n, (_, why) in enumerate(outcome.tried, 1) if why in excused}
-        shared = sum(
-            run.attempt in losses and run.ended_at is None and unended[run.worker] > 1
-            for run in runs.get(operation.op, ())
-        )
+        lost = [run for run in runs.get(operation.op, ()) if run.attempt in losses]
+        shared = _lost_shared(lost, unended)
         if shared and ends["died"] + ends["timeout"] - shared < STRIKES_MAX:
             yield operation.op, f"{_name(operation)} was blamed for {shared} shared workers"
 

@@ -70,6 +70,18 @@ def test_a_strike_for_the_hang_of_a_neighbour_is_found(history, kind: str, is_fo
     assert ("C10" in history.found()) == is_found
 
 
+@pytest.mark.parametrize(
+    ("losses", "at", "found"), [(2, 10.0, ["C9"]), (3, 10.0, []), (3, 5.0, ["C9"])]
+)
+def test_a_504_is_excused_after_three_shared_losses(history, losses, at, found) -> None:
+    history.asked(timeout_s=10.0)
+    history.replied("a", 504, "deadline", at=at, may_have_run=True)
+    for number in range(losses):
+        history.ran(begin=0.1, end=None, worker=f"w{number}", attempt=number + 1)
+        history.ran("neighbour", end=None, worker=f"w{number}")
+    assert history.found() == found
+
+
 @pytest.mark.parametrize(("fault", "found"), [("endless-wait", ["C9"]), ("hang", [])])
 def test_only_a_hang_that_blocks_may_cost_a_neighbour(history, fault, found) -> None:
     history.asked(once=True)
