@@ -235,6 +235,8 @@ class Router:
 
     def _on_ping(self, address: Address) -> None:
         """End the streams of the earlier balancer, and answer the new one once a lane is free."""
+        while self._waiting:  # nobody would get their replies
+            self.finish(self._waiting.popitem()[0], worker_messages.EXPIRED_REPLY)
         self._pinged_by = address
         self._setup.sockets.set_balancer(address.envelope[0])
         for lane in list(self.lanes.values()):
