@@ -8,7 +8,8 @@ import pytest
 import zmq
 
 from balancer import Client
-from balancer.net.keys.curve import new_secret
+from balancer.net.keys.curve import new_secret, protect_client
+from balancer.wire.lane_messages import CANCEL_LATE, PULSE
 from tests.concurrency.lane_cluster import HANDLER, Calls
 from tests.keys.files import write_keys
 from tests.remote_worker.running import SECRET, Worker, wait_for_links
@@ -65,8 +66,8 @@ def test_a_hung_thread_is_killed_by_its_supervisor_after_the_other_requests(tmp_
         assert hung.exception(PATIENCE_S).status == 503
         wait_until(lambda: cluster.look()["workers"][0]["state"] == "draining", what="closing")
         [before] = {(one["pid"], one["attempt"]) for one in calls.finish(held)}
-        worker.wait_for_log("in misbehave")
-        assert calls.submit("nap").result(PATIENCE_S)["pid"] != before[0]
+        assert calls.submit("nap", once=True).result(PATIENCE_S)["pid"] != before[0]
+        worker.wait_for_log("is busy with a request that the cluster has given up")
     assert before[1] == 1
 
 
@@ -85,6 +86,32 @@ def test_the_key_changes_under_requests_that_may_run_only_once(tmp_path, first):
             write_keys(tmp_path / name, SECRET, other)
         write_keys(tmp_path / first, other)
         wait_until(is_served_by_a_new_link)
+
+
+def test_a_worker_that_is_about_to_be_killed_takes_no_new_balancer(tmp_path):
+    """The balancer connects again at once, and may be faster than its own kill order."""
+    with lane_worker(tmp_path, (SECRET,)) as worker, zmq.Context() as context:
+
+        def send(socket, lane, header, payload=None):
+            socket.send_multipart(
+                [lane.to_bytes(2, "big"), b"", *map(msgpack.packb, [header, payload])]
+            )
+
+        first, second = context.socket(zmq.DEALER), context.socket(zmq.DEALER)
+        with first, second:
+            for socket in (first, second):
+                protect_client(socket, SECRET)
+                socket.linger = 0
+                socket.rcvtimeo = int(PATIENCE_S * 1000)
+                socket.connect(worker.address)
+            send(first, 1, {"route": "wait_in_thread"}, {"folder": str(tmp_path)})
+            first.send_multipart([b"\0\1", b"", *CANCEL_LATE])
+            worker.wait_for_log("takes too long here")
+            send(second, 0, {"op": "ping"})
+            second.send_multipart([b"\0\0", b"", *PULSE])
+            assert second.recv_multipart()[2:] == PULSE
+            (tmp_path / "gate").touch()
+            assert msgpack.unpackb(second.recv_multipart()[2])["lanes"] == 4
 
 
 def test_a_plain_req_socket_is_answered(tmp_path):

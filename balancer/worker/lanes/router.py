@@ -238,16 +238,21 @@ class Router:
         while self._waiting:  # nobody would get their replies
             self.finish(self._waiting.popitem()[0], worker_messages.EXPIRED_REPLY)
         self._pinged_by = address
-        self._setup.sockets.set_balancer(address.envelope[0])
         for lane in list(self.lanes.values()):
             lane.abandon()
         self._answer_ping()
 
     def _answer_ping(self) -> None:
         address = self._pinged_by
+        sockets = self._setup.sockets
         has_room = len(self.lanes) < self._setup.concurrency
-        if address is not None and has_room and self._streams_end_at is None:
+        # The supervisor may have the order to kill this process for a cancelled request.
+        may_be_killed = sockets.has_supervisor and any(
+            one.is_cancelled for one in self.lanes.values()
+        )
+        if address is not None and has_room and not may_be_killed and self._streams_end_at is None:
             self._pinged_by = None
+            sockets.set_balancer(address.envelope[0])
             self._balancer = address if address.envelope[1] == PROCESS else None
             self.send(address, [self._pong])
 

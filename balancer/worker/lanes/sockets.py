@@ -29,6 +29,8 @@ Message = tuple[RouterSocket, tuple[bytes, ...], Sequence[Blob]]
 class LaneSockets:
     """The sockets of a worker with lanes. They share one descriptor with the stop signal."""
 
+    has_supervisor = False
+
     def __init__(self, stop: StopSignal) -> None:
         self._descriptors = DescriptorSet()
         self._callbacks: dict[int, Callable[[], object]] = {}
@@ -68,7 +70,7 @@ class LaneSockets:
         return False
 
     def set_balancer(self, identity: bytes) -> None:
-        """Record which peer has pinged last."""
+        """Record which peer's ping was answered last."""
 
     def watch(self, lanes: Collection[Lane]) -> None:
         """Note that the event loop runs, and which lanes are open."""
@@ -80,6 +82,8 @@ class LaneSockets:
 
 class KeyedLaneSockets(LaneSockets):
     """The same with ``--key``. The supervisor is told when the worker counts as hung."""
+
+    has_supervisor = True
 
     def __init__(
         self, context: zmq.SyncContext, directory: str, max_body_bytes: int, stop: StopSignal
