@@ -67,7 +67,7 @@ def test_a_hung_thread_is_killed_by_its_supervisor_after_the_other_requests(tmp_
         wait_until(lambda: cluster.look()["workers"][0]["state"] == "draining", what="closing")
         [before] = {(one["pid"], one["attempt"]) for one in calls.finish(held)}
         assert calls.submit("nap", once=True).result(PATIENCE_S)["pid"] != before[0]
-        worker.wait_for_log("is busy with a request that the cluster has given up")
+        worker.wait_for_log("; its stack:")
     assert before[1] == 1
 
 
