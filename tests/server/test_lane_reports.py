@@ -59,7 +59,7 @@ class Watched:
     def open_stream(self) -> int:
         """Open a stream whose id is that of its request. It then waits for its client."""
         arrival = self.arrival()
-        self.tell(ev.StreamArrived(arrival, arrival.request))
+        self.tell(ev.StreamArrived(arrival, str(arrival.request)))
         chunk = WorkerReply(Outcome.ANSWER, ev.CHUNK_STATUS)
         self.tell(ev.ChunkArrived(self.holders[arrival.request], chunk))
         return arrival.request
@@ -220,12 +220,12 @@ def test_a_process_that_is_to_stop_keeps_its_streams_for_one_deadline(leaving: e
     streams = [pool.open_stream() for _ in range(10)]
     pool.tell(leaving)
     pool.wait_until(Limits().deadline_s - 1)
-    pool.tell(ev.StreamKept(CLIENT, streams[0]))
+    pool.tell(ev.StreamKept(CLIENT, str(streams[0])))
     assert pool.status()["totals"]["open"] == 10
     pool.wait_until(Limits().deadline_s)
-    pool.tell(ev.StreamKept(CLIENT, streams[0]))
+    pool.tell(ev.StreamKept(CLIENT, str(streams[0])))
     for stream in streams[1:]:
-        pool.tell(ev.ChunkAsked(pool.arrival(), stream))
+        pool.tell(ev.ChunkAsked(pool.arrival(), str(stream)))
     assert pool.status()["totals"]["by_reason"] == {"stream_over": 10}
     assert [line.split(";")[0] for line in pool.lines] == [
         "an old process of a-1 is to stop, so its streams are ended"

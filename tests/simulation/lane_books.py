@@ -369,7 +369,9 @@ class LaneBooks:
         is_blocker = worker.blocker is not None and worker.blocker.worker == action.worker
         case.was_shared = concerns_all and len(worker.runs) > 1 and not is_blocker
         if concerns_all and not case.was_shared and case.may_be_suspect and not case.strikes_min:
-            self._note_culprit(case, is_certain=now < case.alone_until and not case.strikes_max)
+            # An attempt that only ends with its request, as at the deadline, explains nothing.
+            is_in_time = now < min(case.alone_until, case.deadline, self.drain_ends_at)
+            self._note_culprit(case, is_certain=is_in_time and not case.strikes_max)
         if not case.was_shared and not action.is_overdue:
             case.strikes_min += 1
             case.strikes_max += 1
