@@ -190,7 +190,7 @@ def test_requests_that_wait_only_for_streams_get_advice_once_a_minute(lanes: int
     for second in range(70):
         pool.wait_until(second)
         for stream in streams:
-            pool.tell(ev.StreamKept(CLIENT, stream))
+            pool.tell(ev.StreamKept(CLIENT, str(stream)))
         if second >= 5:
             pool.ask()
         for line in pool.advice():
@@ -206,7 +206,7 @@ def test_young_streams_and_other_requests_get_no_advice() -> None:
     pool.open_stream()
     pool.ask()
     assert pool.advice() == []
-    pool.tell(ev.StreamClosed(CLIENT, 2))
+    pool.tell(ev.StreamClosed(CLIENT, "2"))
     pool.tell(ev.ChunkArrived(pool.holders[2], WorkerReply(Outcome.ANSWER, ev.END_STATUS)))
     pool.ask()
     pool.wait_until(5)
