@@ -1,6 +1,20 @@
 """A backend for joblib, and so for scikit-learn, that survives workers that crash or hang.
 
 ``import balancer.joblib_backend`` registers it for ``joblib.parallel_config(backend="balancer")``.
+
+Calls are pickled as loky does it. Workers do not import the script, and each batch of calls has its
+own copy of its arguments and of the script's globals. Writes to a ``numpy.memmap`` reach its file,
+and a large array is written once. These things differ from loky:
+
+- A call may write to its copy of any array.
+- What the initializer stores in a global stays, until a ``Parallel`` call finds that the program
+  has changed that global.
+- When an object returns, its class keeps the program's methods. loky replaces them by copies, which
+  no longer see the program's globals.
+- If a function uses a global that cannot be pickled, such as a lock, its worker imports the script
+  after all. That function then lacks what is set below the main guard.
+
+``Parallel(backend="balancer")`` outside a ``parallel_config`` block starts workers of its own.
 """
 
 import sys

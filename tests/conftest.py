@@ -168,3 +168,11 @@ def _silence_between_tests(pytestconfig: pytest.Config) -> None:
 
     launcher_process.print = print_if_captured
     logging.getLogger().addHandler(logging.NullHandler())
+
+
+@pytest.hookimpl(tryfirst=True)  # before a runner sends the report
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Escape surrogates in captured logs, because the plugin xdist sends only valid UTF-8."""
+    report.sections = [
+        (title, text.encode(errors="backslashreplace").decode()) for title, text in report.sections
+    ]

@@ -1,6 +1,7 @@
 """Parse the command line. The parser is built from the table of options."""
 
 import argparse
+import os
 import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -16,7 +17,8 @@ from balancer.config.pools import POOL_KEYS
 from balancer.config.value_types_and_ranges import SWITCH
 from balancer.control.discovery import look_first_in
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, short_message
-from balancer.text.run_and_install_commands import PROGRAM, PYTHON, TO_TYPE, how_to_install
+from balancer.text.run_and_install_commands import PROGRAM, TO_TYPE, how_to_install, manual_page
+from balancer.text.similar_names import intended_name
 
 VERSION = "0.1.0"
 OK = 0
@@ -65,7 +67,7 @@ def parse_command(
     ``add_options`` adds the options that only this command has.
     """
     usage = f"{PROGRAM} {with_operands(command)} [options]"
-    parser = _CommandParser(usage, describe(command))
+    parser = _CommandParser(usage, describe(command), command=command)
     if add_options is not None:
         add_options(parser)
     for option in OPTIONS:
@@ -146,7 +148,8 @@ def _add_option(group: argparse._ArgumentGroup, option: Option) -> None:
 class _CommandParser(argparse.ArgumentParser):
     """An argument parser that raises ConfigError instead of exiting, and sets no defaults."""
 
-    def __init__(self, usage: str, description: str, epilog: str = "") -> None:
+    def __init__(self, usage: str, description: str, epilog: str = "", command: str = "") -> None:
+        self._help_command = f"{TO_TYPE} {command}".rstrip() + " --help"
         super().__init__(
             prog=PROGRAM,
             usage=usage,
@@ -163,9 +166,11 @@ class _CommandParser(argparse.ArgumentParser):
         raise NothingToRun
 
     def error(self, message: str) -> NoReturn:
-        stray = re.fullmatch("unrecognized arguments: ([^-]\\S*)", message)
+        stray = re.fullmatch(r"unrecognized arguments: (\w[\w-]{0,31})", message, re.ASCII)
         hint = f"; did you mean --name {stray[1]}?" if stray else ""
-        raise ConfigError(f"{excerpt(message, PATH_CHARACTERS_MAX)}{hint} (see {TO_TYPE} --help)")
+        raise ConfigError(
+            f"{excerpt(message, PATH_CHARACTERS_MAX)}{hint} (see {self._help_command})"
+        )
 
 
 # --- refusals -----------------------------------------------------------------------------------
@@ -189,6 +194,13 @@ _OF_WEB_SERVERS = {
     ),
     **dict.fromkeys(("--chdir", "--app-dir"), "start the cluster in that directory"),
     **dict.fromkeys(("--env", "--env-file"), "workers inherit the environment"),
+    **dict.fromkeys(("--certfile", "--ssl-certfile"), "write --tls-cert"),
+    **dict.fromkeys(("--keyfile", "--ssl-keyfile"), "write --tls-key"),
+    **dict.fromkeys(("--graceful-timeout", "--timeout-graceful-shutdown"), "write --drain-timeout"),
+    **dict.fromkeys(
+        ("-u", "--user", "-g", "--group", "-p", "--pid", "-D", "--daemon"),
+        f"that is the job of a service manager, and '{TO_TYPE} systemd' prints a unit",
+    ),
     "--log-level": "the log has one level, and --access-log adds each request",
 }
 """What to do in place of a flag of gunicorn or uvicorn."""
@@ -201,14 +213,17 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
         if name in POOL_KEYS:
             file = "write it below a line [[pool]] in a file, and give --config FILE"
             raise ConfigError(f"{name} belongs to one pool; {file}")
-        known = [option.flag for option in OPTIONS]
-        hint = _nearest(flag, [*known, "--no-restart", "--print-config", "--version", "--help"])
+        known = [option.flag.removeprefix("--") for option in OPTIONS]
+        known += ["no-restart", "print-config", "version", "help"]
+        intended = intended_name(flag.lstrip("-"), known)
+        hint = f"; did you mean '--{intended}'?" if intended else ""
         if name.startswith(("port", "host", "listen", "address")):
             hint = "; write --bind tcp://HOST:PORT for ZeroMQ clients, or --http HOST:PORT"
         elif name.startswith(("health", "ready", "metrics")):
             hint = "; --dashboard HOST:PORT serves /healthz, /readyz and /metrics"
         elif flag in _OF_WEB_SERVERS:
-            hint = f"; {_OF_WEB_SERVERS[flag]}; docs/web-apps.md has gunicorn's and uvicorn's flags"
+            page = manual_page("web-apps.md")
+            hint = f"; {_OF_WEB_SERVERS[flag]}; {page} has gunicorn's and uvicorn's flags"
         raise ConfigError(f"unknown option {quoted(flag)}{hint} (see {TO_TYPE} --help)")
 
 
@@ -217,7 +232,8 @@ def _refuse_stray_word(word: str) -> None:
         raise ConfigError(f"{word!r} must be the first word: {TO_TYPE} {word} [options]")
     if ":" not in word:
         # A first letter is rarely mistyped, and 'atop' must not become 'stop'.
-        hint = _nearest(word, [command for command in COMMANDS if command[:1] == word[:1]])
+        intended = intended_name(word, [one for one in COMMANDS if one[:1] == word[:1]])
+        hint = f"; did you mean {intended!r}?" if intended else ""
         raise ConfigError(
             f"{quoted(word)} is neither a command nor a handler (module:attribute)"
             f"{_equivalent(word) or hint or ', for example workers.demo:server1'}"
@@ -226,19 +242,14 @@ def _refuse_stray_word(word: str) -> None:
 
 def _equivalent(word: str) -> str:
     """Return a hint for an unknown argument that other tools accept, such as ``reload``, or ""."""
+    if word.endswith(".toml"):
+        return f"; write --config {excerpt(word, PATH_CHARACTERS_MAX)}"
     module, _, attribute = word.rpartition(".")
     is_dotted_name = module and all(part.isidentifier() for part in word.split("."))
-    if is_dotted_name and attribute not in ("py", "toml"):
+    if is_dotted_name and attribute != "py" and not os.path.exists(word):
         return f"; did you mean '{module}:{attribute}'?"
     return {
+        **dict.fromkeys(("run", "serve", "start"), "; to start a cluster, leave this word out"),
         "health": "; for a health probe, use 'status --check'",
         "reload": "; 'restart' loads new code, and SIGHUP to the launcher a new configuration, too",
-        "call": f"; send a request with '{PYTHON} -m balancer.client'",
     }.get(word, "")
-
-
-def _nearest(word: str, known: Sequence[str]) -> str:
-    import difflib
-
-    matches = difflib.get_close_matches(word, known, n=1)
-    return f"; did you mean {matches[0]!r}?" if matches else ""

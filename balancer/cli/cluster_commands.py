@@ -151,7 +151,8 @@ def _add_options(word: str, parser: argparse.ArgumentParser) -> None:
             help = "return when the restart is complete; exit with 1 if a new worker cannot start"
             add("--wait", action="store_true", help=help)
         case "scale":
-            add("workers", metavar="N", type=_count, help="new number of workers")
+            help = "new number of workers, or a range like 1..8"
+            add("workers", metavar="N", type=_count_or_range, help=help)
         case "endpoints":
             kinds = "tcp://HOST:PORT, ipc://PATH or dns://NAME:PORT"
             help = f"{kinds}; without any, the pool is emptied"
@@ -171,6 +172,11 @@ def _add_options(word: str, parser: argparse.ArgumentParser) -> None:
 def _add_last(parser: argparse.ArgumentParser, default: int, maximum: int) -> None:
     help = f"the last N, at most {maximum} ({default})"
     parser.add_argument("--last", metavar="N", type=_count, default=default, help=help)
+
+
+def _count_or_range(text: str) -> int | str:
+    """Return a number of workers, or the text of a range, which the cluster checks."""
+    return text if ".." in text else _count(text)
 
 
 def _count(text: str) -> int:

@@ -5,14 +5,14 @@ with which tool.
 """
 
 import os
+import shlex
 from collections.abc import Iterator
 from importlib.machinery import EXTENSION_SUFFIXES
 from importlib.util import find_spec
 
+from balancer.text.run_and_install_commands import manual_page
+
 _ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
-_WHAT_TO_DO = (
-    "compile again (see balancer/docs/performance.md), or find balancer -name '*.so' -delete"
-)
 _SHARED = "__mypyc"
 """The end of the name of mypyc's shared library, which has no source file."""
 
@@ -32,10 +32,16 @@ def complaint() -> str | None:
     for source, compiled in _compiled_sources():
         name = os.path.relpath(source, _ROOT)
         if not os.path.exists(source):
-            return f"{name} is gone, but not what was compiled from it: {_WHAT_TO_DO}"
+            return f"{name} is gone, but not what was compiled from it: {_what_to_do()}"
         if os.path.getmtime(compiled) < os.path.getmtime(source):
-            return f"{name} has changed since it was compiled: {_WHAT_TO_DO}"
+            return f"{name} has changed since it was compiled: {_what_to_do()}"
     return None
+
+
+def _what_to_do() -> str:
+    package = shlex.quote(os.path.join(_ROOT, "balancer"))
+    page = manual_page("performance.md")
+    return f"compile again (see {page}), or find {package} -name '*.so' -delete"
 
 
 def _compiled_sources() -> Iterator[tuple[str, str]]:

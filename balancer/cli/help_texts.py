@@ -3,6 +3,7 @@
 from balancer.text.run_and_install_commands import PROGRAM
 
 COMMANDS = {
+    "call": ("[REQUEST ...]", "send requests to a running cluster and print the replies"),
     "status": ("", "show what a running cluster, its workers and its queue do"),
     "top": ("", "watch a cluster in the terminal, and control its workers"),
     "events": ("", "show what happens in a cluster, as it happens"),
@@ -11,14 +12,14 @@ COMMANDS = {
     "ready": ("WORKER", "start a worker that was drained or has failed for good"),
     "restart": ("[WORKER]", "replace one worker, or all in turn; no request is lost"),
     "kill": ("WORKER", "kill a worker, as kill -9 does; its request fails over"),
-    "scale": ("POOL N", "change the number of workers in a pool"),
+    "scale": ("POOL N", "set a pool's workers: a number, or a range like 1..8"),
     "endpoints": ("POOL [ADDRESS ...]", "replace the list of worker addresses of a pool"),
     "stop": ("", "finish the open requests, stop, and wait for the end"),
     "bench": ("", "measure a cluster under load, also while workers are killed"),
     "check": ("[HANDLER ...]", "check the options and import each handler; start nothing"),
     "worker": ("HANDLER --bind ADDRESS", "run one worker that a cluster has as an endpoint"),
     "key": ("", "print a secret for the key file that other machines need"),
-    "systemd": ("[HANDLER ...]", "print a systemd unit that runs this cluster from here"),
+    "systemd": ("[worker] HANDLER ...", "print a systemd unit that runs a cluster or a worker"),
 }
 """The operands of each command, and what it does."""
 
@@ -44,12 +45,14 @@ A worker that dies or hangs is replaced, and the request it held goes to the nex
 examples:
   {PROGRAM}                                the demo on tcp://127.0.0.1:5555
   {PROGRAM} jobs:resize -w 8               8 processes of resize() in jobs.py
+  {PROGRAM} jobs:resize -w 1..8            1 to 8 processes, as the load needs
   {PROGRAM} --app main:app -w 4            a FastAPI, Flask or Django application
   {PROGRAM} jobs:fetch --concurrency 64    64 requests at once in each process
   {PROGRAM} fast:answer slow:answer        slow gets what fast declines
   {PROGRAM} jobs:resize --try-timeout 5s   fail over after 5 s without an answer
   {PROGRAM} --config cluster.toml          options and pools from a file
   {PROGRAM} jobs:resize --print-config > cluster.toml
+  {PROGRAM} call hello                     send a request and print the reply
   {PROGRAM} status                         what every worker does right now
 
 HANDLER is module:attribute, a function or a class. Several handlers make several pools,

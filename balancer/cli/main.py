@@ -21,7 +21,7 @@ from balancer.cli.key_command import print_key
 from balancer.config.cluster import Config, load, to_toml
 from balancer.config.config_error import ConfigError
 from balancer.process.descriptor_limit import raise_descriptor_limit
-from balancer.text.run_and_install_commands import how_to_get_dependencies
+from balancer.text.run_and_install_commands import PROGRAM, how_to_get_dependencies
 
 
 def main(argv: list[str]) -> int:
@@ -78,8 +78,12 @@ def _command(word: str, argv: list[str]) -> int:
             _refuse_impossible_web_servers(config)
         raise_descriptor_limit()
         return check_handlers(config)
-    if word in ("key", "worker", "bench"):
+    if word in ("call", "key", "worker", "bench"):
         _refuse_without_packages()
+    if word == "call":
+        from balancer.client.command_line import main as call
+
+        return call(argv, f"{PROGRAM} call")
     if word == "key":
         return print_key(argv)
     if word == "worker":

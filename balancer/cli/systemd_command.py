@@ -1,4 +1,4 @@
-"""The command ``systemd``: print a unit file that runs the cluster with the given arguments."""
+"""The command ``systemd``: print a unit file that runs a cluster or a worker."""
 
 import math
 import os
@@ -6,6 +6,7 @@ import re
 import shutil
 import sys
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from balancer.cli.arguments import OK, parse_cluster
 from balancer.cli.cluster_commands import STOP_MARGIN_S
@@ -14,32 +15,51 @@ from balancer.config.cluster import Config, load
 from balancer.config.config_error import ConfigError
 from balancer.config.options import VARIABLES
 from balancer.control.discovery import user_name
+from balancer.net.keys.key_file import read_secrets
 from balancer.text.printable_text import quoted
 from balancer.text.run_and_install_commands import PROGRAM
+from balancer.worker.arguments import parse_arguments
 
 START_MARGIN_S = 15
-_VARIABLES = (*VARIABLES, "PYTHONPATH")
-"""The variables to copy into the unit. Others may hold secrets, and every user can read a unit."""
+FIRST_UNPRIVILEGED_PORT = 1024
+_RESTART = (
+    "Restart=on-failure",
+    "RestartSec=2",
+    "# Exit code 2 means a wrong configuration.",
+    "RestartPreventExitStatus=2",
+)
+
+
+class Service(NamedTuple):
+    """What differs between the units of a cluster and of a worker."""
+
+    unit: str
+    description: str
+    addresses: list[str]
+    """Where it listens."""
+    directories: list[str]
+    """The settings that create its directories in /run."""
+    variables: Sequence[str]
+    """The variables to copy. Others may hold secrets, and every user can read a unit."""
+    supervision: list[str]
 
 
 def print_unit(argv: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Print a systemd unit file. Raise ConfigError if the arguments would not start a cluster."""
+    """Print a systemd unit file. Raise ConfigError if the arguments would start nothing."""
     is_for_user = "--user" in argv
     argv = [word for word in argv if word != "--user"]
-    arguments = parse_cluster(argv, "systemd")
-    config = load(arguments.flags, arguments.handlers, environ)
-    user = environ.get("SUDO_USER") if os.getuid() == 0 else None
+    service = _worker(argv[1:]) if argv[:1] == ["worker"] else _cluster(argv, environ)
     lines = [
-        *_instructions(config, is_for_user),
+        *_instructions(service.unit, is_for_user),
         "[Unit]",
-        f"Description=failover-cluster {config.name}",
+        f"Description={_escaped(service.description)}",
         "After=network.target",
         "",
         "[Service]",
-        *([] if is_for_user else [f"User={user or user_name(os.getuid()).lstrip('#')}"]),
-        *([] if is_for_user else _runtime_directories(config)),
-        *_start(argv, environ),
-        *_supervision(config),
+        *([] if is_for_user else [f"User={_user(environ)}", *service.directories]),
+        *_low_ports(service.addresses, is_for_user),
+        *_start(argv, environ, service.variables),
+        *service.supervision,
         "",
         "[Install]",
         f"WantedBy={'default' if is_for_user else 'multi-user'}.target",
@@ -48,8 +68,46 @@ def print_unit(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     return OK
 
 
-def _instructions(config: Config, is_for_user: bool) -> list[str]:
-    unit = "failover-cluster" + ("" if config.name == Config().name else f"-{config.name}")
+def _cluster(argv: Sequence[str], environ: Mapping[str, str]) -> Service:
+    arguments = parse_cluster(argv, "systemd")
+    config = load(arguments.flags, arguments.handlers, environ)
+    http = unix_path_of(config.http or "")
+    paths = (config.bind.removeprefix("ipc://"), f"{config.runtime_dir}/", http)
+    return Service(
+        unit="failover-cluster" + ("" if config.name == Config().name else f"-{config.name}"),
+        description=f"failover-cluster {config.name}",
+        addresses=[one for one in (config.bind, config.http, config.dashboard) if one],
+        directories=_runtime_directories(paths, config.name),
+        variables=(*VARIABLES, "PYTHONPATH"),
+        supervision=_cluster_supervision(config),
+    )
+
+
+def _worker(argv: list[str]) -> Service:
+    options = parse_arguments(argv)
+    if options.bind is None:
+        raise ConfigError("the unit of a worker needs an address: write --bind in place of --check")
+    try:
+        if options.key is not None:
+            read_secrets(options.key)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    # A machine may run several workers. The port, or the name of the socket, tells them apart.
+    suffix = re.sub(r"\W", "-", re.split("[:/]", options.bind)[-1], flags=re.ASCII)
+    directories = _runtime_directories([options.bind.removeprefix("ipc://")], "failover-cluster")
+    if directories:
+        directories.append("RuntimeDirectoryPreserve=yes")  # other workers may have sockets there
+    return Service(
+        unit=f"failover-cluster-worker-{suffix}",
+        description=f"failover-cluster worker on {options.bind}",
+        addresses=[options.bind],
+        directories=directories,
+        variables=("PYTHONPATH",),
+        supervision=_worker_supervision(options.stop_grace),
+    )
+
+
+def _instructions(unit: str, is_for_user: bool) -> list[str]:
     folder = "~/.config/systemd/user" if is_for_user else "/etc/systemd/system"
     systemctl = "systemctl --user" if is_for_user else "systemctl"
     lingering = "#   loginctl enable-linger  # or it stops at logout, and does not start at boot"
@@ -60,20 +118,38 @@ def _instructions(config: Config, is_for_user: bool) -> list[str]:
     ]
 
 
-def _runtime_directories(config: Config) -> list[str]:
-    """Return the RuntimeDirectory= lines for the cluster's directories in /run, which only root can
+def _user(environ: Mapping[str, str]) -> str:
+    """Return the user who has typed the command, also after sudo."""
+    user = environ.get("SUDO_USER") if os.getuid() == 0 else None
+    return user or user_name(os.getuid()).lstrip("#")
+
+
+def _low_ports(addresses: Sequence[str], is_for_user: bool) -> list[str]:
+    """Return the lines that a unit needs if one of the addresses has a privileged port."""
+    ports = [one.rpartition(":")[2] for one in addresses if not one.startswith(("ipc:", "unix:"))]
+    if not any(port.isdecimal() and 0 < int(port) < FIRST_UNPRIVILEGED_PORT for port in ports):
+        return []
+    need = f"# A port below {FIRST_UNPRIVILEGED_PORT} needs CAP_NET_BIND_SERVICE."
+    if not is_for_user:
+        return [need, "AmbientCapabilities=CAP_NET_BIND_SERVICE"]
+    fix = "leave out --user, or lower the sysctl net.ipv4.ip_unprivileged_port_start"
+    warning = f"a unit for --user cannot grant it: {fix}"
+    print(f"{PROGRAM}: warning: the port needs CAP_NET_BIND_SERVICE; {warning}", file=sys.stderr)
+    return [need, "# A unit for systemctl --user cannot grant it."]
+
+
+def _runtime_directories(paths: Sequence[str], own_name: str) -> list[str]:
+    """Return the RuntimeDirectory= lines for these paths' directories in /run, which only root can
     create. systemd removes them at the end, so those of other programs are left out."""
-    http = unix_path_of(config.http or "")
-    paths = (config.bind.removeprefix("ipc://"), f"{config.runtime_dir}/", http)
     names = {found[1] for path in paths if (found := re.match(r"/run/([\w.-]+)/[^/]*$", path))}
     return [
         f"RuntimeDirectory={name}"
         for name in sorted(names)
-        if name in (config.name, "failover-cluster") or not os.path.exists(f"/run/{name}")
+        if name in (own_name, "failover-cluster") or not os.path.exists(f"/run/{name}")
     ]
 
 
-def _start(argv: Sequence[str], environ: Mapping[str, str]) -> list[str]:
+def _start(argv: Sequence[str], environ: Mapping[str, str], names: Sequence[str]) -> list[str]:
     directory = _working_directory(environ)
     program = [os.path.normpath(os.path.join(directory, sys.argv[0]))]
     if not os.path.exists(program[0]):  # ".." after a link
@@ -82,7 +158,7 @@ def _start(argv: Sequence[str], environ: Mapping[str, str]) -> list[str]:
     words = [sys.executable, *(word.replace("$", "$$") for word in (*program, *argv))]
     if PROGRAM.startswith("failover-cluster"):
         words[:2] = program
-    variables = [f"{name}={environ[name]}" for name in _VARIABLES if environ.get(name)]
+    variables = [f"{name}={environ[name]}" for name in names if environ.get(name)]
     if directory != os.getcwd():  # a reload follows the link only if the launcher knows it
         variables.append(f"PWD={directory}")
     return [
@@ -92,7 +168,7 @@ def _start(argv: Sequence[str], environ: Mapping[str, str]) -> list[str]:
     ]
 
 
-def _supervision(config: Config) -> list[str]:
+def _cluster_supervision(config: Config) -> list[str]:
     kill = shutil.which("kill", path=os.defpath)
     reload = f"{kill} -HUP $MAINPID" if kill else '/bin/sh -c "kill -HUP ${MAINPID}"'
     return [
@@ -105,11 +181,21 @@ def _supervision(config: Config) -> list[str]:
         f"TimeoutStopSec={math.ceil(config.stop_timeout_s + STOP_MARGIN_S)}",
         "# The launcher replaces a worker that is killed for lack of memory.",
         "OOMPolicy=continue",
-        "Restart=on-failure",
-        "RestartSec=2",
-        "# Exit code 2 means a wrong configuration.",
-        "RestartPreventExitStatus=2",
+        *_RESTART,
         "# With PrivateTmp=yes, commands such as status need a --runtime-dir outside /tmp above.",
+    ]
+
+
+def _worker_supervision(stop_grace_s: float) -> list[str]:
+    return [
+        "Type=exec",
+        "# Only the main process gets SIGTERM. The worker then finishes its request.",
+        "KillMode=mixed",
+        "# Raise this if the cluster's deadline is longer than the default.",
+        f"TimeoutStopSec={math.ceil(Config().limits.deadline_s + stop_grace_s + STOP_MARGIN_S)}",
+        "# With --key, the main process replaces a worker that is killed for lack of memory.",
+        "OOMPolicy=continue",
+        *_RESTART,
     ]
 
 

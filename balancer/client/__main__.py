@@ -1,4 +1,4 @@
-"""``python -m balancer.client``: requests from the command line, a pipe or a prompt."""
+"""``python -m balancer.client``: the same program as ``failover-cluster call``."""
 
 import sys
 

@@ -13,6 +13,7 @@ from collections.abc import (
     Iterator,
     Sequence,
 )
+from contextlib import nullcontext
 from itertools import islice
 from time import monotonic
 from types import TracebackType
@@ -22,7 +23,7 @@ from balancer.client.calls_and_resending import CallOptions, PackedRequest
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, BaseClient
 from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, LoopConnection
 from balancer.client.connection.dial_and_reconnect import KeyPath
-from balancer.client.map_window import WINDOW, MapPlan, prepare_map
+from balancer.client.map_window import WINDOW, MapPlan, Pack, prepare_map
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import ClientStreamSteps, async_chunks_of
 from balancer.errors import outcome
@@ -43,12 +44,15 @@ class AsyncClient(BaseClient):
         *,
         timeout: float = DEFAULT_TIMEOUT_S,
         key: KeyPath = None,
+        otel: bool = False,
     ) -> None:
         """Start to connect. No error is raised if no balancer is running: calls wait for one.
 
         The arguments and exceptions are those of ``Client``.
         """
         self._timeout_s = checked_seconds("timeout", timeout)
+        if otel:
+            self._trace_calls()
         self._connection = LoopConnection(address, key)
         weakref.finalize(self, self._connection.close_when_possible)  # as in ``Client``
         self._is_closed = False
@@ -91,7 +95,8 @@ class AsyncClient(BaseClient):
         return self._connection.start(self._result_of(request))
 
     async def _result_of(self, request: PackedRequest) -> Any:
-        return outcome(await self._connection.exchange(request), False)
+        with self._start_span("call", request) or nullcontext():
+            return outcome(await self._connection.exchange(request), False)
 
     async def send(
         self,
@@ -108,6 +113,13 @@ class AsyncClient(BaseClient):
         ``reply.status``.
         """
         request = self._pack(payload, timeout, once, id, options)
+        span = self._start_span("call", request)
+        if span is None:
+            return await self._exchange(request)
+        with span:
+            return span.record(await self._exchange(request))
+
+    async def _exchange(self, request: PackedRequest) -> Reply:
         call = self._connection.submit(request)
         try:
             await call.owner
@@ -140,7 +152,9 @@ class AsyncClient(BaseClient):
             ordered=ordered,
             **options,
         )
-        return _Map(self, plan, payloads, pack).answers(return_exceptions, unanswered)
+        span, pack = self._start_map_span(pack, options.get("route"))
+        results = _Map(self, plan, payloads, pack).answers(return_exceptions, unanswered)
+        return results if span is None else span.around_async(results)
 
     @CallableByName
     def stream(
@@ -158,7 +172,9 @@ class AsyncClient(BaseClient):
         worker is freed when Python collects the iterator; ``aclose()`` frees it at once.
         """
         request = self._pack(payload, timeout, once, id, options)
-        return async_chunks_of(self._connection, ClientStreamSteps(request), self)
+        span = self._start_span("stream", request)
+        chunks = async_chunks_of(self._connection, ClientStreamSteps(request), self)
+        return chunks if span is None else span.around_async(chunks)
 
     async def close(self) -> None:
         """Close the connection. Calls that other tasks still wait for raise ``Unavailable``."""
@@ -232,7 +248,7 @@ class _Map:
         client: AsyncClient,
         plan: MapPlan[PackedRequest],
         payloads: Iterable[Any] | AsyncIterable[Any],
-        pack: Callable[[Any], PackedRequest | Exception],
+        pack: Pack,
     ) -> None:
         self._client = client  # a client that is garbage-collected closes its connection
         self._plan = plan
@@ -244,7 +260,7 @@ class _Map:
 
     async def answers(
         self, return_exceptions: bool, payloads: dict[int, Any] | None = None
-    ) -> AsyncIterator[Any]:
+    ) -> AsyncGenerator[Any, None]:
         """Yield the map's results, each in a pair with its payload if ``payloads`` is given. When
         the iteration ends, stop waiting for the requests still in flight."""
         try:

@@ -11,15 +11,17 @@ from balancer.client.calls_and_resending import DEFAULT_TIMEOUT_S as DEFAULT_TIM
 from balancer.client.calls_and_resending import Call, CallOptions, PackedRequest
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
-from balancer.client.map_window import WINDOW, MapPlan, prepare_map
+from balancer.client.map_window import WINDOW, MapPlan, Pack, prepare_map
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import ClientStreamSteps, chunks_of
 from balancer.errors import outcome
 from balancer.text.units import checked_seconds
+from balancer.tracing.requirement import missing_api
 from balancer.wire.reply import Reply
 
 if TYPE_CHECKING:
     from balancer.client.submitted_calls import CallFuture, SubmittedCalls
+    from balancer.tracing.call_spans import CallSpan
 
 DEFAULT_ADDRESS = "tcp://127.0.0.1:5555"
 
@@ -31,6 +33,37 @@ class BaseClient:
     _timeout_s: float
     _is_closed = True
     """True before ``__init__`` has finished and after ``close()``."""
+    _new_span: "type[CallSpan] | None" = None
+    """Set with ``otel``."""
+
+    def _trace_calls(self) -> None:
+        if problem := missing_api():
+            raise ModuleNotFoundError(problem)
+        from balancer.tracing.call_spans import CallSpan
+
+        self._new_span = CallSpan
+
+    def _start_span(self, what: str, request: PackedRequest) -> "CallSpan | None":
+        """With ``otel``, start the span of a call and add its trace to the request."""
+        if self._new_span is None:
+            return None
+        span = self._new_span(what, request.route)
+        request.extra = span.header_fields
+        return span
+
+    def _start_map_span(self, pack: Pack, route: str | None) -> "tuple[CallSpan | None, Pack]":
+        """With ``otel``, start the span of a map. Return it, and a ``pack`` that adds its trace."""
+        if self._new_span is None:
+            return None, pack
+        span = self._new_span("map", route)
+
+        def pack_with_trace(payload: Any) -> PackedRequest | Exception:
+            request = pack(payload)
+            if isinstance(request, PackedRequest):
+                request.extra = span.header_fields
+            return request
+
+        return span, pack_with_trace
 
     def _pack(
         self, payload: Any, timeout: float | None, once: bool, id: Any, options: CallOptions
@@ -77,6 +110,7 @@ class Client(BaseClient):
         *,
         timeout: float = DEFAULT_TIMEOUT_S,
         key: KeyPath = None,
+        otel: bool = False,
     ) -> None:
         """Start to connect. No error is raised if no balancer is running: calls wait for one.
 
@@ -85,10 +119,13 @@ class Client(BaseClient):
         - ``timeout``: seconds for each call that sets no timeout of its own. By default 30, or the
           cluster's ``deadline`` if that is longer.
         - ``key``: the path of the cluster's key file. All tcp connections are then encrypted.
+        - ``otel``: record an OpenTelemetry span for each call, and pass its trace on.
 
         Raises TypeError or ValueError if an address, the timeout or the key file is invalid.
         """
         self._timeout_s = checked_seconds("timeout", timeout)
+        if otel:
+            self._trace_calls()
         self._connection = SharedConnection(address, key)
         # The finalizer keeps the connection out of the garbage collector's reach. The collector
         # would terminate a ZeroMQ context that still has open sockets, and that blocks forever.
@@ -145,7 +182,12 @@ class Client(BaseClient):
         The client has up to 64 submitted calls in flight. Further ones wait until it sends them,
         and their timeout begins then.
         """
-        return self._submit(self._pack(payload, timeout, once, id, options))
+        request = self._pack(payload, timeout, once, id, options)
+        span = self._start_span("call", request)
+        future = self._submit(request)
+        if span is not None:
+            span.end_with(future)
+        return future
 
     def _submit(self, request: PackedRequest) -> "CallFuture":
         # Imported here, because concurrent.futures takes long to load and few programs need it.
@@ -170,7 +212,12 @@ class Client(BaseClient):
 
         The arguments are those of ``call``. No ClusterError is raised: check ``reply.status``.
         """
-        return self._exchange(self._pack(payload, timeout, once, id, options))
+        request = self._pack(payload, timeout, once, id, options)
+        span = self._start_span("call", request)
+        if span is None:
+            return self._exchange(request)
+        with span:
+            return span.record(self._exchange(request))
 
     def _exchange(self, request: PackedRequest) -> Reply:
         return self._connection.exchange(request).reply()
@@ -211,10 +258,13 @@ class Client(BaseClient):
             ordered=ordered,
             **options,
         )
+        span, pack = self._start_map_span(pack, options.get("route"))
         replies = self._run_plan(plan, map(pack, payloads))
         if unanswered is None:
-            return (outcome(reply, return_exceptions) for _, reply in replies)
-        return ((unanswered.pop(n), outcome(reply, return_exceptions)) for n, reply in replies)
+            results = (outcome(reply, return_exceptions) for _, reply in replies)
+        else:
+            results = ((unanswered.pop(n), outcome(one, return_exceptions)) for n, one in replies)
+        return results if span is None else span.around(results)
 
     @CallableByName
     def stream(
@@ -234,7 +284,10 @@ class Client(BaseClient):
         The worker is busy until the iterator has ended or is closed, as by ``break`` in a ``for``
         loop. Raises what ``call`` raises, after the chunks so far.
         """
-        return self._chunks_of(self._pack(payload, timeout, once, id, options))
+        request = self._pack(payload, timeout, once, id, options)
+        span = self._start_span("stream", request)
+        chunks = self._chunks_of(request)
+        return chunks if span is None else span.around(chunks)
 
     def _chunks_of(self, request: PackedRequest) -> Iterator[Any]:
         return chunks_of(self._connection, ClientStreamSteps(request), self)

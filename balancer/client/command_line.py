@@ -70,9 +70,9 @@ class Style:
         return reply_json(reply) if self.is_json else f"{text}\n{reply_details(reply)}"
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None, program: str = "python -m balancer.client") -> int:
     """Run the command. Return its exit status: 0 all answered, 1 some were not, 2 bad arguments."""
-    parser = _parser(os.environ)
+    parser = _parser(os.environ, program)
     options, unknown = parser.parse_known_args(arguments)
     if unknown:
         fix = "select the cluster with --connect ADDRESS, and write the requests last"
@@ -186,9 +186,9 @@ class _ClientParser(argparse.ArgumentParser):
         super().error(short_message(message))
 
 
-def _parser(environ: Mapping[str, str]) -> argparse.ArgumentParser:
+def _parser(environ: Mapping[str, str], program: str) -> argparse.ArgumentParser:
     parser = _ClientParser(
-        prog="python -m balancer.client",
+        prog=program,
         description="Send requests to a running cluster and print the replies.",
         epilog="Without a REQUEST, each line of the standard input is sent as one request. "
         "Empty lines are skipped. "

@@ -226,11 +226,13 @@ class MapPlan(Generic[Payload]):
             self.window = min(self.window + 1, self._window_max)
 
 
+Pack = Callable[[Any], PackedRequest | Exception]
+"""Encodes a payload of a map, or returns why it cannot."""
+
+
 def prepare_map(
     timeout: float, *, window: int, once: bool, keep_going: bool, ordered: bool, **options: Any
-) -> tuple[
-    MapPlan[PackedRequest], Callable[[Any], PackedRequest | Exception], dict[int, Any] | None
-]:
+) -> tuple[MapPlan[PackedRequest], Pack, dict[int, Any] | None]:
     """Check the arguments of a ``map``. Return its flow control and a function that encodes its
     payloads. Unless ``ordered``, also return the dict in which that function keeps them by
     index."""

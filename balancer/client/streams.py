@@ -86,7 +86,8 @@ class ClientStreamSteps(StreamSteps):
         id = os.urandom(ID_BYTES)
         self.stream = StreamBinding()
         super().__init__(request, id, self.stream)
-        self.first = replace(request, extra={"hello": True, "stream": id}, stream=self.stream)
+        extra = {**(request.extra or {}), "hello": True, "stream": id}
+        self.first = replace(request, extra=extra, stream=self.stream)
         self.next = self.request("next")
         self.close = self.request("close")
 

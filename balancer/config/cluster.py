@@ -3,7 +3,7 @@ result."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, fields, replace
 from typing import Any
 
 from balancer.config.addresses import check_is_local, is_loopback, unix_path_of
@@ -19,10 +19,10 @@ from balancer.config.pools import (
     check_weights,
     read_pool,
 )
-from balancer.config.value_types_and_ranges import DURATION_MIN_S, HANDLER, WORKERS_MAX
+from balancer.config.value_types_and_ranges import DURATION_MIN_S, HANDLER, WORKERS_MAX, WorkerCount
 from balancer.control.runtime_directory import path_of
 from balancer.core.limits import Limits
-from balancer.core.pool_settings import Policy
+from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from balancer.net.keys.key_file import read_secrets
 from balancer.net.keys.token_file import read_tokens
 from balancer.text.app_names import without_arguments
@@ -55,8 +55,8 @@ class Config(Settings):
     def missing_protection(self, flag: str) -> list[str]:
         """Return the flags that the web server of ``flag`` lacks to listen beyond loopback."""
         files = {"--tls-cert": self.tls_cert, "--tls-key": self.tls_key, "--token": self.token}
-        if flag == "--http" and self.allow_plain_http:
-            return []
+        if self.allow_plain_http and not (flag == "--dashboard" and self.dashboard_admin):
+            return []  # without TLS and a token, the dashboard serves only metrics and probes
         if flag == "--http" and self.app is not None:
             del files["--token"]  # the application authenticates its users
         return [name for name, path in files.items() if path is None]
@@ -68,6 +68,15 @@ class Config(Settings):
     def concurrency_of(self, pool: PoolConfig) -> int:
         """Return how many requests each worker that is started for this pool may hold at once."""
         return self.concurrency if pool.concurrency is None else pool.concurrency
+
+    def pool_settings(self) -> dict[str, PoolSettings]:
+        """Return what the balancer's core must know of each pool, by name and in their order."""
+        settings = {pool.name: pool.settings for pool in self.pools}
+        for pool in self.pools:
+            if pool.workers_min is not None:
+                bounds = WorkerRange(pool.workers_min, self.concurrency_of(pool))
+                settings[pool.name] = replace(pool.settings, range=bounds)
+        return settings
 
     def pools_keeping_empty(self) -> set[str]:
         """Return the names of the pools where returning None or "" answers and does not decline."""
@@ -126,7 +135,10 @@ def to_toml(config: Config) -> str:
     for pool in config.pools:
         keys = ["name", "handler", "workers"] if pool.handler else ["name", "endpoints", "probe"]
         keys += [key for key in optional if getattr(pool, key) != getattr(plain, key)]
-        lines += ["", "[[pool]]", *(f"{key} = {quote(getattr(pool, key))}" for key in keys)]
+        values = {key: getattr(pool, key) for key in keys}
+        if pool.workers_min is not None:
+            values["workers"] = str(pool.count)
+        lines += ["", "[[pool]]", *(f"{key} = {quote(value)}" for key, value in values.items())]
         if pool.env:
             lines.append(env_line(pool.env))
         for variables in pool.worker:
@@ -166,7 +178,9 @@ def from_options(pools: Sequence[Mapping[str, Any]], options: Mapping[str, Any])
 
 
 def _build(
-    drafts: Sequence[Mapping[str, Any]], settings: Mapping[str, Any], workers: int | None = None
+    drafts: Sequence[Mapping[str, Any]],
+    settings: Mapping[str, Any],
+    workers: WorkerCount | None = None,
 ) -> Config:
     if settings.get("app") is not None:
         drafts = drafts or [{"handler": without_arguments(settings["app"])}]
@@ -178,6 +192,9 @@ def _build(
         limits=_limits(settings),
         **_chosen(settings, Config),
     )
+    count = settings.get("workers")
+    if count and count.least < count.most and not any(pool.handler for pool in config.pools):
+        raise ConfigError("a range of workers needs a handler: endpoints are started elsewhere")
     _check_times(config.limits)
     check_workers(config)
     _check_app(config)
@@ -311,7 +328,7 @@ def _check_web_access(config: Config) -> None:
         missing = " ".join(f"{name} FILE" for name in config.missing_protection(flag))
         if address and missing and not is_loopback(host) and not unix_path_of(address):
             needs = "TLS" if flag == "--http" and config.app else "TLS and a token"
-            plain = "; in a container, add --allow-plain-http" if flag == "--http" else ""
+            plain = _plain_http_hint(config, flag)
             raise ConfigError(
                 f"refused: other machines could reach {address}, which needs {needs}; "
                 f"add {missing}, or write 127.0.0.1:{port}{plain}"
@@ -327,6 +344,13 @@ def _check_web_access(config: Config) -> None:
             Certificate(tls_cert, tls_key)
     except ValueError as error:
         raise ConfigError(str(error)) from None
+
+
+def _plain_http_hint(config: Config, flag: str) -> str:
+    if flag == "--http":
+        return "; in a container, add --allow-plain-http"
+    without = " without --dashboard-admin" if config.dashboard_admin else ""
+    return f"; for only the metrics and probes, give --allow-plain-http{without}"
 
 
 def _check_pools(config: Config) -> None:

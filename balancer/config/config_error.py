@@ -5,6 +5,7 @@ from typing import Any
 
 from balancer.config.value_types_and_ranges import SWITCH, ValueType
 from balancer.text.printable_text import quoted, short_message
+from balancer.text.similar_names import intended_name
 
 
 class ConfigError(ValueError):
@@ -38,10 +39,6 @@ def read_all(kind: ValueType, values: object, source: str) -> tuple[Any, ...]:
 def check_keys(source: str, table: Mapping[str, Any], known: Sequence[str]) -> None:
     for key in table:
         if key not in known:
-            import difflib
-
-            nearest = difflib.get_close_matches(key, known, n=1)
-            hint = (
-                f"the nearest is {nearest[0]!r}" if nearest else f"write one of {', '.join(known)}"
-            )
+            nearest = intended_name(key, known)
+            hint = f"the nearest is {nearest!r}" if nearest else f"write one of {', '.join(known)}"
             raise ConfigError(f"{source}: unknown option {quoted(key)}; {hint}")

@@ -1,4 +1,8 @@
-"""Read options from the command line, the environment and a TOML file."""
+"""Read options from the command line, the environment and a TOML file.
+
+The file may be UTF-8, UTF-16 or UTF-32, with a byte-order mark and any line ends. For a Windows
+code page, the error names the line.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -9,13 +13,11 @@ from balancer.config.options import FILE_KINDS, OPTIONS, VARIABLE_PREFIX, VARIAB
 from balancer.config.pools import POOL_KEYS, read_pool
 from balancer.config.value_types_and_ranges import HANDLER
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
+from balancer.text.similar_names import SIMILARITY_MIN
 from balancer.text.text_files import check_line, lookalike_hint, read_lines
 from balancer.text.units import format_size_bytes
 
 FILE_BYTES_MAX = 4 << 20
-
-_ALMOST = 0.8
-"""Similarity, as difflib's ratio, from which an unknown name is taken for a misspelt option."""
 
 
 class File(NamedTuple):
@@ -73,7 +75,7 @@ def _check_variables(environ: Mapping[str, str]) -> None:
             import difflib
 
             name = variable.removeprefix(VARIABLE_PREFIX)
-            for nearest in difflib.get_close_matches(name, known, n=1, cutoff=_ALMOST):
+            for nearest in difflib.get_close_matches(name, known, n=1, cutoff=SIMILARITY_MIN):
                 raise ConfigError(f"{variable} is no option; write {known[nearest]}, or unset it")
 
 

@@ -63,6 +63,7 @@ class Settings:
     max_rss_bytes: int | None = None
     log_format: str = "text"
     access_log: bool = False
+    otel: bool = False
     dashboard: str | None = None
     """HOST:PORT of the dashboard; None without one."""
     dashboard_admin: bool = False
@@ -142,9 +143,14 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option(
             "workers",
             WORKERS,
-            "worker processes of each pool",
+            "worker processes of each pool; with a range like 0..8, as many as the requests need",
             "usable CPUs for one handler; 1 each for several, and for the demo",
             short_flag="-w",
+        ),
+        Option(
+            "scale_down_after",
+            DURATION,
+            "with a range of workers: stop a worker that has been idle for this long",
         ),
         Option(
             "concurrency",
@@ -229,7 +235,8 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option(
             "allow_plain_http",
             SWITCH,
-            "let http listen beyond loopback without TLS and a token, as in a container",
+            "allow http, and the metrics and probes of dashboard, beyond loopback without TLS and "
+            "a token, as in a container",
         ),
         Option(
             "tls_cert",
@@ -255,6 +262,7 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             "log lines for people or for machines",
         ),
         Option("access_log", SWITCH, "log a line for each finished request, with all its attempts"),
+        Option("otel", SWITCH, "record an OpenTelemetry span for each attempt"),
     ),
     "time": (
         Option(

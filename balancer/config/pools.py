@@ -21,6 +21,7 @@ from balancer.config.value_types_and_ranges import (
     WEIGHT,
     WORKERS,
     WORKERS_MAX,
+    WorkerCount,
     choice,
 )
 from balancer.core.pool_settings import NO_ROUTE, Policy, PoolSettings
@@ -65,6 +66,9 @@ class PoolConfig:
     name: str
     handler: str | None
     workers: int = 0
+    """The number of workers; with a range, its upper bound."""
+    workers_min: int | None = None
+    """The lower bound of a range; None if the number is fixed."""
     concurrency: int | None = None
     """How many requests each worker may hold at once; None to use the cluster's ``concurrency``."""
     endpoints: tuple[str, ...] = ()
@@ -89,6 +93,20 @@ class PoolConfig:
         """Return the environment variables set for the worker with this number, counted from 1."""
         own = self.worker[(number - 1) % len(self.worker)] if self.worker else ()
         return dict(self.env + own)
+
+    @property
+    def count(self) -> WorkerCount:
+        least = self.workers if self.workers_min is None else self.workers_min
+        return WorkerCount(least, self.workers)
+
+    def with_count(self, count: WorkerCount) -> "PoolConfig":
+        least = count.least if count.least < count.most else None
+        return replace(self, workers=count.most, workers_min=least)
+
+    @property
+    def first_workers(self) -> int:
+        """How many workers start with the cluster. One must, to prove that the code loads."""
+        return self.workers if self.workers_min is None else max(self.workers_min, 1)
 
     @property
     def slots(self) -> tuple[str, ...]:
@@ -187,7 +205,7 @@ def _read_variable(name: object, value: object, source: str) -> tuple[str, str]:
 
 
 def build_pools(
-    drafts: Sequence[Mapping[str, Any]], workers: int | None, settings: Mapping[str, Any]
+    drafts: Sequence[Mapping[str, Any]], workers: WorkerCount | None, settings: Mapping[str, Any]
 ) -> tuple[PoolConfig, ...]:
     """Create the pools from their parsed tables, with defaults for names and sizes. ``workers``,
     from a flag or a variable, overrides the size of every pool."""
@@ -197,9 +215,12 @@ def build_pools(
     pools = []
     for draft, name in zip(drafts, _names(drafts), strict=True):
         named = workers or draft.get("workers") or settings.get("workers")
-        count = named or len(draft.get("worker", ())) or default
-        own = {"workers": count} if "handler" in draft else {}
-        pools.append(PoolConfig(**{"handler": None, **draft, "name": name, **own}))
+        number = len(draft.get("worker", ())) or default
+        keys: dict[str, Any] = {"handler": None, **draft, "name": name, "workers": 0}
+        pool = PoolConfig(**keys)
+        pools.append(
+            pool.with_count(named or WorkerCount(number, number)) if pool.handler else pool
+        )
     return tuple(pools)
 
 
@@ -227,13 +248,19 @@ def _join(tables: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
                 )
     joined["worker"] = tuple(one for table in tables for one in _variables_of_workers(table))
     if any("workers" in table for table in tables):
-        joined["workers"] = len(joined["worker"])
+        joined["workers"] = WorkerCount(len(joined["worker"]), len(joined["worker"]))
     return joined
 
 
 def _variables_of_workers(table: Mapping[str, Any]) -> list[Variables]:
     own = table.get("worker") or ((),)
-    workers = islice(cycle(own), table.get("workers", len(own)))
+    count = table.get("workers", WorkerCount(len(own), len(own)))
+    if count.least < count.most:
+        raise ConfigError(
+            f"the pools called {table['name']!r} share a queue, so one of them cannot have a "
+            "range; write one [[pool]] with the range, and a [[pool.worker]] for each environment"
+        )
+    workers = islice(cycle(own), count.most)
     return [tuple(dict(table.get("env", ()) + one).items()) for one in workers]
 
 

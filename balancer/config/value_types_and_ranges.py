@@ -41,6 +41,7 @@ class ValueType(NamedTuple):
     """How to parse and write one type of option value. ``read`` raises ValueError."""
 
     metavar: str
+    """The allowed values, as ``--help`` shows them. ``|`` separates alternatives."""
     read: Callable[[str], Any]
     write: Callable[[Any], str]
     """Formats a value as text that ``read`` accepts."""
@@ -66,21 +67,22 @@ def or_off(some: ValueType) -> ValueType:
 
 def or_none(word: str, some: ValueType) -> ValueType:
     """Extend the option type ``some`` to also accept ``word``, which is read as None."""
-    return _or_special(some, word, None, some.metavar)
+    return _or_special(some, word, None)
 
 
 def or_word(some: ValueType, word: str) -> ValueType:
     """Extend the option type ``some`` to also accept ``word``, which is read as itself."""
-    return _or_special(some, word, word, f"{some.metavar}|{word}")
+    return _or_special(some, word, word)
 
 
-def _or_special(some: ValueType, word: str, special: object, metavar: str) -> ValueType:
+def _or_special(some: ValueType, word: str, special: object) -> ValueType:
     def read(text: str) -> Any:
         try:
             return special if text == word else some.read(text)
         except ValueError as error:
             raise ValueError(f"{error}, or {word!r}") from error
 
+    metavar = f"{some.metavar}|{word}"
     return ValueType(metavar, read, lambda value: word if value == special else some.write(value))
 
 
@@ -92,6 +94,31 @@ def _count(maximum: int = COUNT_MAX, minimum: int = 1) -> ValueType:
         return int(text)
 
     return ValueType("N", read, str, is_bare=True)
+
+
+class WorkerCount(NamedTuple):
+    """How many workers a pool has. Both bounds are equal for a fixed number."""
+
+    least: int
+    most: int
+
+    def __str__(self) -> str:
+        return str(self.most) if self.least == self.most else f"{self.least}..{self.most}"
+
+
+def _read_workers(text: str) -> WorkerCount:
+    bounds = re.fullmatch(r"([0-9]{1,9})\.\.([0-9]{1,9})", text)
+    if bounds is None:
+        if ".." in text or re.fullmatch(r"[0-9]+ ?[-:,] ?[0-9]+", text):
+            raise ValueError(f"{text!r} is not a range; write it like 1..8")
+        number = _count(WORKERS_MAX).read(text)
+        return WorkerCount(number, number)
+    least, most = map(int, bounds.groups())
+    if least > most:
+        raise ValueError(f"{text!r} is not a range; write the smaller number first, like 1..8")
+    if not 1 <= most <= WORKERS_MAX:
+        raise ValueError(f"{text!r} is out of range; end it with a number from 1 to {WORKERS_MAX}")
+    return WorkerCount(least, most)
 
 
 def _read_name(text: str) -> str:
@@ -202,7 +229,7 @@ SIZE = ValueType("SIZE", _read_size, format_size_bytes)
 COUNT = _count()
 BATCH = _count(BATCH_MAX)
 CONCURRENCY = _count(CONCURRENCY_MAX)
-WORKERS = _count(WORKERS_MAX)
+WORKERS = ValueType("N|MIN..MAX", _read_workers, str, is_bare=True)
 WEIGHT = _count(WEIGHT_MAX, minimum=0)
 SWITCH = choice(_SWITCH_TEXTS | {"on": True, "off": False})._replace(metavar="", is_bare=True)
 FILE = ValueType("FILE", str, str)

@@ -103,6 +103,16 @@ class RemoveSlot(TypedDict):
     slot: str
 
 
+class SpareSlot(TypedDict):
+    """Let the slot of a pool with a range get a worker on demand. Retire one that it still has."""
+
+    op: Literal["spare"]
+    slot: str
+    pool: str
+    is_free: bool
+    """False while its last process still exits. The message is then sent again."""
+
+
 class Dial(AboutWorker):
     """Connect to a worker process that listens."""
 
@@ -243,6 +253,14 @@ class RecycleRequest(_RestartRequest):
     why: str
 
 
+class ScaleRequest(TypedDict):
+    """Start a worker in a spare slot, or stop the idle worker of a slot. The launcher answers with
+    ``AddSlot`` or ``SpareSlot``, which hold even if this message has crossed one of its own."""
+
+    op: Literal["start", "stop"]
+    slot: str
+
+
 # --- from the balancer: answers to queries --------------------------------------------------------
 
 
@@ -333,10 +351,10 @@ class InUse(TypedDict):
 # --- all messages ---------------------------------------------------------------------------------
 
 Query = StatusQuery | TraceQuery
-SlotCommand = AddSlot | RetireSlot | RemoveSlot | Dial | Exited
+SlotCommand = AddSlot | RetireSlot | RemoveSlot | SpareSlot | Dial | Exited
 Command = Reconfigure | Watch | Drain | SlotCommand | Query | InUseQuery
 
 Answer = Status | Traces
 RestartRequest = KillRequest | ReplaceRequest | RecycleRequest
 WorkerReport = Ready | Disconnected | Lost | RestartRequest
-Report = Bound | BindFailed | KeepOnceId | LogLine | WorkerReport | Answer | InUse
+Report = Bound | BindFailed | KeepOnceId | LogLine | WorkerReport | ScaleRequest | Answer | InUse

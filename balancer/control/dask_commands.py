@@ -18,8 +18,18 @@ class EngineSettings(TypedDict):
     key: str | None
     project: str
     had_workers: bool
+    spare: list[str]
+    """As in ``SpareSlots``."""
     waiter: float | None
     """Identifies the user's command that waits for the result, if there is one."""
+
+
+class SpareSlots(TypedDict):
+    """Have no worker in these slots, and one in each other. A worker stops once the balancer has
+    disconnected from it."""
+
+    op: Literal["spare"]
+    spare: list[str]
 
 
 class RestartWorker(TypedDict):
@@ -37,4 +47,6 @@ class Stop(TypedDict):
     op: Literal["stop"]
 
 
-DaskCommand = EngineSettings | RestartWorker | KillWorker | Stop | InUse | RestartRequest
+DaskCommand = (
+    EngineSettings | SpareSlots | RestartWorker | KillWorker | Stop | InUse | RestartRequest
+)

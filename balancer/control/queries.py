@@ -12,7 +12,8 @@ request                                       reply
 ``restart``: ``worker``, or all without       the same
 ``restart_older``: ``worker``, ``since``;     ``done``; ``since``: an instant, with which to ask
 both may be null                              again until ``done`` is true
-``scale``: ``pool``, ``workers``              the same
+``scale``: ``pool``, ``workers``, which is    ``did`` and ``changed``
+a number or a range like ``"1..8"``
 ``trace``: ``request``, or ``last`` and       ``requests``: see ``balancer.server.reports.traces``
 ``troubled``
 ``events``: ``last``, ``follow``              an ``event`` for each; then ``events`` with ``count``,

@@ -1,10 +1,15 @@
-"""Tell from a cluster's status whether it is ready for requests."""
+"""Tell from a cluster's status whether it is ready for requests.
+
+A pool that is added or restarted after the start does not make the cluster unready. A pool that
+starts a worker on demand is ready without one, unless a worker of it is down or restarts.
+"""
 
 from collections.abc import Mapping
 from typing import Any
 
 IN_ROTATION = ("idle", "busy")
 """The states of workers that get requests, as ``status`` names them."""
+_NOT_UP = ("starting", "connecting", "down", "failed")
 
 
 def why_not_ready(status: Mapping[str, Any]) -> str:
@@ -14,4 +19,20 @@ def why_not_ready(status: Mapping[str, Any]) -> str:
     if starting := status["cluster"].get("starting_pools"):  # older versions do not report them
         return f"no worker has been ready yet in: {', '.join(starting)}"
     can_serve = any(worker["state"] in IN_ROTATION for worker in status["workers"])
-    return "" if can_serve else "0 in rotation"
+    return "" if can_serve or _has_pool_on_demand(status) else "0 in rotation"
+
+
+def _has_pool_on_demand(status: Mapping[str, Any]) -> bool:
+    """Return True if some pool starts a worker for the next request, or is starting one.
+
+    A pool does not count while one of its workers has died or cannot start: the next one may fail
+    in the same way. Older versions report neither ``spare`` nor ``is_scaling``.
+    """
+    pools = {pool["name"] for pool in status["pools"] if pool.get("spare")}
+    broken = set()
+    for worker in status["workers"]:
+        if worker.get("is_scaling"):
+            pools.add(worker["pool"])
+        elif worker["state"] in _NOT_UP:
+            broken.add(worker["pool"])
+    return bool(status["totals"] and pools - broken)  # no totals: the balancer does not answer

@@ -4,6 +4,11 @@ Its path is ``/tmp/failover-cluster-UID/NAME``. That is short, because the path 
 have at most 107 bytes. It is the same in every shell of a user, so that commands find it. Where
 /tmp cannot be written, as in some containers, variables name another directory. The option
 ``runtime_dir`` overrides both.
+
+If the directory or its files are removed, they are created again within a second, with the same
+checks of owner and mode. On Linux, commands wait for that. An ipc address of the cluster is bound
+again as soon as its directory exists. Running workers keep serving, and are replaced when the
+balancer next has to connect to them. While the directory cannot be created, no process can start.
 """
 
 import contextlib

@@ -44,6 +44,7 @@ def render(status: Mapping[str, Any]) -> str:
     blocks = (
         _cluster_lines(status["cluster"]),
         _worker_lines(status["workers"]),
+        [_range_line(pool) for pool in status["pools"] if range_text(pool)],
         pools,
         [f"{one['pool']} is not preloaded: {printable_line(one['why'])}" for one in unusable],
         *(_stack_lines(worker) for worker in status["workers"] if worker["stack"]),
@@ -62,6 +63,22 @@ def _cluster_lines(cluster: Mapping[str, Any]) -> list[str]:
         f"launcher {_cell(cluster['launcher_pid'])}  balancer {_cell(cluster['balancer_pid'])}"
         f"{restarted}  started {_cell(cluster['started_at'])}",
     ]
+
+
+def range_text(pool: Mapping[str, Any]) -> str | None:
+    """Return a pool's range of workers, like "1..8". Return None for a single number, and for the
+    pools of an older cluster."""
+    least = pool.get("workers_min")
+    most = pool.get("workers_max")
+    return None if least == most else f"{least}..{most}"
+
+
+def _range_line(pool: Mapping[str, Any]) -> str:
+    return (
+        f"pool {_cell(pool['name'])} has {plural(pool['workers'], 'worker')} "
+        f"of {range_text(pool)}: {pool['started_on_demand']} started on demand, "
+        f"{pool['stopped_idle']} stopped when idle"
+    )
 
 
 def pool_lines(pools: Sequence[Mapping[str, Any]]) -> list[str]:

@@ -4,14 +4,15 @@ Nothing else changes the core's state. The dispatcher passes each event to one p
 the table in its constructor says. The parts share one ``CoreState``, which collects their actions.
 Events that concern several parts, such as a reload or a drain, are handled at the end of this file.
 
-Three jobs may follow a handler:
+Four jobs may follow a handler:
 
 1. The waiting requests are scheduled again. A handler that changes which workers there are usually
    does that itself. Two flags put it off. With ``must_reschedule``, ``expire`` does it once, after
    the last timer that is due. ``has_readmitted`` is set if scheduling itself has ended a worker's
    pause early; ``step`` then does it when the handler has returned.
-2. If pools have ``overflow``, requests that still wait go to idle workers of their fallback pools.
-3. If suspects wait for a process of their own, ``isolation.py`` reserves one and sends them to it.
+2. If pools have a range, ``scaling.py`` starts workers for the requests that still wait.
+3. If pools have ``overflow``, these requests go to idle workers of their fallback pools meanwhile.
+4. If suspects wait for a process of their own, ``isolation.py`` reserves one and sends them to it.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -31,6 +32,7 @@ from balancer.core.outcomes.timeouts import Timeouts
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pool_settings import NO_SETTINGS, PoolSettings
 from balancer.core.pools.pool import Pool, Pools
+from balancer.core.pools.spare_slots import Spare
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
@@ -40,6 +42,7 @@ from balancer.core.scheduling.ended_waits import EndedWaits
 from balancer.core.scheduling.hedging import Hedging
 from balancer.core.scheduling.isolation import Isolation
 from balancer.core.scheduling.overflow import Overflow
+from balancer.core.scheduling.scaling import Scaling
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.timers import Alarm
 
@@ -82,6 +85,7 @@ class Dispatcher:
         self._isolation = isolation
         self._hedging = Hedging(core, requests, scheduler, attempts)
         self._overflow = Overflow(core, requests.queue, attempts)
+        self._scaling = Scaling(core, requests.queue, scheduler, workers)
         self._drain_alarm: Alarm | None = None
         self._usual_handlers: dict[type[Event], Handler] = {
             # From clients.
@@ -130,6 +134,11 @@ class Dispatcher:
             ev.CancelIgnored: lane_faults.on_cancel_ignored,
             ev.WorkerClosing: lane_faults.on_closing,
             ev.IsolationEnded: isolation.on_ended,
+            # About pools with a range.
+            ev.SlotSpare: self._on_slot_spare,
+            ev.IdleDue: self._scaling.on_idle_due,
+            ev.IdleAnswered: self._scaling.on_idle_answered,
+            ev.IdleUnanswered: self._scaling.on_idle_unanswered,
         }
         self._handlers = self._choose_handlers()
 
@@ -174,26 +183,35 @@ class Dispatcher:
         while self._spoilt.has_readmitted or self._scheduler.must_reschedule:
             self._spoilt.has_readmitted = False
             self._scheduler.reschedule_all(now)
-            self._overflow.serve(now)
+            self._scale_and_overflow(now)
             self._isolation.serve(now)
+        if self._core.pools.have_range:
+            self._scaling.follow(now)  # requests may wait because a process was reserved
+
+    def _scale_and_overflow(self, now: float) -> None:
+        # Scaling comes first, or a pool without workers would leave all to its fallback pool.
+        if self._core.pools.have_range:
+            self._scaling.follow(now)
+        if self._core.pools.have_overflow:
+            self._overflow.serve(now)
+            if self._core.pools.have_range:
+                self._scaling.follow(now)  # the fallback pool may have no idle worker left
 
     def _choose_handlers(self) -> dict[type[Event], Handler]:
-        """Return the table of handlers. If pools have ``overflow``, each handler also serves that.
-        Other clusters do not pay for the check."""
-        if not self._core.pools.have_overflow:
+        """Return the table of handlers. If pools have a range or ``overflow``, each handler also
+        serves those. Other clusters do not pay for the check."""
+        if not (self._core.pools.have_range or self._core.pools.have_overflow):
             return self._usual_handlers
-        return {
-            event: self._with_overflow(handle) for event, handle in self._usual_handlers.items()
-        }
+        return {event: self._with_jobs(handle) for event, handle in self._usual_handlers.items()}
 
-    def _with_overflow(self, handle: Handler) -> Handler:
-        def handle_and_overflow(event: Any, now: float) -> None:
+    def _with_jobs(self, handle: Handler) -> Handler:
+        def handle_with_jobs(event: Any, now: float) -> None:
             handle(event, now)
-            # If ``_reschedule`` is about to run, it serves the overflow itself.
+            # If ``_reschedule`` is about to run, it does these jobs itself.
             if not (self._scheduler.must_reschedule or self._spoilt.has_readmitted):
-                self._overflow.serve(now)
+                self._scale_and_overflow(now)
 
-        return handle_and_overflow
+        return handle_with_jobs
 
     # --- what the main loop and the status read ---------------------------------------------------
 
@@ -272,6 +290,17 @@ class Dispatcher:
             self._reroute()
         self._workers.on_slot_retired(event.slot, now)
 
+    def _on_slot_spare(self, event: ev.SlotSpare, now: float) -> None:
+        pools = self._core.pools
+        had_range = pools.have_range
+        if pools.update_order(leaving=event.slot):
+            self._reroute()
+        state = Spare.FREE if event.is_free else Spare.STOPPING
+        self._workers.on_slot_spare(event.slot, pools.named(event.pool), state, now)
+        if not had_range:  # the pool had one under an earlier balancer
+            self._handlers = self._choose_handlers()
+            self._scale_and_overflow(now)
+
     def _on_reconfigured(self, event: ev.Reconfigured, now: float) -> None:
         """Use new limits and pools from now on. Open requests keep their timers."""
         self._core.limits = event.limits
@@ -279,8 +308,9 @@ class Dispatcher:
         self._reroute()
         self._hedging.reconfigure(now)
         self._scheduler.reschedule_all(now)
+        self._scaling.reconfigure()
         self._handlers = self._choose_handlers()
-        self._overflow.serve(now)
+        self._scale_and_overflow(now)
 
     def _reroute(self) -> None:
         """Work out again which pools serve each open request, after the pools have changed."""

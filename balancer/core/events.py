@@ -264,6 +264,25 @@ class SlotRetired:
 
 
 @record
+class SlotSpare:
+    """Event: a slot of a pool with a range has no worker, and gets one when the core asks."""
+
+    slot: str
+    pool: str
+    is_free: bool = True
+    """False while its last process still exits."""
+
+
+@record
+class IdleAnswered:
+    """Event: a worker has answered ``AskIdle``."""
+
+    worker: WorkerId
+    background_work: str = ""
+    """A text for the log that names a task or a thread. Empty if the worker has none."""
+
+
+@record
 class Reconfigured:
     """The configuration was reloaded: these are the new limits, and the pools in their order."""
 
@@ -481,6 +500,20 @@ class StreamIdle:
 
 
 @record
+class IdleDue:
+    """Timer: check whether workers of this pool have been idle for ``scale_down_after``."""
+
+    pool: str
+
+
+@record
+class IdleUnanswered:
+    """Timer: a worker has still not answered ``AskIdle``."""
+
+    worker: WorkerId
+
+
+@record
 class DrainTimedOut:
     pass
 
@@ -501,6 +534,8 @@ Timer = (
     | BatchWaitEnded
     | HedgeDue
     | StreamIdle
+    | IdleDue
+    | IdleUnanswered
     | DrainTimedOut
 )
 Event = (
@@ -517,6 +552,8 @@ Event = (
     | SlotAdded
     | SlotRemoved
     | SlotRetired
+    | SlotSpare
+    | IdleAnswered
     | Reconfigured
     | WorkerConnected
     | WorkerReady
@@ -697,6 +734,28 @@ class Released:
 
 
 @record
+class StartWorker:
+    """Action: have the launcher start a worker in a spare slot."""
+
+    slot: str
+
+
+@record
+class AskIdle:
+    """Action: ask an idle worker whether it has background work. It gets no request until
+    ``IdleAnswered``. If that is impossible, report WorkerLost."""
+
+    worker: WorkerId
+
+
+@record
+class StopWorker:
+    """Action: have the launcher make the slot of an idle worker spare. ``Released`` follows."""
+
+    worker: WorkerId
+
+
+@record
 class Ejected:
     """A notice for logs and metrics: the worker gets no requests for a time, after failures in a
     row."""
@@ -754,6 +813,9 @@ Action = (
     | Replace
     | Spoilt
     | Released
+    | StartWorker
+    | AskIdle
+    | StopWorker
     | Ejected
     | Readmitted
     | TryFailed

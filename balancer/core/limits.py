@@ -46,6 +46,8 @@ class Limits:
     the request's deadline for a worker that our launcher starts, otherwise UNSEEN_GRACE_S."""
     hang_kill_after_s: float = 2.0
     """How long after its timeout a worker may hold a request before it is killed."""
+    scale_down_after_s: float = 60.0
+    """How long a worker of a pool with a range is idle before it stops."""
     ejection_tries: int = 3
     """After this many invalid replies or timeouts in a row, a worker is ejected."""
     ejection_s: float | None = 5.0

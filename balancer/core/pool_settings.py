@@ -1,4 +1,4 @@
-"""The settings of a pool that decide where requests go: routes, weight, policy and overflow."""
+"""The settings of a pool that decide where requests go: routes, weight, policy and others."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -21,6 +21,16 @@ class Policy(StrEnum):
     """The one with the shortest average time for a request."""
 
 
+@dataclass(frozen=True, slots=True)
+class WorkerRange:
+    """The settings of a pool that has as many workers as it needs. Its slots are the upper
+    bound."""
+
+    least: int
+    concurrency: int = 1
+    """How many requests a new worker will take at once. The pool may have no worker to tell."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PoolSettings:
     """The settings that decide which requests a pool gets, and which worker it asks first."""
@@ -35,6 +45,8 @@ class PoolSettings:
     """The pool whose idle workers take requests while all workers of this one are busy."""
     on_empty_next_pool: bool | None = None
     """Whether an empty reply excludes the whole pool. None: as ``Limits`` says."""
+    range: WorkerRange | None = None
+    """None if the number of workers is fixed."""
 
     def is_left_after_empty(self, limits: Limits) -> bool:
         """Return True if a request that one worker declines skips the rest of this pool."""

@@ -10,6 +10,7 @@ import time
 import warnings
 from asyncio import open_unix_connection
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from typing import cast
@@ -27,8 +28,8 @@ from balancer.process.parent_death import attach_to_launcher
 from balancer.text.slow_requests import BLOCKED_LOOP
 
 ROUND_S = 0.2
-FIRST_ROUNDS_MAX = 15
-"""The first workers wait this many rounds for hosts that are connecting, to spread evenly."""
+FIRST_WAIT_MAX_S = 3.0
+"""The first workers wait this long for hosts that are connecting, to spread evenly."""
 
 
 class RestartFailed(Exception):
@@ -52,12 +53,14 @@ class Restart:
         workers: Iterable[PlacedWorker],
         hosts: Collection[Host],
     ) -> bool:
-        """Return True if the old workers have ended, and the balancer uses a replacement for each.
-        Raise RestartFailed if a new one cannot start."""
+        """Return True if the old workers have ended, and the balancer uses a replacement in each
+        slot that is not spare. Raise RestartFailed if a new one cannot start."""
         if not hosts and time.monotonic() > self._began_at + self._hosts_timeout_s:
             raise RestartFailed("there is no Dask worker: start one, then restart again")
         are_in_use = True
         for pool in pools:
+            if self.name is None and pool.needs_proof:
+                are_in_use = False
             for name, number in pool.slots.items():
                 if self._covers(name):
                     started_at, error = pool.failures.get(number, (0.0, ""))
@@ -66,7 +69,8 @@ class Restart:
                             f"{name} starts on no Dask worker ({error}); running workers keep "
                             "serving: correct the error, then restart again"
                         )
-                    are_in_use &= number in pool.current and pool.current[number].is_in_use
+                    if number not in pool.spare:
+                        are_in_use &= number in pool.current and pool.current[number].is_in_use
         covered = (worker for worker in workers if self._covers(worker.name))
         return are_in_use and all(worker.started_at > self._began_at for worker in covered)
 
@@ -83,6 +87,8 @@ class Engine:
         self._workers: dict[int, PlacedWorker] = {}
         self._pools: dict[str, PoolPlacement] = {}
         self._restarts: list[Restart] = []
+        self._is_round_due = asyncio.Event()
+        """Set to begin the next round early, because requests may wait for it."""
         self._watch = SchedulerWatch(
             settings["config"]["on"],
             Path(str(settings["key"])).read_text(),
@@ -111,15 +117,20 @@ class Engine:
             await asyncio.sleep(ROUND_S / 4)
 
     async def _run_rounds(self) -> None:
+        wait_ends_at = time.monotonic() + FIRST_WAIT_MAX_S
         for number in count(1):
+            self._is_round_due.clear()
             is_connecting = any(host.is_connecting for host in self._watch.hosts)
-            if not is_connecting or number > FIRST_ROUNDS_MAX:
+            if not is_connecting or time.monotonic() >= wait_ends_at:
                 for pool in self._pools.values():
                     pool.update()
             addresses = {name: pool.addresses(number) for name, pool in self._pools.items()}
-            self._launcher.send("placed", addresses=addresses, round=number)
+            free = [slot for pool in self._pools.values() for slot in pool.free_slots()]
+            self._launcher.send("placed", addresses=addresses, free=free, round=number)
             self._restarts = [one for one in self._restarts if not self._report_if_over(one)]
-            await asyncio.sleep(ROUND_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(ROUND_S):
+                    await self._is_round_due.wait()
 
     def _report_if_over(self, restart: Restart) -> bool:
         """Tell the launcher the result of a restart of workers, if it is over. Return True if
@@ -145,7 +156,11 @@ class Engine:
                 for worker in self._workers.values():
                     self._pools[worker.pool].on_use(worker, in_use, command["round"])
             case "scale":
-                self._scale(from_json(command["config"]))
+                self._scale(from_json(command["config"]), command["spare"])
+            case "spare":
+                for pool in self._pools.values():
+                    pool.set_spare(command["spare"])
+                self._is_round_due.set()
             case "reload":
                 if error := await self._load(command):
                     self._launcher.send("restarted", waiter=command["waiter"], error=error)
@@ -187,16 +202,23 @@ class Engine:
             for pool in config.pools:
                 new = PoolPlacement(pool.name, *shared, had_workers=settings["had_workers"])
                 self._pools.setdefault(pool.name, new).use(version)
-        self._scale(config)
+        self._scale(config, settings["spare"])
         return trouble
 
-    def _scale(self, config: Config) -> None:
+    def _scale(self, config: Config, spare: Collection[str]) -> None:
         for pool in config.pools:
-            self._pools[pool.name].size = pool.workers
+            placement = self._pools[pool.name]
+            placement.size = pool.workers
+            placement.has_range = pool.workers_min is not None
+            placement.give_up_after_s = config.limits.scale_down_after_s
+            placement.set_spare(spare)
 
     def _on_report(self, report: Message) -> None:
         if worker := self._workers.get(report["id"]):
-            self._pools[worker.pool].on_report(worker, report)
+            pool = self._pools[worker.pool]
+            pool.on_report(worker, report)
+            if pool.has_range and report["event"] in ("ready", "exited"):
+                self._is_round_due.set()
 
     def _on_host_lost(self, host: Host) -> None:
         for worker in [worker for worker in self._workers.values() if worker.host is host]:

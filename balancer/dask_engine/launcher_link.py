@@ -44,6 +44,16 @@ class LauncherLink:
             fields = fields or {"event": "cluster"}
             self.send("log", source=source, text=text, level=level, fields=fields)
 
+    def log_output(self, worker: str, line: str) -> None:
+        """Send a line that a worker has printed, or drop it if the launcher is far behind."""
+        if self._writer.transport.get_write_buffer_size() < LOG_BACKLOG_BYTES_MAX:
+            self.send("output", worker=worker, line=line)
+
+    def publish(self, text: str, source: str, **fields: Any) -> None:
+        """Send an event that is not logged, or drop it if the launcher is far behind."""
+        if self._writer.transport.get_write_buffer_size() < LOG_BACKLOG_BYTES_MAX:
+            self.send("event", source=source, text=text, fields=fields)
+
     def fail(self, error: str, exit_code: int) -> None:
         """Ask the launcher to end the cluster with this error and exit code."""
         self.send("failed", error=error, exit_code=exit_code)

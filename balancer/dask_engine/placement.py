@@ -1,5 +1,6 @@
 """Decide for one pool which workers start on which hosts, and when workers stop."""
 
+import math
 import time
 from collections import Counter, defaultdict
 from collections.abc import Collection, Container
@@ -13,7 +14,7 @@ from balancer.dask_engine.hosts import Host
 from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.project_code import ProjectVersion
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
-from balancer.launcher.workers.arguments_and_environment import common_arguments
+from balancer.launcher.workers.arguments_and_environment import common_arguments, log_variables
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 
 RETRY_S = 5.0
@@ -62,12 +63,13 @@ class PlacedWorker:
         config = self.version.config
         pool = next(pool for pool in config.pools if pool.name == self.pool)
         options = ["--name", self.name, *common_arguments(config, pool)]
+        variables = pool.variables_of(self.number) | {"WORKER_NUMBER": str(self.number)}
         self.send(
             "start",
             version=self.version.id,
             import_path=self.version.import_path,
             arguments=[config.app or pool.handler, *options],
-            variables=pool.variables_of(self.number) | {"WORKER_NUMBER": str(self.number)},
+            variables=variables | log_variables(config),
             stop_grace_s=config.stop_grace_s,
         )
 
@@ -81,6 +83,7 @@ class PoolPlacement:
     """Keep all workers of one pool running, spread evenly over the Dask hosts.
 
     A replaced worker stops only after its replacement is ready and the balancer has released it.
+    The launcher says which slots of a pool with a range are spare, and so have no worker.
     """
 
     def __init__(
@@ -96,6 +99,10 @@ class PoolPlacement:
         """Start with no worker of this pool placed. All pools share ``hosts`` and ``workers``."""
         self.name = pool
         self.size = 0
+        self.has_range = False
+        self.give_up_after_s = math.inf
+        """With a range, a slot whose workers fail to start for this long may become spare."""
+        self.spare: set[int] = set()
         self.current: dict[int, PlacedWorker] = {}
         """The ready worker of each slot number."""
         self.failures: dict[int, tuple[float, str]] = {}
@@ -112,11 +119,41 @@ class PoolPlacement:
         self._restart_at: dict[int, float] = {}
         """By slot number: the end of the backoff after its worker's death."""
         self._logged_errors: set[str] = set()
+        self._on_demand: set[int] = set()
+        """The slots that were spare, until their worker is in use or has failed."""
+        self._failing_since: dict[int, float] = {}
+        """By slot number: the first failed start since a worker was ready there."""
 
     @property
     def slots(self) -> dict[str, int]:
         """The number of each of the pool's slots, by its name."""
         return {slot_name(self.name, number): number for number in range(1, self.size + 1)}
+
+    @property
+    def needs_proof(self) -> bool:
+        """True if all slots are spare, and no worker has got ready with the current code."""
+        return len(self.spare) == self.size and self._proven is not self._version
+
+    def set_spare(self, names: Container[str]) -> None:
+        """Have no worker in the slots with these names, and one in each other."""
+        spare = {number for name, number in self.slots.items() if name in names}
+        self._on_demand = (self._on_demand | self.spare) & (set(self.slots.values()) - spare)
+        self.spare = spare
+        for number in spare:
+            self._failing_since.pop(number, None)
+        for worker in [*self._starting.values(), *self.current.values()]:
+            if worker.number in spare:
+                self._vacate(worker)
+
+    def free_slots(self) -> list[str]:
+        """Return the names of the spare slots whose processes have ended. As for any slot, a
+        process on a silent host counts only while the balancer uses it."""
+        taken = {
+            worker.number
+            for worker in self._workers.values()
+            if worker.pool == self.name and (worker.host.is_responsive or worker.is_in_use)
+        }
+        return [slot_name(self.name, number) for number in sorted(self.spare - taken)]
 
     def use(self, version: ProjectVersion) -> None:
         """Make this version of the code the current one. Workers with another are then replaced."""
@@ -144,12 +181,24 @@ class PoolPlacement:
     def update(self) -> None:
         """Start the pool's missing workers. If none is starting, begin the next replacement."""
         self._vacate_slots()
+        self._ask_for_changes()
         for number in range(1, self.size + 1):
+            if number in self.spare:
+                continue
             is_empty = number not in self.current and number not in self._starting
             if is_empty and time.monotonic() >= self._restart_at.get(number, 0.0):
                 self._start(number)
         if not self._starting and (worker := self._next_to_replace()):
             self._start(worker.number)
+
+    def _ask_for_changes(self) -> None:
+        """Ask the launcher for a worker that proves new code, and to give up failing slots."""
+        if self.needs_proof and (free := self.free_slots()):
+            self._launcher.send("start", slot=free[0])
+        for number, since in self._failing_since.items():
+            is_due = time.monotonic() - since >= self.give_up_after_s
+            if self.has_range and is_due and number not in self.current | self._starting:
+                self._launcher.send("give_up", slot=slot_name(self.name, number))
 
     def _vacate_slots(self) -> None:
         for worker in [*self._starting.values(), *self.current.values()]:
@@ -169,6 +218,7 @@ class PoolPlacement:
         has_slot = slots.get(worker.number) is worker
         if has_slot:
             del slots[worker.number]
+            self._end_start_on_demand(worker.number)
         return has_slot
 
     def _next_to_replace(self) -> PlacedWorker | None:
@@ -176,6 +226,8 @@ class PoolPlacement:
         for worker in self.current.values():
             if worker.needs_successor or worker.version is not self._version:
                 return worker
+        if self.spare:
+            return None  # the workers that start on demand even out the load
         load = self._load()
         target = self._best_host(load)
         if target is None or target in self._failed_at or not self.current:
@@ -202,11 +254,18 @@ class PoolPlacement:
 
     def _start(self, number: int) -> None:
         host = self._best_host(self._load(without=number))
-        if host is not None:
+        if host is None:
+            self._end_start_on_demand(number)
+        else:
             worker = PlacedWorker(self.name, number, host, self._version)
             self._starting[number] = self._workers[worker.id] = worker
             host.ship(self._version, {one.version.id for one in self._workers.values()})
             worker.start()
+
+    def _end_start_on_demand(self, number: int) -> None:
+        if number in self._on_demand:
+            self._on_demand.remove(number)
+            self._launcher.send("start_ended", slot=slot_name(self.name, number))
 
     # --- what the balancer and the agents report --------------------------------------------------
 
@@ -217,6 +276,7 @@ class PoolPlacement:
         now = time.monotonic()
         if worker.is_in_use:
             worker.seen_at = now
+            self._end_start_on_demand(worker.number)
         elif self.current.get(worker.number) is worker:
             if now - worker.seen_at > UNREACHED_MAX_S:
                 reason = f"the balancer cannot reach {worker.address}: frozen, or behind a firewall"
@@ -228,7 +288,7 @@ class PoolPlacement:
     def on_report(self, worker: PlacedWorker, report: Message) -> None:
         match report:
             case {"event": "output", "text": text}:
-                self._launcher.log(f"| {text}", "info", worker.name, output=True)
+                self._launcher.log_output(worker.name, text)
             case {"event": "ready"} if self._starting.get(worker.number) is worker:
                 self._on_ready(worker, report)
             case {"event": "worn"}:
@@ -251,13 +311,17 @@ class PoolPlacement:
         worker.seen_at = now
         worker.ready_at = now
         self._failed_at.pop(worker.host, None)
+        self._failing_since.pop(worker.number, None)
         if self._proven is not self._version:
             self._proven = worker.version
         routes = report.get("routes", "").split()
         descriptions = report.get("descriptions", "")
         self._launcher.send("routes", pool=self.name, routes=routes, descriptions=descriptions)
         text = f"ready after {took_ms:.0f} ms (pid {report['pid']}) at {worker.address}"
-        self._log(worker, text, "info", "ready")
+        if worker.number in self._on_demand:
+            self._launcher.publish(text, worker.name, event="ready", worker=worker.name)
+        else:
+            self._log(worker, text, "info", "ready")
 
     def on_exit(self, worker: PlacedWorker, cause: str) -> None:
         del self._workers[worker.id]
@@ -278,6 +342,8 @@ class PoolPlacement:
     def _on_failed_start(self, worker: PlacedWorker, error: str) -> None:
         """Record a failed start. If new code has failed on every host, go back to the last code
         that worked, or end the cluster if there is none."""
+        if worker.number not in self.current:
+            self._failing_since.setdefault(worker.number, time.monotonic())
         if not self._record_failure(worker, error) or self._proven is self._version:
             return
         if self._proven is None:

@@ -72,8 +72,9 @@ class Cluster(Client):
           ``module:attribute``. A dict has the keys of a ``[[pool]]`` table.
         - ``timeout``: seconds for each call that sets no timeout of its own.
         - ``options``: those of the configuration, by their names there: ``workers=4``,
-          ``try_timeout="2s"``. With ``workers=0`` the handlers run in this process, for debuggers.
-          With ``app="main:app"`` the cluster serves a web application and needs no handler.
+          ``workers="0..4"``, ``try_timeout="2s"``. With ``workers=0`` the handlers run in this
+          process, for debuggers. With ``app="main:app"`` the cluster serves a web application and
+          needs no handler.
 
         Raises ValueError if an option or a handler's name is invalid, and ClusterFailed if the
         cluster cannot start.
@@ -106,6 +107,7 @@ class Cluster(Client):
         for name in options.keys() & _FILE_OPTIONS:
             options[name] = "off" if options[name] is None else fspath(options[name])
         config = from_options(pools, {**options, "log_format": "json"})
+        self._own_pools = [pool.name for pool in config.pools if pool.handler]
         if is_local:
             # It imports the core, which would slow the start of each worker of the user's script.
             from balancer.embedded import local_handlers
@@ -121,7 +123,7 @@ class Cluster(Client):
             # The launcher limits only the start of its own workers.
             has_limit = "startup_timeout" in options and not any(p.handler for p in config.pools)
             self._launcher.wait_until_ready(config.startup_timeout_s if has_limit else None)
-            super().__init__(self.address, timeout=timeout, key=config.key)
+            super().__init__(self.address, timeout=timeout, key=config.key, otel=config.otel)
         except BaseException:
             self._launcher.kill()
             raise
@@ -132,11 +134,12 @@ class Cluster(Client):
         del reply["op"]
         return reply
 
-    def scale(self, workers: int, pool: str | None = None) -> None:
-        """Start or stop workers until the pool has this number of them. A cluster with one pool
+    def scale(self, workers: int | str, pool: str | None = None) -> None:
+        """Set the pool's number of workers, or a range like ``"1..8"``. A cluster with one pool
         needs no name. Raise ValueError if the cluster refuses that."""
         if pool is None:
-            pools = list(dict.fromkeys(worker["pool"] for worker in self.status()["workers"]))
+            with_workers = [worker["pool"] for worker in self.status()["workers"]]
+            pools = list(dict.fromkeys([*self._own_pools, *with_workers]))
             if len(pools) != 1:
                 raise ValueError(f"name the pool to scale: {', '.join(pools)}")
             pool = pools[0]

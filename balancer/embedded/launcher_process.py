@@ -42,8 +42,14 @@ class LauncherProcess:
         """For each pool with a handler that has had no worker yet: the names of its workers."""
         self._is_announced = False
         """True once the launcher has logged that clients can connect."""
-        self._starting = {slot for slot, _, _ in config.worker_slots()}
-        """The slots of the workers that are still in their first start."""
+        self._starting = {
+            slot
+            for pool in config.pools
+            if pool.handler
+            for slot in pool.slots[: pool.first_workers]
+        }
+        """The slots of the workers that are still in their first start. The other slots of a pool
+        with a range are spare."""
         self._last_error = ""
         self._lifeline, theirs = socket.socketpair()
         _lifelines.add(self._lifeline)
@@ -67,8 +73,8 @@ class LauncherProcess:
         self._lifeline.sendall(json.dumps(self._settings).encode() + b"\n")
 
     def wait_until_ready(self, timeout_s: float | None = None) -> None:
-        """Wait until clients can connect, all workers have started, and each pool with a handler
-        has a worker. Raise ClusterFailed if the cluster ends first or the wait times out."""
+        """Wait until clients can connect, the first workers have started, and each pool with a
+        handler has had one. Raise ClusterFailed if the cluster ends first or the wait times out."""
         if not self._is_settled.wait(timeout_s):
             raise ClusterFailed(
                 f"no worker was reached within {timeout_s:g} s: check that one runs at an "

@@ -1,4 +1,10 @@
-"""Pickle the calls of an ``Executor``, with those parts of ``__main__`` that its workers lack."""
+"""Pickle the calls of an ``Executor``, with those parts of ``__main__`` that its workers lack.
+
+Workers lack lambdas, local functions and what stands below the main guard. They lack all of a
+notebook, of a package's ``__main__.py`` and of a script without a guard. A guard is any comparison
+of ``__name__``. Workers do not import a script that has none; with ``forkserver``, they then start
+as with ``spawn``.
+"""
 
 import ast
 import sys

@@ -5,6 +5,8 @@ in the hooks of a fork. So the program delays Ctrl-C until the process exists.
 
 A terminal sends Ctrl-C to the worker, too. Its exit code does not tell that from a failed import.
 So the worker writes the signals that it gets to a pipe, until it is ready.
+
+A worker that Ctrl-C ends before it is ready is started again, up to five times in a row.
 """
 
 import os

@@ -2,6 +2,9 @@
 
 multiprocessing pickles a descriptor as a key, and keeps a copy under that key until one process
 fetches it. A retry gets the same bytes as the first attempt, so here the copy stays for it.
+
+PyTorch's ``file_system`` strategy passes no descriptor. With it, a retry may fail if the worker
+died after the function had returned.
 """
 
 import copyreg

@@ -2,6 +2,31 @@
 
 While a call is unpickled, its functions announce the caller's values with ``receive``. Some of
 these are still incomplete then, so ``before_call`` decides, by the rule in ``variable.py``.
+
+The rule also holds for an attribute of the script's classes, if the function names the attribute,
+the class or a subclass. In a script with a main guard, it holds for each item of a global dict and
+each attribute of a global object. Assigning the same value is no change. Nor is clearing an empty
+cache, or setting the same seed again.
+
+A function that workers can import goes by name, also inside a lambda, and sees the worker's
+globals. The exception is a global that the lambda names itself. It has the program's value for that
+whole call, and keeps it if the call changes it.
+
+The program gets one warning that names the global if its value and the worker's differ, and one of
+these holds:
+
+- The initializer or a call has run, and the global was not recorded whole before. That is so over 1
+  MiB or 1,000 objects, for an object with its own pickling (a DataFrame, a model of scikit-learn,
+  PyTorch or pydantic), and in a module that a call has imported.
+- The program and a worker have both changed one object. One of them may only have read it, which
+  filled a cache. The program's next change drops what calls have stored in it. In a script with a
+  guard, there is no warning for attributes that the initializer has set.
+- The program has assigned a new object that equals the old one, such as ``cache = {}``. The call
+  gets the program's.
+- Both have changed a dict with more than 1,000 items, or with objects as keys.
+- The worker has changed a global that shares an object with this one. It is no problem if one is
+  itself an item, an attribute or a default value of the other. Objects are told apart by their
+  address, so one that is created after a large global was replaced may count as shared.
 """
 
 import gc

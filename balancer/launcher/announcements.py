@@ -47,7 +47,9 @@ class Announcements:
         workers = sum(pool.workers for pool in config.pools)
         endpoints = sum(len(pool.endpoints) for pool in config.pools)
         place = f" on {config.on}" if config.on else ""
-        tasks = [f"starts {plural(workers, 'worker')}{place}"] if workers else []
+        least = sum(pool.count.least for pool in config.pools)
+        from_least = f"{least} to " if least < workers else ""
+        tasks = [f"starts {from_least}{plural(workers, 'worker')}{place}"] if workers else []
         tasks += [f"dials {plural(endpoints, 'endpoint')}"] if endpoints else []
         doing = " and ".join(tasks) or "waits for endpoints"
         self._context.log(f"'{config.name}' {doing} (pid {os.getpid()}); Ctrl-C stops it")

@@ -36,6 +36,7 @@ from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import Loop
 from balancer.text.printable_text import printable_line
 from balancer.text.run_and_install_commands import PROGRAM
+from balancer.tracing.requirement import missing_api
 
 DIRECTORY_CHECK_INTERVAL_S = 0.5
 
@@ -53,6 +54,8 @@ def run(
     first.
     """
     if config.reload and (trouble := missing_package()):
+        return _print_error(config, trouble, BAD_CONFIGURATION)
+    if config.otel and (trouble := missing_api()):
         return _print_error(config, trouble, BAD_CONFIGURATION)
     try:
         directory = RuntimeDirectory(config.name, config.runtime_dir)
@@ -115,7 +118,7 @@ class Launcher:
             self._context,
             self._config_for_balancer,
             self._on_balancer_message,
-            self._supervisor.on_balancer_started,
+            self._on_balancer_started,
         )
         self._announcements = Announcements(self._context)
         self._dask = DaskProcess(self._context, self._supervisor)
@@ -200,6 +203,10 @@ class Launcher:
     def _config_for_balancer(self) -> Config:
         return replace(self._supervisor.config_for_balancer(), bind=self._context.balancer_address)
 
+    def _on_balancer_started(self) -> None:
+        self._supervisor.on_balancer_started()
+        self._dask.on_balancer_started()
+
     def _on_balancer_message(self, message: PassedOn) -> None:
         match message["op"]:
             case "bound":
@@ -216,6 +223,12 @@ class Launcher:
                     self._dask.send(message)
                 else:
                     self._supervisor.on_balancer_message(message)
+            case "start" | "stop":
+                starter = self._supervisor if self._context.config.on is None else self._dask
+                follow = (
+                    starter.on_start_asked if message["op"] == "start" else starter.on_stop_asked
+                )
+                follow(message["slot"])
             case "status" | "trace":
                 self._control_server.queries.on_answer(message["id"], message)
             case "in_use":

@@ -15,6 +15,7 @@ from itertools import chain, count
 from operator import itemgetter
 from typing import Any
 
+from balancer.process.output_records import OutputRecord, read_records
 from balancer.process.parent_death import start_launcher_thread
 from balancer.text.printable_text import marked_lines, printable_block, printable_line
 
@@ -166,6 +167,14 @@ class Console:
             else:
                 self._buffer.add_own(line)
             self._wake.notify()
+
+    def write_output(self, source: str, line: str, **about: Any) -> None:
+        """Write a line of a worker's output. The handler's own keys stay below ``fields``, so that
+        it cannot pass for the cluster or publish an event."""
+        for record in read_records(line) if self._format is as_json else [OutputRecord(line)]:
+            own = {"request": record.request, "fields": record.fields}
+            own = {key: value for key, value in own.items() if value}
+            self.write(source, f"| {record.text}", record.level, **about, output=True, **own)
 
     def publish(self, source: str, text: str, level: str = "info", **fields: Any) -> None:
         """Record an event for subscribers without writing it to the log."""

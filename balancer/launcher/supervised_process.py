@@ -6,6 +6,10 @@ with the same message. Its first answer ends its start.
 
 Intervals of the heartbeat are counted, not seconds. A pause of the launcher or of the whole machine
 therefore counts as one interval, and no process is killed for it.
+
+A process may take ``startup_timeout`` to start, but at least 60 s. One that ends within 1 s
+restarts with a backoff from 0.1 s to 5 s, the balancer to 1 s. Until a frozen template is replaced,
+a worker that dies waits for it.
 """
 
 import signal

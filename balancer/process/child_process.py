@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import BinaryIO
 
+from balancer.process.output_records import RECORD_BYTES_MAX
 from balancer.process.process_state import exit_cause, is_frozen
 
 ABORT_GRACE_S = 0.5
 """Time that a hanging worker gets to write its stack after ``abort``, before it is killed."""
-OUTPUT_LINE_BYTES_MAX = 8192
 READ_BYTES = 1 << 18
 """Size of one read. Neither a pipe nor a socket pair holds more by default, so one read gets all
 that a dead process has left."""
@@ -223,7 +223,7 @@ def _read_output(
         on_output(line.rstrip(b"\r").rpartition(b"\r")[2].decode(errors="replace"))
 
     pipe = os.fdopen(descriptor, "rb", buffering=0)
-    return LineReader(pipe, selector, on_line, OUTPUT_LINE_BYTES_MAX, passes_rest=True)
+    return LineReader(pipe, selector, on_line, RECORD_BYTES_MAX, passes_rest=True)
 
 
 @contextlib.contextmanager

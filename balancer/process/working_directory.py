@@ -2,6 +2,9 @@
 
 The system ties a process to a directory, not to its path. The process stays in a directory that was
 renamed or deleted, and so do the children that it starts.
+
+While the path is missing, running workers keep serving, and a dead one keeps trying to start. With
+``--reload``, a new directory counts as a save.
 """
 
 import contextlib

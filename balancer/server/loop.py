@@ -35,6 +35,7 @@ from balancer.core.events import (
     SlotAdded,
     SlotRemoved,
     SlotRetired,
+    SlotSpare,
     WorkerConnected,
     WorkerLost,
     WorkerReady,
@@ -45,6 +46,7 @@ from balancer.server.launcher_channel import LauncherChannel, worker_of
 from balancer.server.links.endpoint_slots import EndpointSlots
 from balancer.server.links.worker_socket import Target
 from balancer.server.reports import log_messages
+from balancer.server.reports.lost_attempts import LostAttempts
 from balancer.server.reports.monitoring import Monitoring
 from balancer.server.transport import Transport
 from balancer.server.worker_changes import WorkerChanges
@@ -87,11 +89,12 @@ class Server:
             persist_once_id=lambda name: self._launcher.persist_once_id(name),
             connections_max=descriptors_for_clients(raise_descriptor_limit(), len(slots)),
             on_full=self._log_full,
+            log_refusal=self._log_refusal,
         )
         self._transport.links.endpoints.configure(config.key)
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
         self._transport.links.try_timeout_s = config.limits.try_timeout_s
-        settings = {pool.name: pool.settings for pool in config.pools}
+        settings = config.pool_settings()
         self._dispatcher = Dispatcher(config.limits, list(settings), settings)
         self._monitoring = Monitoring(
             self._transport.request_name,
@@ -99,6 +102,14 @@ class Server:
             method_and_path=self._transport.frontend.recent.method_and_path if config.app else None,
             find_worker=self._dispatcher.pools.find,
         )
+        self._lost: LostAttempts | None = None
+        if config.otel:
+            self._lost = LostAttempts(
+                self._transport.frontend.open_requests,
+                self._transport.request_name,
+                self._dispatcher.pools.find,
+            )
+            self._transport.pass_traces(self._lost)
         self._launcher: LauncherChannel = LauncherChannel(
             launcher, self._transport.selector, self._on_command, self._on_launcher_gone
         )
@@ -148,6 +159,8 @@ class Server:
         if is_link_event and isinstance(event, WorkerLost):
             self._changes.before_loss(event)
         actions = self._dispatcher.step(event, now)
+        if self._lost is not None:
+            self._lost.record(now, event, actions)
         if actions:
             self._transport.perform(actions)
         messages = self._monitoring.record(now, event, actions)
@@ -158,6 +171,8 @@ class Server:
 
     def _expire(self, now: float) -> None:
         actions = self._dispatcher.expire(now)
+        if self._lost is not None:
+            self._lost.record(now, None, actions)
         if actions:
             self._transport.perform(actions)
             self._launcher.log(self._monitoring.record(now, None, actions))
@@ -170,6 +185,9 @@ class Server:
 
     def _log_full(self, connections: int) -> None:
         self._launcher.log([log_messages.full(connections)])
+
+    def _log_refusal(self, text: str) -> None:
+        self._launcher.log([log_messages.client_refused(text)])
 
     # --- commands from the launcher ---------------------------------------------------------------
 
@@ -190,6 +208,10 @@ class Server:
                 self._transport.emit(SlotRetired(command["slot"]))
             case "removed":
                 self._transport.emit(SlotRemoved(command["slot"]))
+            case "spare":
+                self._transport.emit(
+                    SlotSpare(command["slot"], command["pool"], command["is_free"])
+                )
             case "dial":
                 self._dial(command)
             case "exited":
@@ -233,7 +255,7 @@ class Server:
         self._transport.frontend.limits = config.limits
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
         self._transport.links.try_timeout_s = config.limits.try_timeout_s
-        settings = {pool.name: pool.settings for pool in config.pools}
+        settings = config.pool_settings()
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))
         self._endpoint_slots.follow(config)
 

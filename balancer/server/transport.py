@@ -18,6 +18,7 @@ import zmq
 from balancer.core.events import (
     Action,
     Answer,
+    AskIdle,
     Cancel,
     CloseStream,
     Continue,
@@ -38,6 +39,7 @@ from balancer.process.timers import TimerQueue
 from balancer.server.clients.frontend import Frontend
 from balancer.server.clients.open_requests import once_id_digest
 from balancer.server.links.all_links import Links
+from balancer.server.reports.lost_attempts import LostAttempts
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request
 from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
@@ -74,11 +76,12 @@ class Transport:
         persist_once_id: Callable[[bytes], bool] = lambda name: True,
         connections_max: int = sys.maxsize,
         on_full: Callable[[int], None] = lambda connections: None,
+        log_refusal: Callable[[str], None] = lambda text: None,
     ) -> None:
         """Create the balancer's sockets. ``persist_once_id`` gets the hashed id of an at-most-once
         request first; if it returns False, the request is not sent. Above ``connections_max``, new
         clients wait until another disconnects, and ``on_full`` is called with the number of
-        connections."""
+        connections. ``log_refusal`` gets a line about a client that was disconnected."""
         self._boot = boot
         self._persist_once_id = persist_once_id
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context(io_threads=1)
@@ -91,6 +94,8 @@ class Transport:
             cluster_run_id,
             connections_max=connections_max,
             on_full=on_full,
+            log_refusal=log_refusal,
+            request_name=self.request_name,
         )
         self._clients = self.frontend.connections
         self.links = Links(
@@ -101,6 +106,7 @@ class Transport:
             self.after,
             self.frontend.open_requests.__contains__,
         )
+        self._lost: LostAttempts | None = None
         self._events: list[Event] = []
         """Events that did not arrive on a client's or a worker's socket."""
         self._unread_until = 0.0
@@ -116,6 +122,7 @@ class Transport:
             Forget: self.frontend.forget,
             Kill: self.links.kill,
             Cancel: self.links.cancel,
+            AskIdle: self.links.ask_idle,
             Released: self.links.release,
         }
 
@@ -253,6 +260,11 @@ class Transport:
             if perform is not None:
                 perform(action)
 
+    def pass_traces(self, lost: LostAttempts) -> None:
+        """Give workers the traces of their requests, and the lost attempts. Call it first."""
+        self._lost = lost
+        self.links.trace_for_ping = lost.trace_for_ping
+
     def flush(self) -> None:
         """Send the replies queued since the last call. ``poll`` does this, too."""
         self.frontend.flush()
@@ -273,7 +285,8 @@ class Transport:
             route = header.route
             if route is not None and len(route) > ROUTE_CHARACTERS_MAX:
                 route = None
-            self.links.forward(action, name, payload, route)
+            trace = None if self._lost is None else self._lost.trace_for(action.request, route)
+            self.links.forward(action, name, payload, route, trace)
 
     def _forward_batch(self, action: ForwardBatch) -> None:
         """Send several requests to one worker immediately, in one message."""
@@ -285,11 +298,11 @@ class Transport:
         if any(map(_CALLER_ID, headers)):
             names = [self.request_name(one.request) for one in action.tries]
         routes = [header.route for header in headers]
-        if any(routes):
+        has_routes = any(routes)
+        if has_routes:
             routes = [one if one and len(one) <= ROUTE_CHARACTERS_MAX else None for one in routes]
-            self.links.forward_batch(action, names, payloads, routes)
-        else:
-            self.links.forward_batch(action, names, payloads, ())
+        traces = () if self._lost is None else self._lost.traces_for(action.tries, routes)
+        self.links.forward_batch(action, names, payloads, routes if has_routes else (), traces)
 
     def _ask_next(self, action: Continue) -> None:
         self.links.ask_next(action.forward, self.request_name(action.forward.request))

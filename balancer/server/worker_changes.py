@@ -1,8 +1,10 @@
-"""Tell the launcher which workers are ready, lost or released, and which it must restart.
+"""Tell the launcher which workers are ready, lost or released, and which it must start or stop.
 
 For a worker at an endpoint, two parts of the balancer are told as well: ``EndpointSlots`` keeps its
 place in the pool, and ``endpoint_reconnect.py`` connects to it again.
 """
+
+from dataclasses import replace
 
 from balancer.control.balancer_protocol import RestartRequest
 from balancer.core.dispatcher import Dispatcher
@@ -12,6 +14,8 @@ from balancer.core.events import (
     Released,
     Replace,
     Spoilt,
+    StartWorker,
+    StopWorker,
     WorkerConnected,
     WorkerLost,
     WorkerReady,
@@ -45,6 +49,8 @@ class WorkerChanges:
         transport.add_action_listener(Released, self._report_released)
         transport.add_action_listener(Replace, self._ask_for_replacement)
         transport.add_action_listener(Spoilt, self._report_spoilt)
+        transport.add_action_listener(StartWorker, self._ask_for_start)
+        transport.add_action_listener(StopWorker, self._ask_for_stop)
 
     # --- the events of links ----------------------------------------------------------------------
 
@@ -68,9 +74,10 @@ class WorkerChanges:
         slot, incarnation, _ = event.worker
         self._reconnects.on_ready(event.worker)
         self._launcher.send({"op": "ready", "slot": slot, "incarnation": incarnation})
+        is_logged = slot not in self._endpoint_slots.on_demand  # a burst has one line for all
         self._endpoint_slots.on_ready(event.worker)
         if slot in self._endpoint_slots.addresses:
-            self._launcher.log([log_messages.in_rotation(slot)])
+            self._launcher.log([replace(log_messages.in_rotation(slot), is_logged=is_logged)])
 
     def before_loss(self, event: WorkerLost) -> None:
         """Report a lost worker. This must happen before the core handles the event, because the
@@ -137,6 +144,12 @@ class WorkerChanges:
         if address := self._endpoint_slots.address_of(worker_of(report)):
             report["address"] = address
         self._launcher.send(report)
+
+    def _ask_for_start(self, action: StartWorker) -> None:
+        self._launcher.send({"op": "start", "slot": action.slot})
+
+    def _ask_for_stop(self, action: StopWorker) -> None:
+        self._launcher.send({"op": "stop", "slot": action.worker.slot})
 
     def _report_released(self, action: Released) -> None:
         slot, incarnation, _ = action.worker

@@ -46,6 +46,11 @@ def _shortest(path: str) -> str:
     )
 
 
+def manual_page(name: str) -> str:
+    """Return the absolute path of a page of the manual, which every installation includes."""
+    return os.path.join(_ROOT, "balancer", "docs", name)
+
+
 def how_to_install(packages: str) -> str:
     """Return a shell command that installs the packages for this Python, with pip or with uv."""
     from importlib.util import find_spec

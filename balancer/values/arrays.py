@@ -2,6 +2,10 @@
 
 All numbers of an array are written in one msgpack format, so their places are known. NumPy then
 copies them in one step, and no Python object is created for any of them.
+
+msgpack has no ``float16``, so it takes the room of ``float32``. A ``StringDType`` keeps its missing
+values if its ``na_object`` is None, NaN or a str. With any other, such as ``pandas.NA``, it cannot
+be sent. Only arrays of text can reach the reader's limit on memory, because NumPy pads each text.
 """
 
 import math

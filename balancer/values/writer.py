@@ -1,4 +1,24 @@
-"""Serialise a value as plain msgpack, with a description of the types that msgpack lacks."""
+"""Serialise a value as plain msgpack, with a description of the types that msgpack lacks.
+
+The description is msgpack, too. It is one of these:
+
+- nil: the part is plain.
+- ``["list", count, description, count, description, …]``, also with ``tuple``, ``set`` or
+  ``frozenset``: an array. Each description holds for ``count`` items in a row.
+- ``["map", [count, description, …], [count, description, …]]``: a map with such keys and values.
+- ``["date"]``, also ``timedelta``, ``decimal``, ``uuid``, ``complex``, ``path``, ``posix_path`` or
+  ``windows_path``: a value of this type.
+- ``["datetime"]`` or ``["datetime", zone or nil, fold]``, also with ``time``: a value of this type.
+- ``["object", name, description]``: an encoded object of a registered class.
+- ``["ndarray", dtype, shape]``, also with ``numpy_scalar``: a NumPy value. Every number has the
+  msgpack format of the dtype, and every array its shortest head.
+- ``["ndarray", "T", shape, options]``: an array of ``StringDType`` with these arguments. The name
+  is ``ndarray_with_missing`` if an item is nil or NaN.
+- ``["object_array", shape, description]``: a NumPy array of objects, as nested arrays with this
+  description.
+
+A reader takes a part with an unknown type as plain. So a changed format gets a new type name.
+"""
 
 import contextlib
 import dataclasses

@@ -124,6 +124,11 @@ def known_hosts(listener: socket.socket, others: Sequence[str]) -> frozenset[str
     return frozenset(host.lower() for host in (*ours, *others))
 
 
+def is_local(listener: socket.socket) -> bool:
+    """Return True if only this machine can connect to the TCP socket."""
+    return _is_loopback(listener.getsockname()[0])
+
+
 def _is_loopback(host: str) -> bool:
     import ipaddress  # The launcher of a cluster without web servers needs no such module.
 
@@ -149,5 +154,5 @@ def _advice(error: OSError, flag: str) -> str:
     if error.errno == errno.EADDRINUSE:
         return f"another process uses this port; stop it, or choose another port with {flag}"
     if error.errno == errno.EACCES:
-        return f"ports below 1024 need root; choose a higher one with {flag}"
+        return f"a low port needs root or CAP_NET_BIND_SERVICE; choose one from 1024 with {flag}"
     return f"{error.strerror}; choose another address with {flag}"

@@ -2,6 +2,13 @@
 
 uvicorn's protocol class is not used, because it resets a client that still sends after its
 refusal, sends chunks to HTTP/1.0 clients, and has no limits for heads and slow clients.
+
+A client that still sends can read its refusal: the rest of its request is dropped for up to 30 s,
+and then the connection is closed.
+
+A client that closes only its sending half gets its response. Inside a body with a
+``Content-Length``, only a write tells that from a full close. The application then learns of the
+close after its next part, or after about a minute.
 """
 
 import asyncio

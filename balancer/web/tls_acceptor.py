@@ -1,6 +1,8 @@
 """Run the TLS handshakes of new connections, with limits for their number and duration.
 
-The server sees a connection only after its handshake, so its limits do not cover these.
+The server sees a connection only after its handshake, so its limits do not cover these. At most
+HANDSHAKES_MAX are open, or a third of the limit of open files if that is less. Beyond that, the
+host with the most loses its oldest one after AGE_BEFORE_EVICTION_S. New clients wait until then.
 """
 
 import asyncio

@@ -11,6 +11,7 @@ from struct import Struct
 from typing import Any, NamedTuple
 
 from balancer.wire.encoding import Blob, WireError
+from balancer.wire.trace_context import Trace
 
 FIXED = b"\xc1"
 """First byte of a fixed header. No msgpack value begins with it."""
@@ -46,6 +47,10 @@ class Task(NamedTuple):
     """How many earlier attempts did no work."""
     keeps_empty: bool = False
     """True if None and empty texts are results."""
+    asks_idle: bool = False
+    """True for a ping that asks for the worker's background work."""
+    trace: Trace | None = None
+    """The caller's trace context, and the lost attempts that this worker is to record."""
 
 
 def pack_task(id: str, attempt: int, remaining_s: float, expires_at: float, flags: int) -> bytes:
@@ -75,6 +80,8 @@ def unpack_task(frames: Sequence[Blob]) -> Task | None:
         BEGIN if flags & BEGINS_STREAM else None,
         0,
         flags & KEEPS_EMPTY != 0,
+        False,
+        None,
     )
     return tuple.__new__(Task, fields)  # half the time of Task(…), which runs Python code
 
@@ -152,9 +159,7 @@ def unpack_tasks(header: bytes, payloads: Sequence[Blob]) -> list[Task]:
     return [
         tuple.__new__(
             Task,
-            (payload, id, attempt, remaining_s, expires_at, False, False, None, None, 0, keeps),
+            (payload, id, attempt, left_s, end, False, False, None, None, 0, keeps, False, None),
         )
-        for payload, id, (attempt, remaining_s, expires_at) in zip(
-            payloads, ids, entries, strict=True
-        )
+        for payload, id, (attempt, left_s, end) in zip(payloads, ids, entries, strict=True)
     ]

@@ -13,6 +13,7 @@ from balancer.wire.client_frames import (
     count_frames,
 )
 from balancer.wire.encoding import Blob, WireError, decode_map, read_duration_s, read_field
+from balancer.wire.trace_context import parent_in
 
 VERSION = 1
 ID_LENGTH_MAX = 255
@@ -41,6 +42,8 @@ class Header:
     """The request begins a stream whose id is the first frame of its message."""
     exclusive: bool = False
     """The request must not run on two workers at the same time."""
+    parent: dict[str, str] | None = None
+    """The caller's ``traceparent`` and ``tracestate``. Empty if they are invalid."""
 
 
 @record
@@ -101,7 +104,7 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
 _TOO_MANY_FRAMES = "too many frames: send a payload, or a header and a payload"
 _HEADER_KEYS = {
     *("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "caller_id"),
-    "exclusive",
+    *("exclusive", "traceparent", "tracestate"),
 }
 
 
@@ -159,6 +162,7 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
         caller_id=read_field(fields, "caller_id", str, None),
         begins_stream=fields.get("stream") is True,
         exclusive=read_field(fields, "exclusive", bool, False),
+        parent=parent_in(fields) if "traceparent" in fields else None,
     )
 
 

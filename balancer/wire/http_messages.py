@@ -10,6 +10,11 @@ item, true, says that the body ends with this first chunk.
 A request with ``files`` lets a worker ask the gateway for temporary files, one on each connection
 to FILES_SOCKET. The gateway answers with a descriptor, or closes the connection. A FileRange may
 then stand for a later chunk, or in the list for the complete body.
+
+With ``version`` 2, a worker may also reply {"stream": "wait"}, nil before its answer, to ask
+whether the client still waits. The balancer sends the same for yes, and {"stream": "close"} for no.
+The attempt and its time limit go on. The order to close a stream may have ``remaining_ms``. Only
+the cluster's own workers get ``files``.
 """
 
 import re

@@ -3,6 +3,19 @@
 Each message begins with the number of its lane and an empty frame, like any envelope of REQ/REP.
 Each lane from 1 carries one request and then its reply, in the frames of ``worker_messages.py``.
 Only the order to cancel is sent out of turn. Lane 0 carries what concerns the whole process.
+
+A lane's number has two big-endian bytes. These messages end with an empty frame, except for the
+reply to a ping:
+
+    lane 0, to the worker    {"op": "ping"}, first. The reply is {"lanes": 64}, once a lane is free
+                             and, with a key, no cancelled request still runs.
+    lane 0, to the worker    {"op": "pulse"}, at least twice a second. The event loop sends it back.
+    lane 0, from the worker  {"op": "blocked", "lane": 7}: that request blocks the loop.
+    lane 0, from the worker  {"op": "closing"} or "spoilt": new requests get {"status": 504}, nil.
+    lanes from 1             {"op": "cancel", "why": "late"} or "unneeded". The worker sends one
+                             last reply that is no chunk, unless it has sent that already.
+
+The question of a range for background work, {"op": "ping", "idle": true}, uses lane 0, too.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,7 @@
 """The balancer's reply, as clients receive, copy and pickle it."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from balancer.wire.client_request import ClientRequestId
@@ -34,6 +34,8 @@ class Reply:
     id: ClientRequestId = None
     sticky: str = ""
     """Set if the request has a key: ``hit`` if the key's own worker answered, else ``moved``."""
+    request: str = field(default="", compare=False, repr=False)
+    """In an error from the cluster: the request's id in the log and for ``trace``."""
 
 
 _FIELDS = Reply.__dataclass_fields__.keys()

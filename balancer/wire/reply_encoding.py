@@ -22,8 +22,10 @@ def encode_answer(
     tried: Sequence[FailedTry],
     id: ClientRequestId,
     sticky: Sticky | None = None,
+    request_name: str = "",
 ) -> bytes:
-    """Encode the client's reply from a worker's reply. The result is copied, not decoded."""
+    """Encode the client's reply from a worker's reply. The result is copied, not decoded. Only an
+    error has ``request_name``, the request's id in the log."""
     value = reply.value
     if reply.status == 200 and not tried and id is None and value[0] != MARK:
         head, tail = _around_body(worker, attempts, sticky)
@@ -38,7 +40,7 @@ def encode_answer(
     if id is not None:
         fields["id"] = id
     if reply.status >= 300:
-        return bytes(msgpack.packb(fields))
+        return bytes(msgpack.packb(fields | _request(request_name)))
     head, tail = _split(fields)
     if value[0] == MARK:  # two pairs follow it: the types and the body
         return b"".join((bytes((head[0] + 1,)), memoryview(value)[1:], tail))
@@ -62,7 +64,7 @@ def _split(fields: Mapping[str, Any]) -> tuple[bytes, bytes]:
 _BODY_KEY = msgpack.packb("body")
 
 
-def encode_refusal(refuse: Refuse, id: ClientRequestId) -> bytes:
+def encode_refusal(refuse: Refuse, id: ClientRequestId, request_name: str = "") -> bytes:
     error = ERRORS[refuse.reason]
     fields: dict[str, Any] = {
         "status": STATUS[refuse.reason],
@@ -71,6 +73,7 @@ def encode_refusal(refuse: Refuse, id: ClientRequestId) -> bytes:
         "attempts": refuse.attempts,
         **_tried(refuse.tried),
         "may_have_run": refuse.may_have_run,
+        **_request(request_name),
     }
     if refuse.retry_after_s is not None:
         fields["retry_after_ms"] = math.ceil(refuse.retry_after_s * 1000)
@@ -140,6 +143,10 @@ def encode_welcome(
 
 _DEADLINE_MAX_S = 1e9
 """An integer of msgpack has no room for the milliseconds of much longer times."""
+
+
+def _request(name: str) -> dict[str, str]:
+    return {"request": name} if name else {}
 
 
 def _sticky(sticky: Sticky | None) -> dict[str, str]:

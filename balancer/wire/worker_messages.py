@@ -28,6 +28,7 @@ from balancer.wire.size_limits import (
     batch_header_bytes_max,
 )
 from balancer.wire.streamed_payload import StreamedPayload
+from balancer.wire.trace_context import Trace
 from balancer.wire.typed_payload import decode_task_header, join, split
 
 LONE_FRAMES_MAX = 2
@@ -39,6 +40,9 @@ PONG_WHOLE = [msgpack.packb({"batch": "whole"})]
 once for the whole batch."""
 PONG_ALONE = [msgpack.packb({})]
 """The reply to a ping from a worker that takes no batches."""
+IDLE_QUESTION = [msgpack.packb({"op": "ping", "idle": True}), b""]
+"""Asks a worker for its background work. An older worker answers it like any ping."""
+BACKGROUND_WORK_CHARACTERS_MAX = 200
 EMPTY_REPLY = [b""]
 """The handler declined the request."""
 EXPIRED_REPLY = [msgpack.packb({"status": 504, "error": "expired before it began"}), b"\xc0"]
@@ -79,12 +83,13 @@ def encode_task(
     route: str | None = None,
     declined: int = 0,
     keeps_empty: bool = False,
+    trace: Trace | None = None,
 ) -> list[Any]:
     """Encode one request for a worker. Pass ``expires_at`` only for the cluster's local workers,
     which share the balancer's clock. They get a faster binary header, unless the request has a
-    route or earlier attempts that were ``declined``."""
+    route, a trace or earlier attempts that were ``declined``."""
     is_streamed = type(payload) is StreamedPayload
-    if expires_at is not None and route is None and not declined and not is_streamed:
+    if expires_at is not None and route is None and not (declined or is_streamed or trace):
         flags = int(wants_time) | KEEPS_EMPTY * keeps_empty
         return [pack_task(id, attempt, remaining_s, expires_at, flags), payload]
     header: dict[str, Any] = {"id": id, "attempt": attempt}
@@ -97,6 +102,8 @@ def encode_task(
         header["declined"] = declined
     if keeps_empty:
         header["on_empty"] = "answer"
+    if trace:
+        header["trace"] = trace
     if is_streamed:
         header["stream"] = BEGIN
     elif wants_time:
@@ -106,6 +113,11 @@ def encode_task(
         if types is not None:
             return [Packer().pack({"types": types, **header}), plain]
     return [_pack_header(header), payload]
+
+
+def encode_ping(trace: Trace | None) -> list[bytes]:
+    """Encode the first message to a worker."""
+    return [msgpack.packb({"op": "ping", "trace": trace}), b""] if trace else PING
 
 
 def encode_next(id: str, remaining_s: float, expires_at: float | None) -> list[bytes]:
@@ -128,11 +140,12 @@ def encode_batch(
     routes: Sequence[str | None] = (),
     declined: Sequence[int] = (),
     keeps_empty: bool = False,
+    traces: Sequence[Trace | None] = (),
 ) -> list[Any]:
     """Encode two or more requests as one message to a worker. Each header has the first four
-    arguments of ``encode_task``; all or none have an ``expires_at``. ``routes`` and ``declined``
-    are empty if no request needs them."""
-    if headers[0][3] is not None and not routes and not declined:
+    arguments of ``encode_task``; all or none have an ``expires_at``. ``routes``, ``declined``
+    and ``traces`` are empty if no request needs them."""
+    if headers[0][3] is not None and not (routes or declined or traces):
         ids = [header[0] for header in headers]
         numbers = [header[1:] for header in headers]
         return [pack_tasks(ids, numbers, KEEPS_EMPTY * keeps_empty), *payloads]
@@ -147,6 +160,10 @@ def encode_batch(
         fields["declined"] = declined
     if keeps_empty:
         fields["on_empty"] = "answer"
+    if traces:  # beside the longest routes they may not fit, and the requests matter more
+        with_traces = {**fields, "traces": traces}
+        if len(_pack_header(with_traces)) <= batch_header_bytes_max(len(headers)):
+            fields = with_traces
     if headers[0][3] is None:
         parts = [split(payload) for payload in payloads]
         if any(part[0] is not None for part in parts):
@@ -167,19 +184,24 @@ def decode_task(frames: Sequence[Blob]) -> Task:
     header, payload = frames
     fields = decode_task_header(header, HEADER_BYTES_MAX)
     get = fields.get
-    id, attempt = get("id"), get("attempt")
+    is_ping = get("op") == "ping"
+    if is_ping and get("idle") is True:
+        return Task(payload, is_ping=True, asks_idle=True)
+    id = get("id")
+    attempt = get("attempt")
     return _task(
         join(fields["types"], payload) if "types" in fields else payload,
         "" if id is None else id,
         1 if attempt is None else attempt,
         get("remaining_ms"),
         get("expires_at"),
-        get("op") == "ping",
+        is_ping,
         get("tell") is True,
         get("route"),
         get("stream"),
         get("declined") or 0,
         get("on_empty") == "answer",
+        get("trace"),
     )
 
 
@@ -195,10 +217,11 @@ def decode_batch(frames: Sequence[Blob]) -> list[Task]:
     entries = _for_each(fields.get("batch"), count)
     routes = _for_each(fields.get("routes", [None] * count), count)
     declined = _for_each(fields.get("declined", [0] * count), count)
+    traces = _for_each(fields.get("traces", [None] * count), count)
     if "types" in fields:
         payloads = list(map(join, _for_each(fields["types"], count), payloads))
     keeps_empty = fields.get("on_empty") == "answer"
-    each = zip(entries, payloads, routes, declined, strict=True)
+    each = zip(entries, payloads, routes, declined, traces, strict=True)
     return [_read_entry(*parts, keeps_empty) for parts in each]
 
 
@@ -208,7 +231,9 @@ def _for_each(entries: Any, count: int) -> list[Any]:
     return entries
 
 
-def _read_entry(entry: Any, payload: Blob, route: Any, declined: Any, keeps_empty: bool) -> Task:
+def _read_entry(
+    entry: Any, payload: Blob, route: Any, declined: Any, trace: Any, keeps_empty: bool
+) -> Task:
     if type(entry) is not list or len(entry) != 4:
         raise WireError("a batch entry must be an array of 4")
     id, attempt, remaining_ms, expires_at = entry
@@ -221,6 +246,7 @@ def _read_entry(entry: Any, payload: Blob, route: Any, declined: Any, keeps_empt
         route=route,
         declined=declined,
         keeps_empty=keeps_empty,
+        trace=trace,
     )
 
 
@@ -236,6 +262,7 @@ def _task(
     stream: Any = None,
     declined: Any = 0,
     keeps_empty: bool = False,
+    trace: Any = None,
 ) -> Task:
     """Validate the header fields of a request to a worker, and return it as a Task. The checks are
     inline, because a call for each would cost more than the decoding."""
@@ -264,6 +291,8 @@ def _task(
         stream,
         declined,
         keeps_empty,
+        False,
+        trace if type(trace) is dict else None,
     )
 
 
@@ -342,6 +371,12 @@ def mark_as_last(reply: list[bytes]) -> list[bytes]:
     return [msgpack.packb({**msgpack.unpackb(reply[0]), "last": True}), *reply[1:]]
 
 
+def encode_idle_answer(background_work: str) -> list[bytes]:
+    """Encode the reply to IDLE_QUESTION. The text is empty if there is no background work."""
+    text = background_work[:BACKGROUND_WORK_CHARACTERS_MAX]
+    return [msgpack.packb({"background_work": text}, unicode_errors="replace")]
+
+
 def add_task_timeouts(pong: bytes, timeouts_s: dict[str, float]) -> bytes:
     """Return the reply to a ping with the time limits of tasks, if they fit into a header."""
     packed: bytes = msgpack.packb({**msgpack.unpackb(pong), "try_timeouts": timeouts_s})
@@ -362,8 +397,15 @@ def time_limit_s(frames: Sequence[Blob]) -> float:
             return float(max([entry[2] for entry in fields["batch"]]) / 1000)
         return float(fields["remaining_ms"] / 1000)
     except (LookupError, TypeError, ValueError):
+        if fields.get("idle") is True:
+            return math.inf  # background work may delay the answer
         is_cleanup = fields.get("op") == "ping" or fields.get("stream") == CLOSE
         return CLEANUP_TIMEOUT_S if is_cleanup else math.inf
+
+
+def holds_ping(frames: Sequence[Blob]) -> bool:
+    """Return True if the message is a ping of either kind."""
+    return len(frames) == 2 and not frames[1] and _header(frames).get("op") == "ping"
 
 
 def continues_stream(frames: Sequence[Blob]) -> bool:

@@ -9,16 +9,18 @@ from balancer.core.events import (
     CHUNK_STATUS,
     END_STATUS,
     Batching,
+    IdleAnswered,
     Outcome,
     RetryLater,
     WorkerId,
     WorkerReady,
     WorkerReply,
 )
+from balancer.text.printable_text import printable_line
 from balancer.wire.encoding import Blob, WireError, decode_map, read_field
 from balancer.wire.size_limits import batch_header_bytes_max
 from balancer.wire.typed_payload import split, view_of
-from balancer.wire.worker_messages import RETRY_STATUS
+from balancer.wire.worker_messages import BACKGROUND_WORK_CHARACTERS_MAX, RETRY_STATUS
 
 _ANSWER = Outcome.ANSWER
 _EMPTY = WorkerReply(Outcome.EMPTY)
@@ -30,15 +32,14 @@ _WITHOUT_VALUE = {
     504: _EXPIRED,
 }
 """Replies without a value and without an error, by status."""
+UNKNOWN_WORK = "unknown, because the worker does not report it: upgrade failover-cluster there"
 
 
 def decode_pong(worker: WorkerId, frames: Sequence[Blob]) -> WorkerReady:
     """Decode a worker's reply to a ping into a WorkerReady event. Ignore invalid fields."""
-    try:
-        fields = decode_map(frames[0]) if len(frames) == 1 else {}
-    except WireError:
-        fields = {}
-    kind, timeouts_s = fields.get("batch"), fields.get("try_timeouts")
+    fields = _pong_fields(frames)
+    kind = fields.get("batch")
+    timeouts_s = fields.get("try_timeouts")
     batching = _PONGS.get(kind, Batching.NONE) if isinstance(kind, str) else Batching.NONE
     if not isinstance(timeouts_s, dict):
         return WorkerReady(worker, batching)
@@ -47,6 +48,21 @@ def decode_pong(worker: WorkerId, frames: Sequence[Blob]) -> WorkerReady:
 
 
 _PONGS = {kind.value: kind for kind in (Batching.EACH, Batching.WHOLE)}
+
+
+def decode_idle_answer(worker: WorkerId, frames: Sequence[Blob]) -> IdleAnswered:
+    """Decode a worker's reply to IDLE_QUESTION. Any other reply counts as background work."""
+    text = _pong_fields(frames).get("background_work")
+    if not isinstance(text, str):
+        return IdleAnswered(worker, UNKNOWN_WORK)
+    return IdleAnswered(worker, printable_line(text)[:BACKGROUND_WORK_CHARACTERS_MAX])
+
+
+def _pong_fields(frames: Sequence[Blob]) -> Mapping[str, Any]:
+    try:
+        return decode_map(frames[0]) if len(frames) == 1 else {}
+    except WireError:
+        return {}
 
 
 def decode_worker_reply(

@@ -2,8 +2,8 @@
 
 With ``--check`` in place of ``--bind`` it only imports the handler. Exit codes: 0 stopped by
 a signal or checked, 2 no such handler or bad arguments, 3 the handler or its socket could not be
-set up, 4 the handler asked to be replaced. With ``--key`` the process becomes a supervisor, which
-starts this program again.
+set up, 4 the handler asked to be replaced. With ``--key`` or ``--log-format json`` the process
+becomes a supervisor, which starts this program again.
 
 SIGTERM stops it, unless its launcher has named another signal for that. A service manager sends
 SIGTERM to all processes at once, and accepted requests still need their workers.
@@ -26,11 +26,14 @@ import zmq
 
 from balancer.process import parent_death
 from balancer.process.memory_allocator import keep_freed_memory
+from balancer.process.output_records import RECORDS_VARIABLE
 from balancer.text.app_names import without_arguments
+from balancer.worker import record_output
 from balancer.worker.arguments import parse_arguments
+from balancer.worker.error_log import log_error
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
 from balancer.worker.finalizers import end_forked_worker, end_fresh_worker
-from balancer.worker.handler import Handler, build, current_request, load, set_alarm
+from balancer.worker.handler import Handler, build, current, current_request, load, set_alarm
 from balancer.worker.launcher_pipe import LauncherPipe
 from balancer.worker.listening import CannotListen, listen_alone, listen_with_lanes
 from balancer.worker.loading.handler_import import (
@@ -51,10 +54,15 @@ ALARM_DELAY_S = 1.0
 def main() -> int:
     """Run the worker; the result is its exit code."""
     options = parse_arguments(is_own_command=__name__ == "__main__")
-    if options.key is not None and options.bind and options.private_dir is None:
+    lacks_supervisor = options.key is not None and options.private_dir is None
+    lacks_log_writer = options.log_format == "json" and options.launcher_fd is None
+    if options.bind and (lacks_supervisor or lacks_log_writer):
         _become_supervisor(options)
     if options.app:  # its import may change these
         options.start = os.getcwd(), dict(os.environ), sys.orig_argv[1:]
+    # The programs that a handler starts must not inherit the variable.
+    if (os.environ.pop(RECORDS_VARIABLE, "") or options.log_format == "json") and not options.check:
+        record_output.switch_on(lambda: current().id)
     # SIGABRT is how a worker that hangs is asked for its stack, even where C code holds the GIL.
     faulthandler.enable(all_threads=True)
     _handle_signals(options)
@@ -83,8 +91,13 @@ def main() -> int:
         return EXIT_UNKNOWN_HANDLER
     # Whatever user code raises here is a failed start, SystemExit too.
     except BaseException as error:
+        log_error("the worker cannot start", error, is_printed_elsewhere=True)
         launcher.report_boot_error(error)
         return EXIT_BOOT_ERROR
+    if options.otel:
+        from balancer.tracing.attempt_spans import AttemptSpans
+
+        current_request.spans = AttemptSpans(options.name or options.bind)
     if options.concurrency > 1:
         current_request.concurrency = options.concurrency
         current_request.set_task_timer = lambda seconds: None  # the balancer cancels such a task
@@ -165,8 +178,8 @@ def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace
 
 
 def _become_supervisor(options: argparse.Namespace) -> None:
-    """Exec the supervisor, which starts and restarts a worker that has ``--key``. The exec frees
-    the memory of libzmq and of the worker's modules."""
+    """Exec the supervisor, which starts the worker. The exec frees the memory of libzmq and of the
+    worker's modules."""
     runner = os.path.join(os.path.dirname(parent_death.__file__), "run_module.py")
     module = "balancer.remote.supervisor"
     supervisor = [sys.executable, "-P", runner, module, json.dumps(vars(options))]

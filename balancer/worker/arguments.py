@@ -51,6 +51,10 @@ def parse_arguments(
     )
     help = "how many requests the worker takes at once (default: 1)"
     parser.add_argument("--concurrency", type=_lanes, default=1, metavar="N", help=help)
+    help = "json makes each line of the log an object, as in a cluster (default: text)"
+    parser.add_argument("--log-format", choices=("text", "json"), default="text", help=help)
+    help = "record an OpenTelemetry span for each attempt, for a cluster that has --otel"
+    parser.add_argument("--otel", action="store_true", help=help)
     parser.add_argument("--balancer-can-kill", action="store_true", help=argparse.SUPPRESS)
     help = "with --app: time for background tasks and the shutdown at a stop (default: %(default)s)"
     parser.add_argument(
@@ -70,6 +74,11 @@ def parse_arguments(
     options = parser.parse_args(arguments)
     if options.bind is not None and (problem := _address_problem(options.bind, options.key)):
         parser.error(f"argument --bind: {quoted(options.bind)} {problem}")
+    if options.otel:
+        from balancer.tracing.requirement import missing_api
+
+        if problem := missing_api():
+            parser.error(problem)
     return options
 
 

@@ -10,18 +10,19 @@ import atexit
 import faulthandler
 import os
 import signal
-import sys
 import threading
 import warnings
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import Context, copy_context
 from functools import cache
 from inspect import isawaitable
 from types import CoroutineType, FrameType, GeneratorType
 from typing import Any
 
 from balancer.text.printable_text import printable_line
+from balancer.worker.error_log import log_error
 from balancer.worker.exception_text import describe
 from balancer.worker.sockets.polls import DescriptorSet
 
@@ -46,15 +47,16 @@ def run_async(call: Callable[..., Any]) -> Callable[..., Any]:
 def chunks_of(generator: AsyncGenerator[Any, None]) -> Iterator[Any]:
     """Wrap an async generator in a plain one that runs it on the worker's event loop."""
     loop = process_loop()
+    context = copy_context()  # each step is a task, and sees the variables that earlier ones set
     try:
         while True:
             try:
-                chunk = loop.run(anext(generator))
+                chunk = loop.run(anext(generator), context)
             except StopAsyncIteration:
                 return
             yield chunk
     finally:
-        loop.run(generator.aclose())
+        loop.run(generator.aclose(), context)
 
 
 @cache
@@ -75,12 +77,12 @@ class EventLoop:
         """The task of the current request."""
         atexit.register(self._close)
 
-    def run(self, awaitable: Awaitable[Any]) -> Any:
+    def run(self, awaitable: Awaitable[Any], context: Context | None = None) -> Any:
         """Return the result of ``awaitable``, or raise its exception, which may be SystemExit."""
         coroutine = awaitable if isinstance(awaitable, Coroutine) else _wait_for(awaitable)
         running = asyncio._get_running_loop()
         if running is None:
-            return self._run(coroutine)
+            return self._run(coroutine, context)
         # Only with ``workers=0``: the program has an event loop of its own, as notebooks have.
         if running is self._loop:
             coroutine.close()  # or Python warns that it was never awaited
@@ -88,7 +90,7 @@ class EventLoop:
                 "an async handler cannot wait for another one in the same process: start the "
                 "cluster with workers=1 or more"
             )
-        return _in_thread(lambda: self._run(coroutine))
+        return _in_thread(lambda: self._run(coroutine, context))
 
     def adopt(self, loop: asyncio.AbstractEventLoop) -> None:
         """Go on with this loop, and make it the current one. Only the first call chooses a loop."""
@@ -124,9 +126,9 @@ class EventLoop:
         found = asyncio.all_tasks(self._loop)
         return sorted(found, key=lambda task: (task is not self.request_task, task.get_name()))
 
-    def _run(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+    def _run(self, coroutine: Coroutine[Any, Any, Any], context: Context | None = None) -> Any:
         with self._lock:
-            self.request_task = task = self._loop.create_task(coroutine)
+            self.request_task = task = self._loop.create_task(coroutine, context=context)
             task.add_done_callback(self._stop)
             is_interrupted = False
             while not task.done():
@@ -169,7 +171,7 @@ async def _cancel_others() -> None:
 
 def _log_background_error(error: BaseException) -> None:
     what = printable_line(describe(error))
-    print(f"a background task raised {what}; the worker continues", file=sys.stderr)
+    log_error(f"a background task raised {what}; the worker continues", error)
 
 
 def _in_thread(call: Callable[[], Any]) -> Any:

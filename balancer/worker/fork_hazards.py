@@ -2,6 +2,13 @@
 
 A fork copies only the thread that calls it, drops timers, and shares all open files. Whatever of
 these kinds is not listed in ``fork_safe`` counts as a hazard.
+
+A thread or a process that ends within about a second after the import does not count.
+
+Plain data is no hazard, so all workers get the same copy of it. That includes a pid from native
+code or ``/proc``, the name of a temporary file that was removed, and a copy of ``os.environ``,
+which lacks ``WORKER_NUMBER``. Each worker also repeats what the template has put into a compressed
+file.
 """
 
 import fcntl

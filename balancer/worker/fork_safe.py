@@ -18,14 +18,14 @@ DEVICES = {"/dev/null", "/dev/zero", "/dev/random", "/dev/urandom"}
 
 PID_READERS = {
     *("joblib", "logging", "psutil._pslinux"),  # for one record, or for a name that is used at once
-    *("filelock", "multiprocessing.util", "tempfile", "threading"),  # to notice a fork
+    *("filelock", "multiprocessing.util", "sentry_sdk", "tempfile", "threading"),  # to see a fork
 }
 """A lock of ``filelock`` that is kept does not survive a fork, but it also has a finalizer."""
 
 EXIT_FUNCTIONS = {
     *("logging", "multiprocessing.util", "weakref"),
     *("certifi", "fastapi", "filelock", "huggingface_hub.utils", "matplotlib", "onnx"),
-    *("PIL", "pyarrow", "torch", "tqdm"),
+    *("PIL", "pyarrow", "sentry_sdk", "torch", "tqdm"),
 }
 """Modules whose exit functions flush or free only what one process owns. Some also remove their
 temporary files, but those are a hazard of their own."""

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from types import AsyncGeneratorType, GeneratorType
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from balancer.errors.handler import BadRequest as BadRequest
 from balancer.errors.handler import Decline as Decline
@@ -39,6 +39,9 @@ from balancer.worker.loading.return_statements import (
     yields_async,
 )
 from balancer.worker.task import NO_LIMITS, TaskLimits, limits_of
+
+if TYPE_CHECKING:
+    from balancer.tracing.attempt_spans import AttemptSpans
 
 
 class Current(NamedTuple):
@@ -76,7 +79,14 @@ class CurrentRequest:
     """The process-wide state of the running request, which ``current()`` and ``replace_worker``
     use."""
 
-    __slots__ = ("concurrency", "make_current", "set_task_timer", "spoilt_because", "task_ends_at")
+    __slots__ = (
+        "concurrency",
+        "make_current",
+        "set_task_timer",
+        "spans",
+        "spoilt_because",
+        "task_ends_at",
+    )
 
     def __init__(self) -> None:
         self.concurrency = 1
@@ -90,6 +100,8 @@ class CurrentRequest:
         """When the ``try_timeout`` of the running task ends this process."""
         self.spoilt_because: str | None = None
         """The reason that the handler gave to ``replace_worker``."""
+        self.spans: AttemptSpans | None = None
+        """Set with ``--otel``."""
 
 
 # One per process, not per thread or context: without lanes a worker handles one request at a time,

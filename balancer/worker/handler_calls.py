@@ -10,8 +10,10 @@ from typing import Any
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import Blob
-from balancer.worker import fork_guard, streams
+from balancer.worker import fork_guard, streams, traced_calls
+from balancer.worker.background_work import background_work
 from balancer.worker.decoding import TaskRefused, request_of
+from balancer.worker.error_log import log_error
 from balancer.worker.exception_text import format_traceback
 from balancer.worker.handler import Current, Decline, Handler, Retry, current_request
 from balancer.worker.replies import (
@@ -19,7 +21,6 @@ from balancer.worker.replies import (
     _let_child_exit,
     current_for,
     encode_reply,
-    log_problem,
     reply_to_error,
 )
 
@@ -50,7 +51,7 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
     try:
         if len(frames) > worker_messages.LONE_FRAMES_MAX:
             batch = worker_messages.decode_batch(frames)
-            respond = _respond_to_batch if handler.is_batch_handler else _respond_each
+            respond = _respond_together if handler.is_batch_handler else _respond_each
             stopwatch = Stopwatch()
             replies = respond(batch, handler, max_body_bytes)
             return worker_messages.encode_batch_reply(replies, stopwatch.needed_s())
@@ -66,8 +67,18 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
 def answer_task(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
     """Do the same as ``answer`` for a decoded message that is no batch."""
     if task.is_ping:
+        if task.asks_idle:
+            return worker_messages.encode_idle_answer(background_work())
         handler.end_stream()  # its balancer is gone, and this is the next one
+        traced_calls.record_lost(task)
         return pong(handler)
+    spans = current_request.spans
+    if spans is not None:
+        return traced_calls.answer_in_span(spans, _answer_request, task, handler, max_body_bytes)
+    return _answer_request(task, handler, max_body_bytes)
+
+
+def _answer_request(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
     if task.stream is not None:
         streamed = streams.answer(task, handler, max_body_bytes)
         if streamed is not None:
@@ -94,9 +105,11 @@ def last_reply(reply: list[bytes], *, is_for_balancer: bool) -> list[bytes] | No
 
 def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> list[list[bytes]]:
     replies = []
+    spans = current_request.spans
+    respond = _respond if spans is None else partial(traced_calls.answer_in_span, spans, _respond)
     for task in batch:
         if current_request.spoilt_because is None:
-            replies.append(_respond(task, handler, max_body_bytes))
+            replies.append(respond(task, handler, max_body_bytes))
         else:
             replies.append(_NOT_BEGUN_REPLY)
         if not fork_guard.is_original[0]:
@@ -119,6 +132,16 @@ def _respond(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
 
 
 # --- one call for all of them ---------------------------------------------------------------------
+
+
+def _respond_together(
+    batch: list[Task], handler: Handler, max_body_bytes: int
+) -> list[list[bytes]]:
+    spans = current_request.spans
+    if spans is None:
+        return _respond_to_batch(batch, handler, max_body_bytes)
+    respond = partial(_respond_to_batch, batch, handler, max_body_bytes)
+    return traced_calls.answer_batch_in_spans(spans, respond, batch)
 
 
 def _respond_to_batch(
@@ -207,9 +230,10 @@ def _log_batch_error(batch: list[Task], error: BaseException) -> set[str]:
     _let_child_exit(error)
     if isinstance(error, Decline | Retry) or _is_bad_request(error):
         return set()
-    trace = format_traceback(error)
-    log_problem(batch[0], f"{trace}\nretrying each request alone", others=len(batch) - 1)
-    return {trace}
+    first = batch[0]
+    what = f"request {first.id!r} and {len(batch) - 1} more in its batch failed"
+    log_error(f"{what} (try {first.attempt}), retrying each request alone", error, first.id)
+    return {format_traceback(error)}
 
 
 def _respond_one_by_one(

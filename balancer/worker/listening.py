@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import zmq
 
 from balancer.text.app_names import without_arguments
+from balancer.worker.background_work import note_ready
 from balancer.worker.handler import Handler
 from balancer.worker.launcher_pipe import LauncherPipe
 from balancer.worker.recycling import RecycleLimits
@@ -144,4 +145,5 @@ def _report_ready(
         from balancer.worker.loading.descriptions import describe_handler  # inspect is slow to load
 
         fields["descriptions"] = describe_handler(options.handler)
+    note_ready()
     launcher.report("ready", text, endpoint=address, load_ms=options.load_ms, **fields)

@@ -1,12 +1,10 @@
 """Turn the result or the exception of a handler into a reply."""
 
-import contextlib
 import math
-import sys
 from types import CoroutineType, GeneratorType
 from typing import Any
 
-from balancer.text.printable_text import printable_block, printable_line
+from balancer.text.printable_text import printable_line
 from balancer.values.payloads import pack_typed
 from balancer.values.registry import NOT_PLAIN, new_packer
 from balancer.values.unsendable import Unsendable
@@ -14,13 +12,14 @@ from balancer.wire import typed_payload, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.worker_messages import encode_value
 from balancer.worker import fork_guard
+from balancer.worker.error_log import log_error
 from balancer.worker.exception_text import (
     comes_from_user_code,
     describe,
     format_traceback,
     message_of,
 )
-from balancer.worker.handler import BadRequest, Current, Decline, Handler, Retry
+from balancer.worker.handler import BadRequest, Current, Decline, Handler, Retry, current_request
 
 
 def current_for(task: Task, began_at: float) -> Current:
@@ -60,15 +59,14 @@ def reply_to_unpackable(task: Task, result: Any, error: BaseException) -> list[b
     _let_child_exit(error)
     problem = packing_problem(result, error)
     cause = error.__cause__ if isinstance(error, Unsendable) else error
-    place = f"\n{format_traceback(cause)}" if cause and comes_from_user_code(cause) else ""
-    log_problem(task, printable_line(problem) + place)
+    log_failure(task, problem, cause if cause and comes_from_user_code(cause) else None)
     return worker_messages.encode_error(500, problem)
 
 
 def reply_to_too_large(task: Task, size_bytes: int, max_body_bytes: int) -> list[bytes]:
     """Log that the result exceeds ``max_body``, and return the error reply."""
     problem = f"result of {size_bytes} bytes is above max_body ({max_body_bytes})"
-    log_problem(task, problem)
+    log_failure(task, problem)
     return worker_messages.encode_error(500, problem)
 
 
@@ -76,7 +74,7 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
     """Log an exception of the handler and return the error reply.
 
     Any exception counts as an answer, including SystemExit and an uncaught CancelledError. For a
-    traceback in ``logged`` only one line is logged.
+    traceback in ``logged`` only a warning of one line is logged.
     """
     if isinstance(error, Decline):
         return worker_messages.EMPTY_REPLY
@@ -85,10 +83,13 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
         return worker_messages.encode_retry(describe(error), error.after)
     if _is_bad_request(error):
         return worker_messages.encode_error(400, message_of(error) or describe(error))
-    text, trace = describe(error), format_traceback(error)
-    log_problem(task, printable_line(text) if logged and trace in logged else trace)
-    if logged is not None:
-        logged.add(trace)
+    text = describe(error)
+    if logged and format_traceback(error) in logged:
+        log_failure(task, text, level="warning")
+    else:
+        log_failure(task, error=error)
+        if logged is not None:
+            logged.add(format_traceback(error))
     return worker_messages.encode_error(500, text)
 
 
@@ -104,16 +105,17 @@ def _let_child_exit(error: BaseException) -> None:
         raise error
 
 
-def log_problem(task: Task, problem: str, others: int = 0) -> None:
-    """Log an error of a request, and say how many ``others`` of its batch it affects."""
-    others_text = f" and {others} more in its batch" if others else ""
-    problem = printable_block(problem)
-    # User code may have closed or replaced stderr. The reply must be sent even then.
-    with contextlib.suppress(Exception):
-        print(
-            f"request {task.id!r}{others_text} failed (try {task.attempt}): {problem}",
-            file=sys.stderr,
-        )
+def log_failure(
+    task: Task, problem: str = "", error: BaseException | None = None, level: str = "error"
+) -> None:
+    """Log that a request has failed, with a line of text, an exception, or both."""
+    what = f"request {task.id!r} failed (try {task.attempt})"
+    log_error(
+        f"{what}: {printable_line(problem)}" if problem else what, error, task.id, level=level
+    )
+    if current_request.spans is not None and error is not None:
+        details = type(error).__qualname__, message_of(error), format_traceback(error)
+        current_request.spans.record_exception(task, *details)
 
 
 def pack_result(task: Task, result: Any) -> list[bytes]:

@@ -26,10 +26,11 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from balancer.wire.encoding import Blob
 from balancer.wire.unix_stream_frames import frame_of
+from balancer.wire.worker_messages import holds_ping
 from balancer.worker import fork_guard
 from balancer.worker.fast_path import answer_single
 from balancer.worker.handler import Handler, current_request
-from balancer.worker.handler_calls import answer, last_reply, pong
+from balancer.worker.handler_calls import answer, last_reply
 from balancer.worker.recycling import RecycleLimits, requests_in
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.stop_signal import StopSignal
@@ -55,18 +56,20 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
     """Answer messages until the stop signal, or until the handler has called ``replace_worker``."""
     inbox, _, max_body_bytes, recycle_limits = setup
     receive = inbox.receive
-    ping_reply = pong(handler)
+    has_fast_path = current_request.spans is None
     while (message := receive()) is not None:  # 1. receive
         # 2. answer
         reply: bytes | list[bytes] | None = None
         request_count = 1
-        if isinstance(message, bytes):
+        is_ping = False
+        if has_fast_path and isinstance(message, bytes):
             reply = answer_single(message, handler, max_body_bytes)
         if reply is None:  # the message is frames, or the fast path has not taken it
             frames = cast(Inbox, inbox).assemble(message) if isinstance(message, bytes) else message
             if frames is None:
                 continue  # the rest of the message has not arrived yet
             request_count = requests_in(frames, has_stream=handler.stream is not None)
+            is_ping = holds_ping(frames)
             reply = answer(frames, handler, max_body_bytes)
 
         # 3. send
@@ -79,7 +82,7 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
         inbox.send(reply)
 
         # 4. count
-        if recycle_limits is not None and reply != ping_reply:
+        if recycle_limits is not None and not is_ping:
             recycle_limits.record_requests(request_count)
 
 

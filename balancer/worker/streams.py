@@ -9,7 +9,7 @@ from typing import Any
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import BEGIN, Task
 from balancer.worker.decoding import TaskRefused, request_of
-from balancer.worker.exception_text import describe, format_traceback
+from balancer.worker.exception_text import describe
 from balancer.worker.handler import (
     Decline,
     Handler,
@@ -20,7 +20,7 @@ from balancer.worker.handler import (
 from balancer.worker.replies import (
     current_for,
     encode_reply,
-    log_problem,
+    log_failure,
     pack_result,
     reply_to_error,
     reply_to_too_large,
@@ -66,7 +66,7 @@ class GeneratorStream:
         try:
             self._chunks.close()  # type: ignore[attr-defined]  # it is a generator
         except BaseException as error:
-            log_problem(self._task, format_traceback(error))
+            log_failure(self._task, error=error)
         finally:
             current_request.make_current = None
 

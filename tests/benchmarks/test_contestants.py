@@ -40,7 +40,7 @@ def test_the_echo_row_has_figures_for_every_contestant() -> None:
     assert words["sections"][sections[0]]["strict"]["req/s"]["strict/it"] == 1.0
     drawing = xml.etree.ElementTree.fromstring(picture.draw(results))
     bars = [element for element in drawing.iter() if element.tag.endswith("rect")]
-    assert len(bars) == len(sections) * len(CHOSEN)
+    assert len(bars) == len(picture.IN_FLIGHT) * len(picture.LABELS.keys() & CHOSEN)
 
 
 def test_the_echo_row_also_measures_process_pools() -> None:

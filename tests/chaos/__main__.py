@@ -9,7 +9,7 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
-from tests.chaos.configuration import Jobs
+from tests.chaos.configuration import WORKERS, Jobs
 from tests.chaos.downtime import Downtime
 from tests.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS
 from tests.chaos.run import Verdict, run
@@ -49,6 +49,7 @@ def main() -> int:
         jobs=jobs,
         has_overtime=has_overtime,
         has_preload=arguments.preload,
+        workers_min=arguments.workers_min,
     )
     verdict = asyncio.run(playing)
     if not verdict.violations and not arguments.keep:
@@ -72,6 +73,13 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--overtime", action="store_true", help="as for the cluster (drawn, too)")
     parser.add_argument("--preload", action="store_true", help="and break the template, too")
     parser.add_argument("--concurrency", type=int, default=1, help="and a caller for each lane")
+    parser.add_argument(
+        "--workers-min",
+        type=int,
+        choices=range(WORKERS),
+        default=WORKERS,
+        help=f"a range from this number to {WORKERS}, and pauses in the load",
+    )
     parser.add_argument("--jobs", choices=JOB_KINDS, help="plain, or drawn with --concurrency")
     parser.add_argument("--sabotage", choices=[*SABOTAGES, "all"], help="see a bug being found")
     parser.add_argument("--keep", help="the directory for the histories and the cluster's log")
@@ -109,6 +117,8 @@ def report(verdict: Verdict) -> int:
         print(f"a worker had up to {history.most_at_once()} executions under way")
     if verdict.is_fork:
         print(f"{sum(verdict.is_fork.values())} of {len(verdict.is_fork)} workers seen were forks")
+    if verdict.scaling:
+        _print_counts("workers", verdict.scaling)
     _print_counts("faults", verdict.injected)
     _print_counts("endings", endings)
     _print_counts("violations", Counter(violation.check for violation in verdict.violations))
@@ -117,8 +127,10 @@ def report(verdict: Verdict) -> int:
     found = len(verdict.violations)
     if missed := [kind for kind, count in verdict.injected.items() if not count]:
         print(f"faults that could not be injected: {', '.join(missed)}")
+    if is_rigid := 0 in verdict.scaling.values():
+        print("the pool did not both grow and shrink during the faults")
     print(f"{found} violation{'s' if found > 1 else ''}" if found else "no promise broken")
-    return 1 if found or missed else 0
+    return 1 if found or missed or is_rigid else 0
 
 
 def _print_counts(title: str, counts: Counter[str]) -> None:

@@ -1,8 +1,8 @@
 """A client process: asks all the time and writes down every operation, until SIGTERM.
 
-``python -m tests.chaos.client SHELL ADDRESS HISTORY NAME SEED [proxy]`` where SHELL is one of sync
-and async (our own clients), req and dealer (pyzmq alone). It finishes what is in flight and ends
-with code 0; it ends, too, with whoever started it.
+``python -m tests.chaos.client SHELL ADDRESS HISTORY NAME SEED [proxy] [pauses]`` where SHELL is one
+of sync and async (our own clients), req and dealer (pyzmq alone). It finishes what is in flight and
+ends with code 0; it ends, too, with whoever started it.
 """
 
 import asyncio
@@ -24,6 +24,7 @@ from balancer.client import AsyncClient, Client
 from balancer.wire.reply import Reply, Try
 from tests.chaos import request_kinds
 from tests.chaos.history import Journal, Operation, Outcome, digest
+from tests.chaos.pauses import pause_left_s
 from tests.chaos.request_kinds import Request
 
 THREADS = 2
@@ -90,9 +91,10 @@ class Recorder:
 
 
 class Stop:
-    """Whether it is time to end."""
+    """Whether it is time to end, or to pause."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_pauses: bool) -> None:
+        self._has_pauses = has_pauses
         self._parent = os.getppid()
         self._asked_at = math.inf
         signal.signal(signal.SIGTERM, self._ask)
@@ -103,6 +105,10 @@ class Stop:
     @property
     def is_due(self) -> bool:
         return self._asked_at < math.inf or os.getppid() != self._parent
+
+    @property
+    def pause_s(self) -> float:
+        return pause_left_s() if self._has_pauses else 0.0
 
     @property
     def gives_up_at(self) -> float:
@@ -131,7 +137,7 @@ def ask_in_threads(address: str, recorder: Recorder, dice: random.Random, stop: 
                 op, payload = recorder.invoke(request)
                 reply = client.send(payload, timeout=request.timeout_s, once=request.once)
                 recorder.complete(op, reply)
-                time.sleep(think_s(dice, reply))
+                time.sleep(think_s(dice, reply) + stop.pause_s)
 
         seeds = [random.Random(dice.random()) for _ in range(THREADS)]
         threads = [threading.Thread(target=ask, args=(seed,)) for seed in seeds]
@@ -155,7 +161,7 @@ async def ask_in_tasks(address: str, recorder: Recorder, dice: random.Random, st
         async def ask() -> None:
             while not stop.is_due:
                 reply = await send(client, recorder, request_kinds.ordinary(dice))
-                await asyncio.sleep(think_s(dice, reply))
+                await asyncio.sleep(think_s(dice, reply) + stop.pause_s)
 
         await asyncio.gather(*(ask() for _ in range(TASKS)))
 
@@ -187,7 +193,7 @@ def ask_by_req(address: str, recorder: Recorder, dice: random.Random, stop: Stop
             recorder.give_up(op)
             socket.close()
             socket = _connect(context, zmq.REQ, address)
-        time.sleep(think_s(dice, reply))
+        time.sleep(think_s(dice, reply) + stop.pause_s)
     context.destroy()
 
 
@@ -198,7 +204,8 @@ def ask_by_dealer(address: str, recorder: Recorder, dice: random.Random, stop: S
     open_until: dict[str, float] = {}
     asks_at = 0.0
     while open_until or not stop.is_due:
-        if len(open_until) < WINDOW and not stop.is_due and time.monotonic() >= asks_at:
+        may_ask = not stop.is_due and not stop.pause_s and time.monotonic() >= asks_at
+        if len(open_until) < WINDOW and may_ask:
             request = request_kinds.ordinary(dice)
             op, payload = recorder.invoke(request)
             open_until[op] = time.monotonic() + request.timeout_s + GIVE_UP_AFTER_S
@@ -232,9 +239,9 @@ SHELLS: dict[str, Callable[[str, Recorder, random.Random, Stop], None]] = {
 
 
 def main() -> int:
-    shell, address, history, name, seed, *via = sys.argv[1:]
-    recorder = Recorder(history, name, shell, via_proxy=bool(via))
-    SHELLS[shell](address, recorder, random.Random(seed), Stop())
+    shell, address, history, name, seed, *words = sys.argv[1:]
+    recorder = Recorder(history, name, shell, via_proxy="proxy" in words)
+    SHELLS[shell](address, recorder, random.Random(seed), Stop(has_pauses="pauses" in words))
     return 0
 
 

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 WORKERS = 4
+"""With a range, its upper bound."""
+SCALE_DOWN_AFTER_S = 0.3
 TRY_TIMEOUT_S = 1.0
 REVIVE_GRACE_S = 3.0
 """Where everybody shares two cores, five interpreters may take more than the usual second."""
@@ -29,8 +31,9 @@ ONE_AT_A_TIME = Jobs()
 class Configuration:
     """Each edition names its handler otherwise, and every worker's command line tells its name."""
 
-    def __init__(self, path: Path, endpoints: Sequence[str], jobs: Jobs) -> None:
+    def __init__(self, path: Path, endpoints: Sequence[str], jobs: Jobs, workers_min: int) -> None:
         self.path = path
+        self._workers = f'"{workers_min}..{WORKERS}"' if workers_min < WORKERS else str(WORKERS)
         self.edition = 1
         self._handler = "AsyncWorker" if jobs.is_async else "Worker"
         self._endpoints = list(endpoints)
@@ -49,7 +52,7 @@ class Configuration:
     def _write(self) -> None:
         self.path.write_text(
             f'[[pool]]\nname = "work"\nhandler = "tests.chaos.jobs:{self._handler}{self.edition}"\n'
-            f"workers = {WORKERS}\n"
+            f"workers = {self._workers}\n"
             f'[[pool]]\nname = "by-hand"\nendpoints = {self._endpoints}\n'
         )
 

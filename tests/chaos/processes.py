@@ -15,10 +15,10 @@ FORKED_WITHOUT_EXEC = 0x40
 
 def children_of(pid: int, module: str) -> list[int]:
     """The processes that ``pid`` has started as ``python -m module``, the oldest first."""
-    return [child for child in _children(pid) if module in arguments_of(child)[:4]]
+    return [child for child in all_children_of(pid) if module in arguments_of(child)[:4]]
 
 
-def _children(pid: int) -> list[int]:
+def all_children_of(pid: int) -> list[int]:
     try:
         return [*map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())]
     except OSError:
@@ -39,7 +39,7 @@ def templates_of(launcher: int) -> list[int]:
 
 def zombies_of(pid: int) -> list[int]:
     """Return its children that have ended and are not reaped yet."""
-    return [child for child in _children(pid) if _state_and_flags(child)[0] == "Z"]
+    return [child for child in all_children_of(pid) if _state_and_flags(child)[0] == "Z"]
 
 
 def is_fork(pid: int) -> bool:
@@ -153,7 +153,9 @@ class PreloadCheck:
             found.append(f"workers {workers}")
         if interpreters := [pid for pid in workers if not is_fork(pid)]:
             found.append(f"workers {interpreters} are no forks")
-        if strays := zombies_of(launcher) + [pid for one in templates for pid in _children(one)]:
+        if strays := zombies_of(launcher) + [
+            pid for one in templates for pid in all_children_of(one)
+        ]:
             found.append(f"zombies or children of the template {strays}")
         for name, count in self._count_descriptors(launcher).items():
             if count > (before := self._descriptors.get(name, 0)):

@@ -6,7 +6,7 @@ import signal
 import time
 
 from tests.chaos.checks import Violation
-from tests.chaos.configuration import BAD, WORKERS
+from tests.chaos.configuration import BAD
 from tests.chaos.world import World, until
 
 CHECK = "C13 reload"
@@ -46,7 +46,7 @@ async def _wait_until_followed(world: World, edition: int) -> None:
 
     def is_followed() -> bool:
         editions = world.cluster.editions()
-        return len(editions) >= WORKERS and min(editions) >= edition
+        return len(editions) >= max(1, world.workers_min) and min(editions) >= edition
 
     while not is_followed():
         if time.monotonic() > deadline:

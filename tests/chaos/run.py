@@ -17,16 +17,18 @@ from tests.chaos.configuration import ONE_AT_A_TIME, WORKERS, Jobs
 from tests.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS, inject
 from tests.chaos.growth import SAMPLE_INTERVAL_S, Growth, watch
 from tests.chaos.history import History, load
+from tests.chaos.pauses import pause_left_s
 from tests.chaos.processes import PreloadCheck, Size, held, is_fork, marked, size_of, zombies_of
 from tests.chaos.request_kinds import Request
 from tests.chaos.schedule import Due, plan
-from tests.chaos.world import BY_HAND, PROXIED_SHELLS, SHELLS, World, until
+from tests.chaos.world import BY_HAND, PROBE, PROXIED_SHELLS, SHELLS, World, until
 
 HEAL_TIMEOUT_S = 15.0
 GOODS = 1000
 UNTIMED_GOODS = 200
 GOODS_IN_FLIGHT = 50
 CALLER_PAUSE_MAX_S = 0.15
+FILLER_S = 0.02
 GROWTH_MAX_BYTES = 96 * 2**20
 """What malloc keeps of some answers of 10 MiB at a time: about 40 MiB."""
 LASTING_GROWTH_MAX_BYTES = 64 * 2**20
@@ -50,6 +52,8 @@ class Verdict:
     healed_within_s: float = 0.0
     is_fork: dict[int, bool] = field(default_factory=dict)
     """By the pid of each worker that was seen in a run with ``--preload``."""
+    scaling: Counter[str] = field(default_factory=Counter)
+    """How many workers of a range started and stopped during the faults."""
 
 
 async def run(
@@ -64,6 +68,7 @@ async def run(
     has_overtime: bool = False,
     has_preload: bool = False,
     is_timed: bool = True,
+    workers_min: int = WORKERS,
 ) -> Verdict:
     """Play it in this directory, which keeps the histories and the cluster's log.
 
@@ -79,6 +84,7 @@ async def run(
         has_overtime=has_overtime,
         has_preload=has_preload,
         is_timed=is_timed,
+        workers_min=workers_min,
     )
     kinds = set(kinds or FAULTS).difference(() if has_preload else TEMPLATE_FAULTS)
     if not has_overtime:
@@ -87,24 +93,32 @@ async def run(
         kinds -= set(LANE_FAULTS)
     async with world:
         await world.wait_until_serving()
-        await _prove_well(world, verdict, "at the start")
-        verdict.baseline = _balancer_size(world)
-        watching = [asyncio.create_task(watch(verdict.growth, world.cluster.balancer))]
-        if has_preload:
-            preload_check = PreloadCheck(world.cluster.launcher.pid)
-            watching.append(asyncio.create_task(_watch_children(world, verdict)))
+        async with _kept_full(world, jobs.concurrency):
+            await _prove_well(world, verdict, "at the start")
+            verdict.baseline = _balancer_size(world)
+            watching = [asyncio.create_task(watch(verdict.growth, world.cluster.balancer))]
+            if has_preload:
+                preload_check = PreloadCheck(world.cluster.launcher.pid)
+                watching.append(asyncio.create_task(_watch_children(world, verdict)))
         for shell, via_proxy in (*SHELLS, *PROXIED_SHELLS):
             world.start_client(shell, via_proxy)
         await world.wait_for_clients()
+        scaling_before = world.count_scaling()
         async with _filled_lanes(world, jobs.concurrency, seed):
             verdict.injected = await _play(world, plan(seconds, seed, kinds, pace))
+        if world.has_range:
+            verdict.scaling = world.count_scaling()
+            verdict.scaling.subtract(scaling_before)
         await world.stop_clients()
         began_at = time.monotonic()
-        await _prove_well(world, verdict, "at the end")
-        verdict.healed_within_s = time.monotonic() - began_at
-        verdict.final = _balancer_size(world)
-        if has_preload:
-            found += await _prove_preloaded(world, preload_check)
+        async with _kept_full(world, jobs.concurrency):
+            await _prove_well(world, verdict, "at the end")
+            verdict.healed_within_s = time.monotonic() - began_at
+            verdict.final = _balancer_size(world)
+            if has_preload:
+                found += await _prove_preloaded(world, preload_check)
+        if world.has_range:
+            found += await _prove_shrinking(world)
         for task in watching:
             task.cancel()
         exit_code = await world.stop_cluster()
@@ -128,10 +142,28 @@ async def _filled_lanes(world: World, concurrency: int, seed: int) -> AsyncItera
         while not is_over.is_set():
             await world.ask(request_kinds.waiting(dice))
             await asyncio.sleep(dice.uniform(0.0, CALLER_PAUSE_MAX_S))
+            if world.has_range:
+                await asyncio.sleep(pause_left_s())
 
     lanes = WORKERS * concurrency if concurrency > 1 else 0
     async with asyncio.TaskGroup() as callers:
         for _ in range(lanes):
+            callers.create_task(call())
+        yield
+        is_over.set()
+
+
+@asynccontextmanager
+async def _kept_full(world: World, concurrency: int) -> AsyncIterator[None]:
+    """Keep a range at its upper bound, so that it is checked like a fixed pool."""
+    is_over = asyncio.Event()
+
+    async def call() -> None:
+        while not is_over.is_set():
+            await world.client.send({**PROBE, "sleep_s": FILLER_S})
+
+    async with asyncio.TaskGroup() as callers:
+        for _ in range(2 * WORKERS * concurrency if world.has_range else 0):
             callers.create_task(call())
         yield
         is_over.set()
@@ -229,6 +261,15 @@ async def _wait_for_all_to_answer(world: World) -> int:
         replies = await asyncio.gather(*map(world.ask, requests))
         pids |= {reply.body["run"].split(".")[0] for reply in replies if reply.status == 200}
     return len(pids)
+
+
+async def _prove_shrinking(world: World) -> list[Violation]:
+    """C11: without load a range returns to its lower bound."""
+    limit_s = world.limit_s(HEAL_TIMEOUT_S)
+    if await until(lambda: len(world.cluster.workers()) == world.workers_min, limit_s):
+        return []
+    text = f"{len(world.cluster.workers())} workers after {limit_s:g} s: {world.states()}"
+    return [Violation("C11 well again", "without load", text)]
 
 
 async def _prove_preloaded(world: World, check: PreloadCheck) -> list[Violation]:

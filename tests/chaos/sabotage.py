@@ -110,7 +110,7 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FRONTEND,
-                "reply_encoding.encode_refusal(action, id)",
+                "reply_encoding.encode_refusal(action, id, self._name_for(action.request, header))",
                 "reply_encoding.msgpack.packb({'status': 200, 'body': 'made up'})",
             ),
         ),

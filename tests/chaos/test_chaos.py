@@ -8,6 +8,7 @@ import pytest
 
 from tests.chaos.configuration import Jobs
 from tests.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS
+from tests.chaos.pauses import PERIOD_S
 from tests.chaos.run import run
 
 pytestmark = [
@@ -45,6 +46,25 @@ def test_no_promise_is_broken_while_workers_hold_several_requests(
 def test_no_promise_is_broken_and_nothing_is_left_while_templates_die(tmp_path: Path) -> None:
     kinds = {*TEMPLATE_FAULTS, "kill", "crash", "reload"}
     playing = run(tmp_path, SECONDS, seed=1, kinds=kinds, has_preload=True, is_timed=False)
+    verdict = asyncio.run(playing)
+    assert verdict.violations == [], "\n".join(map(str, verdict.violations))
+    assert set(+verdict.injected) == kinds
+
+
+@pytest.mark.parametrize(("workers_min", "has_preload"), [(0, True), (1, False)])
+def test_no_promise_is_broken_while_a_range_grows_and_shrinks(
+    tmp_path: Path, workers_min: int, has_preload: bool
+) -> None:
+    kinds = set(FAULTS) - {"hang", "long", *TEMPLATE_FAULTS, *LANE_FAULTS}
+    playing = run(
+        tmp_path,
+        PERIOD_S,
+        seed=1,
+        kinds=kinds,
+        has_preload=has_preload,
+        is_timed=False,
+        workers_min=workers_min,
+    )
     verdict = asyncio.run(playing)
     assert verdict.violations == [], "\n".join(map(str, verdict.violations))
     assert set(+verdict.injected) == kinds

@@ -4,11 +4,13 @@ import asyncio
 import itertools
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
@@ -18,7 +20,15 @@ from balancer.control.runtime_directory import path_of
 from balancer.wire.reply import Reply
 from tests.chaos.checks import Violation
 from tests.chaos.client import Recorder, send
-from tests.chaos.configuration import REVIVE_GRACE_S, TRY_TIMEOUT_S, Configuration, Jobs, edition_of
+from tests.chaos.configuration import (
+    REVIVE_GRACE_S,
+    SCALE_DOWN_AFTER_S,
+    TRY_TIMEOUT_S,
+    WORKERS,
+    Configuration,
+    Jobs,
+    edition_of,
+)
 from tests.chaos.history import Journal
 from tests.chaos.jobs import RUNS_VARIABLE
 from tests.chaos.processes import arguments_of, children_of, templates_of, workers_of
@@ -91,7 +101,10 @@ class World:
         has_overtime: bool,
         has_preload: bool,
         is_timed: bool,
+        workers_min: int,
     ) -> None:
+        self.workers_min = workers_min
+        self.has_range = workers_min < WORKERS
         self.is_timed = is_timed
         self.directory = directory
         self.runs = directory / "runs.jsonl"
@@ -107,7 +120,9 @@ class World:
         self._by_hand: list[subprocess.Popen[bytes]] = []
         self._environment = {RUNS_VARIABLE: str(self.runs)}
         self._endpoints = [free_address() for _ in BY_HAND]
-        self.configuration = Configuration(directory / "cluster.toml", self._endpoints, jobs)
+        self.configuration = Configuration(
+            directory / "cluster.toml", self._endpoints, jobs, workers_min
+        )
         self.violations: list[Violation] = []
         """What was seen to be wrong while it happened."""
         options = {
@@ -123,6 +138,7 @@ class World:
         arguments += ["--overtime"] if has_overtime else []
         arguments += ["--preload"] if has_preload else []
         arguments += ["--concurrency", str(jobs.concurrency)] if jobs.concurrency > 1 else []
+        arguments += ["--scale-down-after", f"{SCALE_DOWN_AFTER_S}s"] if self.has_range else []
         self.log = directory / "cluster.log"
         self.log.touch()
         self.cluster = ChaosCluster(*arguments, log=self.log, env=dict(self._environment))
@@ -194,6 +210,15 @@ class World:
         """How often the text stands in what was read of the cluster's log."""
         return self.log.read_text(errors="replace").count(text)
 
+    def count_scaling(self) -> Counter[str]:
+        """The starts and stops of a range that the log names. A killed launcher omits its last."""
+        log = self.log.read_text(errors="replace")
+        patterns = {
+            "started on demand": r"(\d+) started on demand",
+            "stopped when idle": r"(\d+) stopped after",
+        }
+        return Counter({name: sum(map(int, re.findall(it, log))) for name, it in patterns.items()})
+
     # --- clients --------------------------------------------------------------------------------
 
     def start_client(self, shell: str, via_proxy: bool) -> None:
@@ -202,6 +227,7 @@ class World:
         seed = str(self._dice.randrange(1 << 32))
         arguments = [shell, address, str(self.history), name, seed]
         arguments += ["proxy"] if via_proxy else []
+        arguments += ["pauses"] if self.has_range else []
         self.clients[shell, via_proxy] = (name, self._start("client", *arguments))
 
     def kill_client(self, shell: str, via_proxy: bool) -> None:

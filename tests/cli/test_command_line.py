@@ -67,7 +67,8 @@ def test_help_names_every_option_with_its_default_and_every_command() -> None:
     for option in OPTIONS:
         assert option.flag in shown
         assert f"{option.help} (default: {option.shown_default})" in shown
-    assert re.search(r" -w( N)?, --workers N ", shown)  # from 3.13 on, N is shown once
+    # From 3.13 on, the value is shown once.
+    assert re.search(r" -w( N\|MIN\.\.MAX)?, --workers N\|MIN\.\.MAX\s", shown)
     assert "--no-restart" in shown
     for command in COMMANDS:
         assert re.search(rf"^  {command} .*  [a-z]+ ", shown, re.M), command
@@ -154,7 +155,6 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
         (["jobs.py"], "for example"),
         (["health"], "status --check"),
         (["reload"], "SIGHUP"),
-        (["call"], " -m balancer.client"),
         (["shop.jobs.resize"], "did you mean 'shop.jobs:resize'?"),
         (["atop"], "(module:attribute), for example"),
         (["a:b", "status"], f"'status' must be the first word: {TO_TYPE} status [options]"),
@@ -298,8 +298,8 @@ def test_the_cluster_of_another_user_is_named(
 
 
 def test_a_cluster_name_without_its_option_gets_a_hint(capsys: pytest.CaptureFixture[str]) -> None:
-    complaint = f"unrecognized arguments: blue; did you mean --name blue? (see {TO_TYPE} --help)"
-    assert refusal(capsys, "status", "blue") == complaint
+    complaint = "unrecognized arguments: blue; did you mean --name blue?"
+    assert refusal(capsys, "status", "blue") == f"{complaint} (see {TO_TYPE} status --help)"
 
 
 def test_status_as_json_is_the_stable_format(capsys: pytest.CaptureFixture[str]) -> None:

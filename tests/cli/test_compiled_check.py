@@ -59,8 +59,8 @@ def test_a_source_changed_after_compiling_refuses_the_start(
     assert done.returncode == 2
     assert done.stderr == (
         f"run_cluster.py: error: {SOURCE} has changed since it was compiled: "
-        "compile again (see balancer/docs/performance.md), "
-        "or find balancer -name '*.so' -delete\n"
+        f"compile again (see {PROJECT}/balancer/docs/performance.md), "
+        f"or find {copy}/balancer -name '*.so' -delete\n"
     )
 
 

@@ -1,4 +1,14 @@
-"""``python -m tests.comparison``: this project, HAProxy and NGINX under load and SIGKILL."""
+"""``python -m tests.comparison``: this project, HAProxy and NGINX under load and SIGKILL.
+
+All have the same functions, routes, weights and keys, 8 workers, and 100 requests a second. They
+take turns. Each turn has one load without kills, and one in which a worker is killed every second.
+The figures are medians of the rounds.
+
+Behind the proxies, each worker is a gunicorn with one sync worker and --preload. HAProxy has
+"maxconn 1", "retry-on conn-failure empty-response response-timeout" and "option redispatch 1".
+NGINX has "max_fails=0" and "proxy_next_upstream error timeout non_idempotent". The rest is in
+configurations.py.
+"""
 
 import argparse
 import signal

@@ -3,6 +3,17 @@
 The exit code is 1 if this project answers less than 90 % of its capacity, fails a request 2 s after
 the overload, or refuses one without saying that and when it can be sent again. The run needs about
 one idle core.
+
+Requests arrive at random times, with a timeout of 3 s. A job sleeps for 0.2 s (equal) or for 0.05
+to 1 s (mixed). After the overload, the four workers get half of their capacity for 10 s. The six
+loads of a system run side by side, and the systems one after the other with the same arrivals.
+
+The cluster has its default options. HAProxy has four gunicorn sync workers with "maxconn 1" each.
+Its "timeout queue" is the client's timeout, or tuned to leave time for the longest job.
+
+"Work" is the seconds of the jobs that were answered in time during the overload, as a share of the
+workers' time. "Failed afterwards" counts among the requests that were sent 2 s or more after the
+overload. "Refused after" is the median time until a 503.
 """
 
 import argparse

@@ -116,6 +116,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "ipc_access": ("group", 0o660),
     "log_format": ("json", "json"),
     "access_log": ("true", True),
+    "otel": ("true", True),
     "dashboard": ("127.0.0.1:8080", "127.0.0.1:8080"),
     "dashboard_admin": ("true", True),
     "http": ("127.0.0.1:8000", "127.0.0.1:8000"),
@@ -125,6 +126,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "preload": ("true", True),
     "startup_timeout": ("5m", 300.0),
     "stop_grace": ("1m", 60.0),
+    "scale_down_after": ("5s", 5.0),
     "drain_timeout": ("1s", 1.0),
     "deadline": ("40s", 40.0),
     "deadline_max": ("100s", 100.0),
@@ -363,7 +365,7 @@ def test_a_deadline_above_its_maximum_is_refused() -> None:
 
 @pytest.mark.parametrize(
     "option",
-    [o for o in SETTINGS if o.kind.metavar in ("DURATION", "SIZE", "N")],
+    [o for o in SETTINGS if o.kind.metavar.split("|")[0] in ("DURATION", "SIZE", "N")],
     ids=lambda option: option.name,
 )
 def test_numbers_that_cannot_work_are_refused_by_their_name(option: Option) -> None:

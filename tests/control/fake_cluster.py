@@ -35,6 +35,7 @@ def worker(name: str, state: str = "idle", **fields: Any) -> Message:
         "incarnation": 1,
         "state": state,
         "why": "",
+        "is_scaling": False,
         "endpoint": f"ipc:///tmp/cluster/{name}",
         "restarts": 0,
         "served": 0,
@@ -65,6 +66,8 @@ def pool(name: str, workers: int, **fields: Any) -> Message:
     nothing: Message = {"counts": {}, "sum_s": 0.0}
     row = {"name": name, "workers": workers, "latency": nothing, "queue_time": nothing}
     row |= {"errors": 0, "p50_ms": None, "p99_ms": None}
+    row |= {"workers_min": workers, "workers_max": workers, "spare": 0}
+    row |= {"started_on_demand": 0, "stopped_idle": 0, "died": 0}
     row |= {"routes": [], "weight": None, "policy": "recent", "overflow": None}
     return {**row, "tries": dict.fromkeys(outcomes, 0), **fields}
 

@@ -8,6 +8,7 @@ from balancer.core.events import (
     STATUS,
     Action,
     Answer,
+    AskIdle,
     Batching,
     BatchReplied,
     Cancel,
@@ -34,6 +35,8 @@ from balancer.core.events import (
     RequestId,
     SlotAdded,
     Spoilt,
+    StartWorker,
+    StopWorker,
     TryFailed,
     WorkerConnected,
     WorkerId,
@@ -42,6 +45,7 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.limits import Limits
+from balancer.core.pool_settings import NO_SETTINGS, PoolSettings
 
 START = 1000.0
 POOL = "echo"
@@ -60,10 +64,11 @@ class Story:
         pools: Mapping[str, str] | None = None,
         batching: Batching = Batching.NONE,
         lanes: int = 1,
+        settings: Mapping[str, PoolSettings] = NO_SETTINGS,
         **limits: Any,
     ) -> None:
         pools = pools or {POOL: " ".join(workers)}
-        self.core = Dispatcher(Limits(**limits), pools)
+        self.core = Dispatcher(Limits(**limits), pools, settings)
         self.actions: list[Action] = []
         """Everything that the latest ``at`` brought, unabridged."""
         self.now = START
@@ -139,6 +144,12 @@ def say(action: Action) -> str:
             return f"{_name(worker)} spoilt after {errors} errors"
         case Released(worker):
             return f"{_name(worker)} released"
+        case StartWorker(slot):
+            return f"start {slot}"
+        case AskIdle(worker):
+            return f"ask {_name(worker)} whether it can stop"
+        case StopWorker(worker):
+            return f"stop {_name(worker)}"
         case Ejected(worker, duration_s):
             return f"{_name(worker)} ejected for {duration_s:g} s"
         case Readmitted(worker):

@@ -30,6 +30,7 @@ def test_the_defaults_are_the_documented_ones() -> None:
         "strikes": 3,
         "revive_grace_s": None,
         "hang_kill_after_s": 2.0,
+        "scale_down_after_s": 60.0,
         "ejection_tries": 3,
         "ejection_s": 5.0,
         "ejection_max_s": 300.0,

@@ -1,5 +1,6 @@
 """Steady traffic through the core in virtual time, with workers that only take their time."""
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
@@ -9,7 +10,7 @@ from random import Random
 from balancer.core import events as ev
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.limits import Limits
-from balancer.core.pool_settings import Policy, PoolSettings
+from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from tests.core.story import POOL, START, answer, comes_up, connects, ready, request
 
 
@@ -35,7 +36,8 @@ def arrivals(dice: Random, per_s: float, begin: float, end: float) -> Iterator[f
 
 class Traffic:
     """Plays the jobs. A worker fails every job while ``fails`` says so, and its first job takes
-    ``warm_up_s`` longer."""
+    ``warm_up_s`` longer. With ``least`` the pool has a range, and a worker takes ``start_s`` to
+    start and as long to exit."""
 
     def __init__(
         self,
@@ -45,6 +47,8 @@ class Traffic:
         *,
         policy: Policy = Policy.RECENT,
         warm_up_s: float = 0.0,
+        least: int | None = None,
+        start_s: float = 0.0,
         core: type[Dispatcher] = Dispatcher,
         **limits,
     ) -> None:
@@ -57,10 +61,17 @@ class Traffic:
         self._fails = fails
         self._warm_up_s = warm_up_s
         self._warm: set[ev.WorkerId] = set()
-        settings = {POOL: PoolSettings(policy=policy)}
+        self._start_s = start_s
+        self.starts: Counter[str] = Counter()
+        """How many workers were started in each slot after the first."""
+        bounds = None if least is None else WorkerRange(least)
+        settings = {POOL: PoolSettings(policy=policy, range=bounds)}
         self._core = core(Limits(overtime=True, **limits), [POOL], settings)
-        for slot in (f"w{number}" for number in range(workers)):
-            for event in (ev.SlotAdded(slot, POOL), *comes_up(slot)):
+        for number in range(workers):
+            slot = f"w{number}"
+            is_spare = least is not None and number >= least
+            beginning = [ev.SlotSpare(slot, POOL)] if is_spare else comes_up(slot)
+            for event in (ev.SlotAdded(slot, POOL), *beginning):
                 self._core.step(event, START)
         self._events: list[tuple[float, int, ev.Event]] = []
         self._order = count()
@@ -102,6 +113,17 @@ class Traffic:
                     self._is_upset, self.upsets = True, self.upsets + 1
             case ev.Spoilt(worker, is_repeat=False):
                 self.spoilt.append(worker)
-                successor = f"{worker.slot}#{worker.incarnation + 1}"
+                successor = self._next_worker(worker.slot)
                 self._at(now + 10, connects(successor, beside_older=True))
                 self._at(now + 10, ready(successor))
+            case ev.StartWorker(slot):
+                for event in comes_up(self._next_worker(slot)):
+                    self._at(now + self._start_s, event)
+            case ev.AskIdle(worker):
+                self._at(now, ev.IdleAnswered(worker))
+            case ev.StopWorker(worker):
+                self._at(now + self._start_s, ev.SlotSpare(worker.slot, POOL))
+
+    def _next_worker(self, slot: str) -> str:
+        self.starts[slot] += 1
+        return f"{slot}#{self.starts[slot] + 1}"

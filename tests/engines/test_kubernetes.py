@@ -1,15 +1,12 @@
 """The manifests: against the schemas of Kubernetes, and their commands on namespace hosts."""
 
-import json
 import os
-import re
 import socket
-import ssl
 import subprocess
 import sys
 from contextlib import closing
 from functools import partial
-from http.client import HTTPSConnection
+from http.client import HTTPConnection
 from pathlib import Path
 
 import kubernetes_validate
@@ -34,7 +31,6 @@ OBJECTS = {
 }
 PODS = [OBJECTS[f"Deployment/jobs-{name}"]["spec"]["template"] for name in ("balancer", "workers")]
 BALANCER, WORKER = (pod["spec"]["containers"][0] for pod in PODS)
-TOKEN = "a-token-of-sufficient-length"
 
 
 @pytest.mark.parametrize("name", OBJECTS)
@@ -56,12 +52,12 @@ def test_pods_get_the_time_to_finish_their_requests():
     assert worker_s > int(sleep_s) + Config().limits.deadline_s
 
 
-def test_the_image_copies_files_that_exist_and_the_parser_takes_the_commands():
-    text = (FOLDER / "Containerfile").read_text()
-    copied = " ".join(re.findall(r"^COPY (.+) /source", text, re.M)).split()
-    assert copied
-    assert all((PROJECT / name).exists() for name in copied)
-    assert parse_cluster(json.loads(text.partition("CMD ")[2])[1:]).handlers == WORKER["args"][:1]
+def test_applying_the_folder_leaves_the_secret_alone():
+    assert [name for name in OBJECTS if name.startswith("Secret/")] == []
+
+
+def test_the_pods_have_a_key_and_the_handler_of_the_image():
+    assert f'"{WORKER["args"][0]}"' in (FOLDER / "Containerfile").read_text()
     assert "key" in parse_cluster(BALANCER["args"]).flags
 
 
@@ -72,11 +68,7 @@ def write_volumes(folder):
     (folder / "jobs.py").write_text("def resize(request): return 'resized'")
     (config / "cluster.toml").write_text(OBJECTS["ConfigMap/jobs"]["data"]["cluster.toml"])
     create_key_file(secret / "cluster.key")
-    (secret / "cluster.token").write_text(TOKEN)
-    command = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=jobs -keyout tls.key -out tls.crt"
-    subprocess.run(command.split(), cwd=secret, check=True, capture_output=True)
-    for name in OBJECTS["Secret/jobs"]["stringData"]:
-        (secret / name).chmod(0o440)
+    (secret / "cluster.key").chmod(0o440)
 
 
 def command_of(container, folder):
@@ -85,12 +77,10 @@ def command_of(container, folder):
     return [Path(sys.executable).with_name(program), *arguments]
 
 
-def get(host, folder, port, path, **headers):
-    context = ssl.create_default_context(cafile=folder / "secret/tls.crt")
-    context.check_hostname = False
-    with host.entered(), closing(HTTPSConnection(host.address, port, context=context)) as https:
-        https.request("GET", path, headers=headers)
-        with https.getresponse() as response:
+def get(host, port, path):
+    with host.entered(), closing(HTTPConnection(host.address, port)) as connection:
+        connection.request("GET", path)
+        with connection.getresponse() as response:
             return response.read().decode() if response.status == 200 else ""
 
 
@@ -111,10 +101,8 @@ def test_the_commands_probes_and_metrics_work(tmp_path):
             port = WORKER["readinessProbe"]["tcpSocket"]["port"]
             socket.create_connection((b.address, port)).close()
         probe = BALANCER["readinessProbe"]["httpGet"]
-        wait_until(lambda: get(a, tmp_path, probe["port"], probe["path"]), what="readiness")
-        metrics = partial(
-            get, a, tmp_path, probe["port"], "/metrics", authorization=f"Bearer {TOKEN}"
-        )
+        wait_until(lambda: get(a, probe["port"], probe["path"]), what="readiness")
+        metrics = partial(get, a, probe["port"], "/metrics")
         for one in OBJECTS["HorizontalPodAutoscaler/jobs-workers"]["spec"]["metrics"]:
             line = f"# TYPE {one['object']['metric']['name']} gauge"
             wait_until(lambda line=line: line in metrics(), what=line)

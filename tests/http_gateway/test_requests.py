@@ -147,6 +147,7 @@ def test_an_error_of_the_handler_gets_a_500_with_its_text(api: Gateway) -> None:
         "error": "ValueError: no such <size>",
         "reason": "handler_error",
         "may_have_run": True,
+        "request": answer.headers["x-request-id"],
     }
 
 

@@ -2,6 +2,10 @@
 
 Both sides run the same code in the same number of processes. ``apt-get install wrk`` and the extra
 ``bench`` install the programs.
+
+gunicorn has its default kind of workers (sync). uvicorn uses uvloop if that is installed. wrk
+shares the cores with the servers. The rates are medians of the rounds, with the range of the
+rounds' ratios. For them, the code returns at once. During the kills, each request takes 20 ms.
 """
 
 import argparse

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from balancer.process.child_process import OUTPUT_LINE_BYTES_MAX, READ_BYTES, Process, python
+from balancer.process.child_process import READ_BYTES, Process, python
+from balancer.process.output_records import RECORD_BYTES_MAX
 from tests.support.processes import PROJECT, is_alive, running
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.worker.worker_process import wait_until_gone
@@ -156,10 +157,10 @@ def test_a_line_comes_when_it_is_printed_and_not_at_the_end(parent: Parent) -> N
 
 
 def test_a_long_line_is_cut_into_chunks(parent: Parent) -> None:
-    parent.start(f"print('x' * {10 * OUTPUT_LINE_BYTES_MAX})\nprint('end')")
+    parent.start(f"print('x' * {10 * RECORD_BYTES_MAX})\nprint('end')")
     parent.wait_until(lambda: "end" in parent.lines)
-    assert sum(map(len, parent.lines[:-1])) == 10 * OUTPUT_LINE_BYTES_MAX
-    assert max(map(len, parent.lines)) <= READ_BYTES + OUTPUT_LINE_BYTES_MAX
+    assert sum(map(len, parent.lines[:-1])) == 10 * RECORD_BYTES_MAX
+    assert max(map(len, parent.lines)) <= READ_BYTES + RECORD_BYTES_MAX
 
 
 def test_bytes_that_are_no_text_are_shown_as_such(parent: Parent) -> None:

@@ -32,7 +32,7 @@ def test_a_reload_may_begin_with_all_slots_at_once() -> None:
     queue = asked("a-1", "a-2", "b-1")
     assert list(queue.begin()) == ["a-1", "b-1"]
     queue.add("a", "a-3")
-    assert list(queue.begin(all_at_once=True)) == ["a-2", "a-3"]
+    assert list(queue.begin(all_at_once={"a"})) == ["a-2", "a-3"]
 
 
 def test_a_slot_that_is_added_twice_is_queued_once() -> None:

@@ -23,6 +23,8 @@ def test_each_signal_leads_to_one_state_from_wherever_it_changes_something() -> 
         (SlotSignal.GIVEN_UP, SlotState.FAILED),
         (SlotSignal.DRAINED, SlotState.DRAINED),
         (SlotSignal.RETIRED, SlotState.RETIRED),
+        (SlotSignal.NEEDED, SlotState.SUPERVISED),
+        (SlotSignal.UNNEEDED, SlotState.SPARE),
     }
 
 
@@ -42,7 +44,7 @@ def test_a_supervised_slot_is_never_given_up() -> None:
 def test_a_failed_slot_takes_every_signal_that_a_vacant_one_takes() -> None:
     vacant = {signal for state, signal in SLOT_TRANSITIONS if state is SlotState.VACANT}
     failed = {signal for state, signal in SLOT_TRANSITIONS if state is SlotState.FAILED}
-    assert vacant == failed == set(SlotSignal) - {SlotSignal.NOT_RESTARTED}
+    assert vacant == failed == set(SlotSignal) - {SlotSignal.NOT_RESTARTED, SlotSignal.NEEDED}
 
 
 def test_in_the_launcher_only_the_slot_assigns_or_changes_a_state() -> None:

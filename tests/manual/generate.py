@@ -13,12 +13,14 @@ from typing import Any, Never, get_args, get_type_hints
 import balancer
 from balancer import errors
 from balancer.config.options import FILE_KINDS, OPTIONS
+from balancer.config.value_types_and_ranges import SWITCH, ValueType
 from balancer.executor.call_future import CallFuture
 from balancer.wire.reply import Reply, Try
 from tests.manual.pages import page
 
 API = page("balancer/docs/api.md")
 CONFIGURATION = page("balancer/docs/configuration.md")
+OPTIONS_HEAD = "| option | values | default | meaning |\n|---|---|---|---|\n"
 INTRODUCTION = """\
 # API reference
 
@@ -53,10 +55,17 @@ SECTIONS: dict[str, list[Any]] = {
 def configuration() -> str:
     """Return the page on configuration with the current table of options."""
     in_file = (option for option in OPTIONS if option.name in FILE_KINDS)
-    rows = (f"| `{o.name}` | {o.shown_default} | {o.help} |\n" for o in in_file)
-    before, head, rest = CONFIGURATION.text.partition("| option | default | |\n|---|---|---|\n")
+    rows = (f"| `{o.name}` | {values(o.kind)} | {o.shown_default} | {o.help} |\n" for o in in_file)
+    before, head, rest = CONFIGURATION.text.partition(OPTIONS_HEAD)
     assert head, "the table of options has another head"
     return before + head + "".join(rows) + re.sub(r"\A(\|.*\n)*", "", rest)
+
+
+def values(kind: ValueType) -> str:
+    """Return the forms and the words that an option of this type accepts."""
+    if kind is SWITCH:
+        return "switch"
+    return ", ".join(f"`{one}`" if one.islower() else one for one in kind.metavar.split("|"))
 
 
 def api_reference() -> str:

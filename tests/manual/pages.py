@@ -76,9 +76,5 @@ def page(name: str) -> Page:
 
 
 README = page("README.md")
-PAGES = [
-    README,
-    *map(Page, sorted((PROJECT / "balancer" / "docs").glob("*.md"))),
-    page("balancer/README.md"),
-    page("tests/README.md"),
-]
+MANUAL = [Page(path) for path in sorted((PROJECT / "balancer" / "docs").glob("*.md"))]
+PAGES = [README, *MANUAL, page("balancer/README.md"), page("tests/README.md")]

@@ -148,12 +148,14 @@ def wait_for_lines(terminal: Terminal, expected: str) -> None:
 def wait_for_all_workers(terminal: Terminal) -> None:
     """Wait until every worker is ready. The cluster reports that it is ready with the first one,
     and until the others are, a request may go to a later pool than the page shows."""
-    wait_for_lines(terminal, "… cluster     ready on …://127.0.0.1:…")
+    wait_for_lines(terminal, "…cluster…ready on …://127.0.0.1:…")  # as text or as JSON
 
     def are_all_ready() -> bool:
         output = terminal.output()
-        started = re.search(r" starts (\d+) workers? ", output)  # missing for static endpoints
-        return len(re.findall(r" ready after \d+ ms ", output)) == int(started[1] if started else 0)
+        # The line is missing for static endpoints. A range from 0 starts one worker.
+        started = re.search(r"\bstarts (\d+)(?: to \d+)? workers? ", output)
+        expected = max(1, int(started[1])) if started else 0
+        return len(re.findall(r"\bready after \d+ ms ", output)) == expected
 
     wait_until(are_all_ready, what="every worker is ready")
 

@@ -17,6 +17,7 @@ from balancer.server.transport import Transport
 from tests.manual import generate
 from tests.manual.pages import (
     LOOP_MARK,
+    MANUAL,
     PAGES,
     README,
     Page,
@@ -57,7 +58,7 @@ def test_each_kind_of_block_is_run_or_compared(page: Page) -> None:
 
 def test_the_model_that_is_shown_is_the_one_that_is_measured() -> None:
     """The page cannot run it without PyTorch. ``python -m tests.preload`` does."""
-    blocks = page("balancer/docs/handlers.md").blocks
+    blocks = page("balancer/docs/preload.md").blocks
     [shown] = [block.text for block in blocks if block.file_name == "embed.py"]
     assert shown == "# embed.py\n" + page("tests/preload/embed.py").text
 
@@ -72,6 +73,17 @@ def test_each_place_in_the_code_that_is_named_exists() -> None:
 
 def test_the_readme_has_at_most_200_lines() -> None:
     assert len(README.text.splitlines()) <= 200
+
+
+def test_the_manual_has_at_most_30_000_words_and_no_page_more_than_2_500() -> None:
+    words = {one.name: len(one.text.split()) for one in (README, *MANUAL)}
+    assert {name: count for name, count in words.items() if count > 2_500} == {}
+    assert sum(words.values()) <= 30_000
+
+
+def test_the_readme_lists_every_page_of_the_manual() -> None:
+    listed = re.findall(r"^\| \[.*\]\((.*)\) \|", README.text, re.M)
+    assert sorted(listed) == [one.name for one in MANUAL]
 
 
 def test_the_loop_that_is_shown_is_a_balancer() -> None:

@@ -14,6 +14,7 @@ from balancer.core.dispatcher import Dispatcher
 from tests.mutants.table import Mutant
 from tests.simulation.campaign import collect_garbage_rarely
 from tests.simulation.lanes import play_lanes
+from tests.simulation.ranges import play_ranges
 from tests.simulation.records import Violation
 from tests.simulation.report import kind_of
 from tests.simulation.simulator import play
@@ -124,6 +125,8 @@ def hunt(mutant: Mutant, seeds: int) -> Catch:
     core = planted(mutant)
     known = known_seeds().get(mutant.name)
     play_seed = play_lanes if mutant.needs_lanes else partial(play, ignored=set(names()))
+    if mutant.needs_ranges:
+        play_seed = play_ranges
     for seed in range(seeds) if known is None else (known, *range(seeds)):
         try:
             error = play_seed(seed, core).error

@@ -8,6 +8,7 @@ from tests.mutants.table_of_lanes import LANES
 from tests.mutants.table_of_overflow import OVERFLOW
 from tests.mutants.table_of_overload import OVERLOAD
 from tests.mutants.table_of_overtime import OVERTIME
+from tests.mutants.table_of_ranges import RANGES
 from tests.mutants.table_of_requests import REQUESTS
 from tests.mutants.table_of_scheduling import SCHEDULING
 from tests.mutants.table_of_sessions import SESSIONS
@@ -26,12 +27,13 @@ class Mutant:
     new: str
     needs_lanes: bool = False
     """True if only a world with concurrency can show it."""
+    needs_ranges: bool = False
 
 
 _TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOW)
 MUTANTS = tuple(
-    Mutant(name, file, old, new, needs_lanes=table is LANES)
-    for table in (*_TABLES, OVERLOAD, SPOILT_WORKERS, SLOW_REQUESTS, LANES)
+    Mutant(name, file, old, new, needs_lanes=table is LANES, needs_ranges=table is RANGES)
+    for table in (*_TABLES, OVERLOAD, SPOILT_WORKERS, SLOW_REQUESTS, LANES, RANGES)
     for file, slips in table.items()
     for name, (old, new) in slips.items()
 )

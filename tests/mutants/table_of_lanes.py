@@ -90,7 +90,10 @@ LANES: dict[str, Slips] = {
         "lanes: a suspect shares its last resort": ("if is_shared else", "if False else"),
     },
     "scheduling/overflow.py": {
-        "lanes: a suspect overflows": ("if request.placement.needs_own_process:", "if False:"),
+        "lanes: a suspect overflows": (
+            " or placement.needs_own_process",
+            "",
+        ),
     },
     "scheduling/hedging.py": {
         "lanes: a hedge goes to the slow process": (" if one is not slow.process", ""),

@@ -5,16 +5,16 @@ from tests.mutants.table_of_requests import Slips
 OVERFLOW: dict[str, Slips] = {
     "scheduling/overflow.py": {
         "a request overflows though it may wait for the worker of its key": (
-            "    elif affinity.may_wait:\n",
-            "    elif affinity.may_wait is None:\n",
+            " and affinity.may_wait and ",
+            " and affinity.may_wait is None and ",
         ),
         "a deferred suspect overflows": (
-            " or request.waits.is_deferred:\n",
-            ":\n",
+            "request.waits.is_deferred or ",
+            "",
         ),
         "a request overflows to a pool that has declined it": (
-            "pool is None or pool.name in request.placement.excluded_pools or",
-            "pool is None or",
+            "pool.name not in placement.excluded_pools and ",
+            "",
         ),
         "a request overflows to a worker that has failed it": (
             "for member in idle if member.slot not in request.placement.excluded)",
@@ -31,7 +31,7 @@ OVERFLOW: dict[str, Slips] = {
             "if (self._scheduler.must_reschedule or",
         ),
         "nothing overflows after a timeout": (
-            "            self._overflow.serve(now)\n            self._isolation.serve(now)\n",
+            "            self._scale_and_overflow(now)\n            self._isolation.serve(now)\n",
             "            self._isolation.serve(now)\n",
         ),
     },

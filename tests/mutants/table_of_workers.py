@@ -16,10 +16,8 @@ WORKERS: dict[str, Slips] = {
             "        self._core.pools.move(member, Signal.READMITTED)",
         ),
         "a ready worker is still waited for": (
-            "        self._core.timers.cancel(member.alarm)\n"
-            "        member.alarm = None\n"
-            "        member.batching",
-            "        member.batching",
+            "self._core.timers.cancel(member.alarm)\n        member.alarm = None\n        member.i",
+            "member.i",
         ),
         "an idle retired worker is not released": (
             "        else:\n            self.release(member)\n",
@@ -34,8 +32,8 @@ WORKERS: dict[str, Slips] = {
             "self._core.pools.move(member, Signal.LOST)",
         ),
         "a retired worker is lost with its request": (
-            "            self._retire(member, now)\n",
-            "            self._lose(member, Why.DIED, now)\n",
+            "remove(slot):\n            self._retire(member, now)\n",
+            "remove(slot):\n            self._lose(member, Why.DIED, now)\n",
         ),
         "a successor does not retire the older one": (
             "        if older is not None:\n            self._retire(older, now)",
@@ -176,8 +174,8 @@ WORKERS: dict[str, Slips] = {
             "Member | None] = lambda worker: self._members.get(worker.slot)",
         ),
         "an overdue worker is taken for dead": (
-            "self._in_state(State.OVERDUE, State.CONNECTING)",
-            "self._in_state(State.CONNECTING)",
+            "self._in_state(State.OVERDUE, State.CONNECTING,",
+            "self._in_state(State.CONNECTING,",
         ),
         "who comes back is still said to be away": (
             "        pool.invalidate_unavailable()\n        if before in",

@@ -2,6 +2,13 @@
 
 The rows memory, recovery and rate serve the manual's example, and need:
 pip install sentence-transformers threadpoolctl
+
+The model is served by 4 workers. For memory, each cluster runs alone, and the figure is the sum of
+its processes' Pss after 10,000 short texts. For recovery and rate they take turns. The figures and
+ratios are medians: of 4 kills, and of 16 turns of 150 texts with 8 in flight.
+
+The row crashes has 2 workers and a handler whose import sleeps for 5 s. Its time includes the start
+of the cluster. Each bad call kills three workers before it is refused.
 """
 
 import argparse

@@ -1,8 +1,8 @@
 """Read a plain-text transcript, play it through the real core, and write down what happens.
 
-A transcript is a list of pools, maybe limits, lanes and what workers do with a batch, then dated
-commands; beneath each command stands its trace, indented. Seconds count from 0. What happens by
-itself is shown by ``time passes``.
+A transcript is a list of pools, maybe ranges, limits, lanes and what workers do with a batch, then
+dated commands; beneath each command stands its trace, indented. Seconds count from 0. What happens
+by itself is shown by ``time passes``. A pool with a range begins with its lower bound.
 """
 
 import re
@@ -16,10 +16,13 @@ from balancer.core.events import (
     DrainStarted,
     Event,
     Forward,
+    IdleAnswered,
     Outcome,
+    SlotSpare,
     WorkerBlocked,
     WorkerId,
 )
+from balancer.core.pool_settings import PoolSettings, WorkerRange
 from tests.core import story
 from tests.core.story import START, Story
 
@@ -40,6 +43,9 @@ class _Stage:
     incarnation: dict[str, int]
     batching: Batching = Batching.NONE
     lanes: int = 1
+    least: dict[str, int] = field(default_factory=dict)
+    """The lower bound of each pool with a range."""
+    overflow: dict[str, str] = field(default_factory=dict)
     story: Story | None = None
     lane_of: dict[tuple[str, int], WorkerId] = field(default_factory=dict)
     """Where each slot has got each request."""
@@ -50,6 +56,10 @@ class _Stage:
     def next_worker(self, slot: str) -> str:
         self.incarnation[slot] += 1
         return self.worker(slot)
+
+    def spare(self, slot: str) -> SlotSpare:
+        [pool] = (pool for pool, slots in self.pools.items() if slot in slots.split())
+        return SlotSpare(slot, pool)
 
 
 def play(text: str) -> str:
@@ -74,6 +84,12 @@ def _obey(stage: _Stage, line: str) -> list[str]:
     if match := re.fullmatch(r"pool (\w+): ([\w ]+)", line):
         stage.pools[match[1]] = match[2]
         stage.incarnation |= dict.fromkeys(match[2].split(), 1)
+    elif match := re.fullmatch(r"range (\w+): (\d+)\.\.(\d+)", line):
+        if int(match[3]) != len(stage.pools[match[1]].split()):
+            raise ValueError("the pool's slots are its upper bound")
+        stage.least[match[1]] = int(match[2])
+    elif match := re.fullmatch(r"overflow (\w+): (\w+)", line):
+        stage.overflow[match[1]] = match[2]
     elif match := re.fullmatch(r"limit (\w+): (\S+)", line):
         stage.limits[match[1]] = _value(match[2])
     elif match := re.fullmatch(r"batches: (\w+)", line):
@@ -89,12 +105,29 @@ def _obey(stage: _Stage, line: str) -> list[str]:
     return []
 
 
+def _begin(stage: _Stage) -> Story:
+    ranges = {pool: WorkerRange(least, stage.lanes) for pool, least in stage.least.items()}
+    settings = {
+        pool: PoolSettings(range=ranges.get(pool), overflow=stage.overflow.get(pool))
+        for pool in stage.pools
+    }
+    spare = [slot for pool in ranges for slot in stage.pools[pool].split()[stage.least[pool] :]]
+    pools = {
+        pool: " ".join(slot for slot in slots.split() if slot not in spare)
+        for pool, slots in stage.pools.items()
+    }
+    stage.incarnation |= dict.fromkeys(spare, 0)
+    begun = Story(
+        pools=pools, batching=stage.batching, lanes=stage.lanes, settings=settings, **stage.limits
+    )
+    begun.at(START, *map(stage.spare, spare))
+    return begun
+
+
 def _happen(stage: _Stage, now: float, command: str) -> list[str]:
-    events = _events(stage, command)
     if stage.story is None:
-        stage.story = Story(
-            pools=stage.pools, batching=stage.batching, lanes=stage.lanes, **stage.limits
-        )
+        stage.story = _begin(stage)
+    events = _events(stage, command)
     if now < stage.story.now:
         raise ValueError("time runs backwards")
     due = stage.story.core.next_deadline()
@@ -172,7 +205,12 @@ _COMMANDS: dict[str, Callable[..., tuple[Event, ...]]] = {
     r"(\w+) turns out to be gone": lambda s, slot: (story.undelivered(s.worker(slot)),),
     r"(\w+) connects": lambda s, slot: (story.connects(s.next_worker(slot)),),
     r"(\w+) is ready": lambda s, slot: (story.ready(s.worker(slot), s.batching, s.lanes),),
-    r"(\w+) comes back": _come_back,
+    r"(\w+) comes (?:back|up)": _come_back,
+    r"(\w+) can stop": lambda s, slot: (IdleAnswered(story.worker_id(s.worker(slot))),),
+    r"(\w+) has background work": lambda s, slot: (
+        IdleAnswered(story.worker_id(s.worker(slot)), "a thread"),
+    ),
+    r"(\w+) has exited": lambda s, slot: (s.spare(slot),),
     r"(\w+) replies to each: (.+)": _replies,
     r"client (\w+) leaves": lambda s, client: (story.leaves(client),),
     r"drain for at most (\d+) s": lambda s, seconds: (DrainStarted(float(seconds)),),

@@ -59,6 +59,7 @@ class Loop:
         self._skipped_s = 0.0
         self.full_at: list[int] = []
         """How many clients there were when another had to wait."""
+        self.refusals: list[str] = []
         self.frontend = Frontend(
             limits,
             self._selector,
@@ -66,6 +67,7 @@ class Loop:
             "cafe",
             connections_max=connections_max,
             on_full=self.full_at.append,
+            log_refusal=self.refusals.append,
         )
 
     def now(self) -> float:
@@ -801,9 +803,7 @@ def test_a_payload_up_to_the_hard_limit_is_kept(loop: Loop, connect: Connect) ->
     assert len(loop.frontend.open_requests[request.request].payload) == request.size_bytes
 
 
-def test_an_impossible_frame_size_disconnects_the_client_and_is_logged_once(
-    loop: Loop, capfd: pytest.CaptureFixture[str]
-) -> None:
+def test_an_impossible_frame_size_disconnects_the_client_and_is_logged_once(loop: Loop) -> None:
     claim = CLAIM_BYTES_MAX + 1
     for _ in range(2):
         with socket.create_connection(host_and_port(loop), timeout=PATIENCE_S) as raw:
@@ -811,10 +811,9 @@ def test_an_impossible_frame_size_disconnects_the_client_and_is_logged_once(
             loop.arrival()
             raw.sendall(b"\x01\0\x02" + claim.to_bytes(8, "big"))
             assert isinstance(loop.read()[0], ClientGone)
-    said = capfd.readouterr().err
+    (said,) = loop.refusals  # it is told now and then, not each time
     assert f"it announced a frame of {claim} bytes" in said
     assert f"max_body ({LIMITS.max_body_bytes} bytes)" in said
-    assert said.count("\n") == 1, "it is told now and then, not each time"
 
 
 def test_a_client_that_left_before_it_was_read_is_gone_at_once(

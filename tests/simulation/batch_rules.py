@@ -22,13 +22,14 @@ def fill_until(limits: Limits, case: Case) -> float:
 
 
 def up_for(ledger: Ledger, case: Case) -> tuple[str, list[Worker]]:
-    """The first pool in which somebody untried is free or busy, and all who are."""
+    """The first pool in which somebody untried is free or busy, or can be started; and all who are
+    free or busy."""
     for pool, slots in ledger.sweep(case):
         if pool in case.excluded_pools:
             continue
         workers = (ledger.roster.workers.get(s) for s in slots if s not in case.excluded_slots)
         up = [w for w in workers if w is not None and w.state in (State.IDLE, State.BUSY)]
-        if up:
+        if up or ledger.may_grow(case, pool):
             return pool, up
     return "", []
 
@@ -106,5 +107,7 @@ def may_wait_for(ledger: Ledger, now: float, case: Case, pool: str) -> bool:
             worker.id.slot not in case.excluded_slots
             for worker in _free_or_busy(ledger, now, earlier)
         ):
+            return False
+        if earlier not in case.excluded_pools and ledger.may_grow(case, earlier):
             return False
     return False

@@ -10,6 +10,7 @@ from balancer.core.events import Action, Event, RequestId
 from tests.simulation import state_checks
 from tests.simulation.batch_checks import check_forward_batch, check_lone_forward
 from tests.simulation.cancel_checks import check_forget_or_cancel, check_kill_or_cancel
+from tests.simulation.demand_checks import check_growing, check_start, check_stop
 from tests.simulation.end_checks import check_answer, check_refuse
 from tests.simulation.hedge_checks import HedgeWatch, check_hedge
 from tests.simulation.ledger import Ledger
@@ -35,6 +36,9 @@ _CHECKS: dict[type, Callable[[Ledger, float, Any], None]] = {
     ev.Kill: check_kill_or_cancel,
     ev.Replace: check_replace,
     ev.Spoilt: lambda *_: None,  # see ``SpoiltWatch``
+    ev.StartWorker: check_start,
+    ev.AskIdle: lambda *_: None,  # see ``RangeWatch``
+    ev.StopWorker: check_stop,
     ev.Released: check_released,
     ev.Ejected: check_ejected,
     ev.Readmitted: check_readmitted,
@@ -70,7 +74,7 @@ class Checkers:
     def __init__(
         self, scenario: Scenario, executions: Counter[RequestId], ignored: Set[str] = frozenset()
     ) -> None:
-        self._ledger = Ledger(scenario.limits, scenario.pools, scenario.settings)
+        self._ledger = Ledger(scenario.limits, scenario.pools, scenario.settings, scenario.ranges)
         self.observer = Observer(self._ledger, ignored)
         self._hedges = HedgeWatch(self._ledger)
         self._overload = OverloadWatch(self._ledger)
@@ -113,6 +117,7 @@ class Checkers:
             state_checks.check_retries(ledger, now)
         ledger.note_end_of_step(now)
         state_checks.check_waiting(ledger, now)
+        check_growing(ledger)
         state_checks.check_holders(ledger, now)
         state_checks.check_dates(ledger, now, next_deadline)
         self._hedges.check(now)

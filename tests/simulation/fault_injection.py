@@ -9,7 +9,6 @@ from balancer.core.events import (
     BatchReplied,
     Event,
     Outcome,
-    Reconfigured,
     ReplyArrived,
     RequestId,
     SlotAdded,
@@ -165,7 +164,7 @@ class FaultInjector:
         limits = replace(limits, retry_budget_window_s=scenario.limits.retry_budget_window_s)
         pools = list(scenario.pools)
         order = tuple(pools.pop(pick % len(pools)) for _ in scenario.pools)
-        self._launcher.tell(Reconfigured(limits, order, scenario.settings))
+        self._launcher.reconfigure(limits, order)
         return True
 
     # --- news that are none -------------------------------------------------------------------

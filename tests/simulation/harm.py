@@ -4,11 +4,15 @@ The protections are load shedding and the replacement of spoilt workers. Every w
 healthy, and every pool can keep up with its load on average. So the protections may cost at most
 one worker, and the requests of one queue. Some loads miss deadlines again and again, also without
 the protections. These may cost one queue each time.
+
+Every fourth load is also played with a range, and with a fixed pool of its upper bound. Each
+request gets the time that it took in the fixed pool, and that of one start more. The range must
+lose none. The queue has no limit there, because it holds all that arrive during a start.
 """
 
 import argparse
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass
 from functools import cache
@@ -26,6 +30,8 @@ _JOBS = 1200
 """About so many good requests make a load."""
 _LENGTHS = ((1,), (0.5, 1, 1.5), (0.1, 0.2, 0.5, 1, 3), (0.1,) * 19 + (5,))
 """The lengths of a client's jobs, as multiples of its usual one."""
+_NEVER_S = 10_000.0
+_UNLIMITED = {"queue_limit": 100_000, "client_limit": 100_000, "deadline_max_s": _NEVER_S}
 _NO_SHEDDING = Mutant(
     "no shedding",
     "scheduling/ended_waits.py",
@@ -55,6 +61,13 @@ class Harm:
     @property
     def is_allowed(self) -> bool:
         return self.lost <= self.queue * max(1, self.upsets) and self.replaced <= 1
+
+
+@dataclass(frozen=True)
+class HarmOfRange:
+    lost: int
+    """Requests that had time for a start, and got no reply from a worker."""
+    starts: int
 
 
 def random_load(seed: int) -> Load:
@@ -137,6 +150,36 @@ def _count_answers(traffic: Traffic) -> int:
     return sum(job.status == 200 for job in traffic.jobs)
 
 
+def harm_of_range(seed: int, core: type[Dispatcher] = Dispatcher) -> HarmOfRange:
+    """Play the load of this seed, with a pause in it, in a random range and in a fixed pool."""
+    load, dice = random_load(seed), Random(f"range {seed}")
+    start_s, idle_s = dice.choice((0.02, 0.1, 0.5, 3.0)), dice.choice((0.05, 0.5, 5.0))
+    pause_at = dice.choice(load.jobs).sent_at
+    times = [job.sent_at + (2 * idle_s if job.sent_at > pause_at else 0.0) for job in load.jobs]
+
+    def play(jobs: Iterable[Job], **options) -> Traffic:
+        options |= {"policy": load.policy, "warm_up_s": load.warm_up_s, **_UNLIMITED}
+        return Traffic(load.workers, jobs, **options)
+
+    fixed = play(_in_turn(job, at, _NEVER_S) for job, at in zip(load.jobs, times, strict=True))
+    # A start may have to wait for the slot's last process to exit, and its worker must warm up.
+    more_s = 2 * start_s + load.warm_up_s + 0.001
+    jobs = [_in_turn(job, job.sent_at, job.ended_at - job.sent_at + more_s) for job in fixed.jobs]
+    least = dice.randrange(load.workers)
+    ranged = play(jobs, least=least, start_s=start_s, scale_down_after_s=idle_s, core=core)
+    return HarmOfRange(_count_refusals(ranged), ranged.starts.total())
+
+
+def _in_turn(job: Job, sent_at: float, timeout_s: float) -> Job:
+    """Return a good job of the same length that no other overtakes. Priorities, keys and the turns
+    of clients would pass one request's delay on to another, several times over."""
+    return Job(sent_at, job.takes_s, wishes={"timeout_s": timeout_s})
+
+
+def _count_refusals(traffic: Traffic) -> int:
+    return len([job for job in traffic.jobs if job.refusal is not None])
+
+
 def main(words: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.harm", description=__doc__)
     parser.add_argument("--seeds", type=int, default=500, help="how many loads to play (500)")
@@ -151,7 +194,18 @@ def main(words: Sequence[str] | None = None) -> int:
         group = [harm for harm in harms.values() if (harm.upsets <= 1) is is_rare]
         lost, replaced = sum(one.lost for one in group), sum(one.replaced for one in group)
         print(f"{len(group)} loads missed deadlines {title}: {lost} more lost, {replaced} replaced")
-    return int(bool(failed) or not harms)
+    return 0 if _judge_ranges(seeds[::4]) and harms and not failed else 1
+
+
+def _judge_ranges(seeds: range) -> bool:
+    """Print what ranges cost these loads. Return True if they cost nothing."""
+    harms = {seed: harm_of_range(seed) for seed in seeds}
+    failed = {seed: harm for seed, harm in harms.items() if harm.lost}
+    for seed, harm in failed.items():
+        print(f"FAILED: seed {seed}: {harm}")
+    lost, starts = sum(one.lost for one in harms.values()), sum(h.starts for h in harms.values())
+    print(f"{len(harms)} loads with a range: {lost} more lost, {starts} workers started")
+    return not failed
 
 
 if __name__ == "__main__":

@@ -12,6 +12,7 @@ from balancer.core.events import Outcome, RequestId, Why, WorkerId
 from tests.simulation.ledger import arrivals_of
 from tests.simulation.records import NEVER
 from tests.simulation.scenario import Scenario
+from tests.simulation.spare_book import SpareBook
 from tests.simulation.tasks import process_of, replies_in
 
 
@@ -32,6 +33,11 @@ class Run:
     cancelled_at: float = NEVER
     ignored_at: float = NEVER
     """From then on, the worker has ignored its cancellation."""
+    is_last_resort: bool = False
+
+    def is_doubtful(self, now: float) -> bool:
+        """Whether it may keep its process out of rotation."""
+        return self.is_late or self.is_last_resort or min(self.expires_at, self.task_ends_at) <= now
 
 
 @dataclass(slots=True, eq=False)
@@ -58,6 +64,11 @@ class Worker:
     """While its loop is blocked: when it is to be killed."""
     blocker: Run | None = None
     has_blocked: bool = False
+    is_asked: bool = False
+    """It has not said yet whether it can stop."""
+    answers_until: float = NEVER
+    answered_at: float = -NEVER
+    """When it has said that, unless it has had a request since."""
 
     @property
     def is_blocked(self) -> bool:
@@ -66,7 +77,7 @@ class Worker:
     @property
     def is_in_rotation(self) -> bool:
         is_out = self.is_retired or self.is_ejected or self.is_closing or self.is_blocked
-        return self.lanes > 0 and not is_out
+        return self.lanes > 0 and not is_out and not self.is_asked
 
     def ignored_runs(self, now: float) -> list[Run]:
         return [run for run in self.runs.values() if run.ignored_at <= now]
@@ -90,6 +101,8 @@ class Case:
     """Where an attempt has timed out and may still answer."""
     avoided: set[str] = field(default_factory=set)
     """The slots that it may not want to ask again."""
+    refused_slots: set[str] = field(default_factory=set)
+    """The slots that it certainly does not ask again."""
     is_usual: bool = True
     """False once a rule may hold it back that is not about lanes."""
     was_shared: bool = False
@@ -118,6 +131,8 @@ class LaneBooks:
         self.limits = scenario.limits
         self.slots: dict[str, str] = {}
         """The pool of each slot."""
+        self.spares = SpareBook(scenario.ranges)
+        self.reconfigured_at = -NEVER
         self.workers: dict[WorkerId, Worker] = {}
         self.lost: dict[WorkerId, Worker] = {}
         """The processes that were lost in this step."""
@@ -184,14 +199,18 @@ class LaneBooks:
         match event:
             case ev.Reconfigured():
                 self.limits = event.limits
+                self.reconfigured_at = now
+                self.spares.note_reconfigured(event)
                 self.may_wait_for_batch |= event.limits.batch_wait_s > 0
             case ev.DrainStarted():
                 self.drain_ends_at = now + event.timeout_s
             case ev.SlotAdded() if event.slot not in self.slots:
-                self.slots[event.slot] = event.pool
+                self._add_slot(event.slot, event.pool)
                 self._static |= set() if event.is_ours else {event.slot}
             case ev.SlotRemoved() | ev.SlotRetired():
                 self._note_slot_gone(event)
+            case ev.SlotSpare():
+                self._note_spare(event)
             case ev.WorkerConnected():
                 self._note_connected(event)
             case ev.ReplyArrived() | ev.BatchReplied() | ev.ChunkArrived():
@@ -203,7 +222,16 @@ class LaneBooks:
         """Its process, and those that are to succeed it."""
         return [one for one in self.workers.values() if one.id.slot == slot and not one.is_retired]
 
-    def _note_slot_gone(self, event: ev.SlotRemoved | ev.SlotRetired) -> None:
+    def _add_slot(self, slot: str, pool: str) -> None:
+        self.slots[slot] = pool
+        self.spares.note_added(slot)
+
+    def _note_spare(self, event: ev.SlotSpare) -> None:
+        self._note_slot_gone(event)
+        self.spares.note_spare(event.slot, event.pool, is_free=event.is_free)
+
+    def _note_slot_gone(self, event: ev.SlotRemoved | ev.SlotRetired | ev.SlotSpare) -> None:
+        self.spares.forget(event.slot)
         self.slots.pop(event.slot, None)
         for worker in self._in_slot(event.slot):
             if isinstance(event, ev.SlotRemoved):
@@ -232,11 +260,16 @@ class LaneBooks:
                 self._lose(worker)
             case ev.WorkerClosing() if worker.lanes > 1:
                 worker.is_closing = True
+                worker.is_asked = False
+            case ev.IdleAnswered() if worker.is_asked:
+                worker.is_asked = False
+                worker.answered_at = now
             case ev.WorkerBlocked() if worker.lanes > 1 and not worker.is_blocked:
                 worker.blocked_until = now + max(0.0, self.limits.try_timeout_s - event.blocked_s)
                 worker.blocker = worker.runs.get(worker.id._replace(lane=event.lane))
                 worker.has_blocked = True
                 worker.is_seen_late = True
+                worker.is_asked = False
                 worker.is_ejected = False
                 for case in self.cases_of(worker.blocker) if worker.blocker is not None else ():
                     case.has_blocked = True
@@ -252,6 +285,7 @@ class LaneBooks:
             owner.is_retired = True
             self._owners[worker.id.slot] = worker
         worker.lanes = event.lanes
+        self.spares.forget(worker.id.slot)
         worker.task_timeout_s = (event.task_timeouts_s or {}).get("", NEVER)
 
     def _lose(self, worker: Worker) -> None:
@@ -314,6 +348,14 @@ class LaneBooks:
                 self._lose(self.workers[action.worker])
             case ev.Released():
                 del self.workers[action.worker]
+            case ev.StartWorker(slot):
+                self._add_slot(slot, self.spares.pool_of[slot])
+            case ev.AskIdle():
+                worker = self.workers[action.worker]
+                worker.is_asked = True
+                worker.answers_until = now + self.limits.first_ping_timeout_s
+            case ev.StopWorker(id):
+                self._note_spare(ev.SlotSpare(id.slot, self.slots[id.slot], is_free=False))
             case ev.Replace():
                 self.workers[action.worker].is_replaced = True
             case ev.Ejected() | ev.Readmitted():
@@ -322,7 +364,9 @@ class LaneBooks:
     def _begin(self, now: float, id: WorkerId, tries: tuple[ev.Forward, ...]) -> None:
         worker = self.process(id)
         run = Run(id, tuple(one.request for one in tries), max(one.expires_at for one in tries))
+        worker.answered_at = -NEVER
         run.began_at = now
+        run.is_last_resort = worker.is_ejected
         run.task_ends_at = now + worker.task_timeout_s
         for case in self.cases_of(run):
             case.attempts += 1
@@ -342,6 +386,8 @@ class LaneBooks:
         case.was_shared = False
         if action.is_overdue:
             case.overdue.add(action.worker)
+        if why in (Why.EMPTY, Why.GARBLED):
+            case.refused_slots.add(worker.id.slot)
         if why is Why.TIMEOUT:
             case.avoided.add(worker.id.slot)
         if isinstance(self.event, ev.WorkerBlocked) and action.worker in worker.runs:

@@ -15,7 +15,7 @@ from balancer.core.pools.worker_states import State
 from tests.simulation.checkers import Checkers, Rest
 from tests.simulation.lane_books import Case, LaneBooks, Worker
 from tests.simulation.records import NEVER, PROBATION_FROM, TINY_S, Violation
-from tests.simulation.scenario import Fault, Scenario
+from tests.simulation.scenario import Fault, Scenario, number_of
 from tests.simulation.sessions import own_order
 from tests.simulation.streaming import StreamChecks
 from tests.simulation.tasks import process_of, replies_in
@@ -84,7 +84,7 @@ def _check_room(worker: Worker | None, action: ev.Forward) -> None:
         raise Violation("P3 one at a time", f"{action} goes to {worker}")
     if action.worker.lane not in (range(1, worker.lanes + 1) if worker.lanes > 1 else (0,)):
         raise Violation("P3 one at a time", f"{action}, and it has {worker.lanes} lanes")
-    if worker.is_retired or worker.is_closing or worker.is_blocked:
+    if worker.is_retired or worker.is_closing or worker.is_blocked or worker.is_asked:
         raise Violation("withdrawn", f"{action} goes to {worker}")
     if worker.is_stuck and not worker.is_replaced:
         raise Violation("ignored cancel", f"{action}, and nothing replaces {worker}")
@@ -108,7 +108,8 @@ def _check_alone(books: LaneBooks, now: float, case: Case, worker: Worker) -> No
 
 
 def _check_choice(books: LaneBooks, now: float, case: Case, chosen: Worker) -> None:
-    """A new request goes to the process of its key, or else to one with the fewest requests."""
+    """A new request goes to the process of its key, or else to one with the fewest requests. Above
+    the lower bound of a range, it goes to the lowest number."""
     pool = books.in_rotation(chosen.pool)
     if _may_be_reserved(books) or books.may_wait_for_batch:
         return
@@ -119,8 +120,16 @@ def _check_choice(books: LaneBooks, now: float, case: Case, chosen: Worker) -> N
             raise Violation("sticky", f"{case} goes to {chosen.id}, and {home} has room")
     elif all(worker.errors < PROBATION_FROM for worker in (*pool, chosen)):
         for worker in free:
-            if len(worker.runs) < len(chosen.runs):
+            if _rank(books, worker, pool) < _rank(books, chosen, pool):
                 raise Violation("spreading", f"{case} goes to {chosen}, and not to {worker}")
+
+
+def _rank(books: LaneBooks, worker: Worker, pool: list[Worker]) -> tuple[int, int]:
+    bounds = books.spares.ranges.get(worker.pool)
+    if bounds is None or all(one.lanes == 1 for one in pool):
+        return 0, len(worker.runs)
+    place = sorted(books.slots_of(worker.pool), key=number_of).index(worker.id.slot)
+    return max(0, place + 1 - bounds.least), len(worker.runs)
 
 
 # --- attempts and requests end -----------------------------------------------------------------
@@ -196,7 +205,7 @@ def _check_kill(books: LaneBooks, now: float, action: ev.Kill) -> None:
     worker = books.workers.get(action.worker)
     if worker is None or not worker.can_be_killed:
         raise Violation("P9 hang", f"{action} of {worker}")
-    if worker.lanes <= 1:
+    if worker.lanes <= 1 or worker.is_asked:  # for the latter, see ``range_checks``
         return
     if worker.is_blocked:
         if now < worker.blocked_until - TINY_S:
@@ -294,7 +303,12 @@ def _pools_to_wait_for(books: LaneBooks, case: Case) -> list[str]:
     waits_for_key = case.arrived.key is not None and not case.attempts
     if not case.is_usual or case.is_next_chunk or waits_for_key or books.may_wait_for_batch:
         return []
-    return [pool for pool in books.pools_for(case) if books.in_rotation(pool)]
+    return [pool for pool in books.pools_for(case) if _may_be_waited_for(books, pool)]
+
+
+def _may_be_waited_for(books: LaneBooks, pool: str) -> bool:
+    is_asked = any(one.is_asked and one.pool == pool for one in books.workers.values())
+    return is_asked or bool(books.in_rotation(pool) or books.spares.slots_of(pool))
 
 
 def _may_be_reserved(books: LaneBooks) -> bool:

@@ -48,7 +48,7 @@ class Concurrency:
     task_timeout_s: float | None = None
 
 
-def _draw_concurrency(dice: Lane, pools: tuple[str, ...]) -> Concurrency:
+def draw_concurrency(dice: Lane, pools: tuple[str, ...]) -> Concurrency:
     return Concurrency(
         lanes={pool: dice.choice((2, 3, 8) if pool == pools[0] else (1, 2, 8)) for pool in pools},
         pools_with_threads=frozenset(pool for pool in pools if dice.chance(0.4)),
@@ -62,7 +62,7 @@ def _draw_concurrency(dice: Lane, pools: tuple[str, ...]) -> Concurrency:
     )
 
 
-def _draw_scenario(tape: Tape) -> Scenario:
+def draw_lane_scenario(tape: Tape) -> Scenario:
     """Requests must meet in a process, so there are always bursts, and more often poison."""
     scenario = with_later_faults(draw(tape.lane("scenario")), tape)
     faults = scenario.faults
@@ -81,9 +81,9 @@ class LaneSimulation(StreamingSimulation):
         scenario: Scenario | None = None,
         concurrency: Concurrency | None = None,
     ) -> None:
-        super().__init__(tape, core, scenario or _draw_scenario(tape))
+        super().__init__(tape, core, scenario or draw_lane_scenario(tape))
         self._dice = self._world.lane("lanes")
-        self._concurrency = concurrency or _draw_concurrency(self._dice, self._scenario.pools)
+        self._concurrency = concurrency or draw_concurrency(self._dice, self._scenario.pools)
         self._checkers = LaneCheckers(self._scenario, self._world.executions)
         self._links = LaneLinks(self._world, self._launcher)
         self._launcher.new_process = self._new_process

@@ -4,9 +4,12 @@ from collections.abc import Callable
 from functools import partial
 
 from balancer.core.events import (
+    Action,
     Batching,
     Event,
     Kill,
+    Reconfigured,
+    Released,
     Replace,
     SlotAdded,
     SlotRemoved,
@@ -17,6 +20,7 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
+from balancer.core.limits import Limits
 from tests.simulation.processes import Process
 from tests.simulation.scenario import LASTING, Behaviour, Fault, Scenario
 from tests.simulation.slot_behaviour import draw_batching, draw_fixed_behaviour
@@ -55,6 +59,20 @@ class Launcher:
     def start(self) -> None:
         for slot, pool in self._scenario.slots:
             self.add_slot(slot, pool)
+
+    def perform(self, action: Action) -> None:
+        """Carry out an action of the core, if it is for the launcher."""
+        if isinstance(action, Kill):
+            self.kill(action)
+        elif isinstance(action, Replace) or (
+            isinstance(action, Spoilt) and action.is_ours and not action.is_repeat
+        ):
+            self.replace(action)
+        elif isinstance(action, Released):
+            self.release(action.worker)
+
+    def reconfigure(self, limits: Limits, order: tuple[str, ...]) -> None:
+        self.tell(Reconfigured(limits, order, self._scenario.settings))
 
     def kill(self, order: Kill) -> None:
         lane = self._world.lane(order.worker.slot)
@@ -204,11 +222,19 @@ class Launcher:
             self._fixed_behaviours[slot] = (
                 None if is_quiet else draw_fixed_behaviour(self._scenario, lane, pool)
             )
-            self._static[slot] = self.is_drawn(Fault.STATIC, slot, 0.5)
+            self._static[slot] = self._may_be_static(pool) and self.is_drawn(
+                Fault.STATIC, slot, 0.5
+            )
             is_static = self._static[slot]
             self._batching[slot] = draw_batching(self._scenario, lane, pool, is_static=is_static)
         self.tell(SlotAdded(slot, pool, is_ours=not self._static[slot]))
-        self._world.later(lane.steps_s(0, 2), partial(self._start, slot))
+        self._world.later(self._start_delay_s(slot), partial(self._start, slot))
+
+    def _may_be_static(self, pool: str) -> bool:
+        return True
+
+    def _start_delay_s(self, slot: str) -> float:
+        return self._world.lane(slot).steps_s(0, 2)
 
     def retire_slot(self, slot: str) -> None:
         """Its process is stopped when it is released; the slot may be added again."""
@@ -246,11 +272,14 @@ class Launcher:
         self._fixed_behaviours = dict.fromkeys(self._fixed_behaviours)
         for pool in self._scenario.pools:
             slots = [slot for slot in self.current if self.pool_of[slot] == pool]
-            if not slots:
+            if not self._has_slots(pool):
                 self.add_slot(f"{pool}9", pool)
             for rank, slot in enumerate(slots):
                 is_bad = self._scenario.is_lasting and rank > 0
                 self._settle(slot, is_bad=is_bad and self._world.lane(slot).chance(0.6))
+
+    def _has_slots(self, pool: str) -> bool:
+        return any(self.pool_of[slot] == pool for slot in self.current)
 
     def _settle(self, slot: str, *, is_bad: bool) -> None:
         lane, process = self._world.lane(slot), self.current[slot]

@@ -16,12 +16,13 @@ from balancer.core.events import (
     WorkerId,
 )
 from balancer.core.limits import Limits
-from balancer.core.pool_settings import Policy, PoolSettings
+from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from tests.simulation import failures, overtime, sessions
 from tests.simulation.failures import note_try_failed
 from tests.simulation.hedges import HedgeBook
-from tests.simulation.records import Attempt, Case, Prospect, RetryBook, grace_s
+from tests.simulation.records import Attempt, Case, Prospect, RetryBook, State, grace_s
 from tests.simulation.roster import Roster
+from tests.simulation.spare_book import SpareBook
 from tests.simulation.turns import TurnBook
 
 _NOT_UP = {Prospect.ALIVE, Prospect.STARTING, Prospect.DOWN, Prospect.NOBODY}
@@ -33,7 +34,11 @@ class Ledger:
     """Tell it each event before the actions, each action in order, and the end of the step."""
 
     def __init__(
-        self, limits: Limits, pools: Iterable[str], settings: Mapping[str, PoolSettings]
+        self,
+        limits: Limits,
+        pools: Iterable[str],
+        settings: Mapping[str, PoolSettings],
+        ranges: Mapping[str, WorkerRange] | None = None,
     ) -> None:
         self._settings = settings
         self.has_overflow = any(one.overflow for one in settings.values())
@@ -44,7 +49,8 @@ class Ledger:
         self._without_turn: list[Case] = []
         """New requests. Those that are refused at the door take no turn."""
         self.limits = limits
-        self.roster = roster = Roster(limits, pools)
+        self.roster = roster = Roster(limits, pools, SpareBook(ranges or {}))
+        self.has_ranges = bool(ranges)
         self.cases: dict[RequestId, Case] = {}
         self.queued: dict[RequestId, Case] = {}
         self.waiting: defaultdict[str, list[Case]] = defaultdict(list)
@@ -78,6 +84,11 @@ class Ledger:
             ev.SlotAdded: roster.note_slot_added,
             ev.SlotRemoved: roster.note_slot_removed,
             ev.SlotRetired: roster.note_slot_retired,
+            ev.SlotSpare: roster.note_slot_spare,
+            ev.StartWorker: roster.note_start,
+            ev.AskIdle: roster.note_asked,
+            ev.IdleAnswered: roster.note_idle_answer,
+            ev.StopWorker: roster.note_stop,
             ev.Reconfigured: self._note_reconfigured,
             ev.WorkerConnected: roster.note_connected,
             ev.WorkerReady: roster.note_ready,
@@ -110,8 +121,8 @@ class Ledger:
         key = case.excluded_slots, case.closed_pools, case.declined_pools, case.first_pool, own_key
         known = self._prospects.get(key)
         if known is None:
-            exclusion = case.excluded_slots, case.excluded_pools
-            known = self._prospects[key] = self.roster.prospect(exclusion, self.sweep(case))
+            known = self.prospect_in(case, self.sweep(case))
+            self._prospects[key] = known
         # Where nobody can tell whether it was allowed a second run, it may wait or give way.
         if case.overdue if known in _NOT_UP else case.is_unsure:
             return Prospect.OVERDUE
@@ -119,12 +130,32 @@ class Ledger:
         is_done = case.done_by is not None and known in (Prospect.ALIVE, Prospect.STARTING)
         return Prospect.DOWN if is_done and not self._has_unasked_pool(case) else known
 
+    def prospect_in(self, case: Case, pools: Iterable[tuple[str, Mapping[str, None]]]) -> str:
+        exclusion = case.excluded_slots, case.excluded_pools
+        return self.roster.prospect(exclusion, pools, partial(self.may_grow, case))
+
+    def may_grow(self, case: Case, pool: str) -> bool:
+        """Whether the pool is waited for like a busy one, because it can start a worker for the
+        request, or keep one that it was about to stop."""
+        if not self.has_ranges:
+            return False
+        workers = [one for one in self.roster.workers.values() if one.pool == pool]
+        slots = {one.id.slot for one in workers if one.state is State.ASKED}
+        slots.update(self.roster.spares.slots_of(pool))
+        return not slots <= case.excluded_slots
+
+    def extra_room(self, case: Case) -> int:
+        """By how many requests the queue may exceed its limit, for workers that can be started."""
+        pools = self.roster.slots.keys() - case.closed_pools if self.has_ranges else ()
+        return sum(map(self.roster.spares.count_places, pools))
+
+    def _all_slots(self, pool: str) -> set[str]:
+        return {*self.roster.slots[pool], *self.roster.spares.slots_of(pool)}
+
     def _has_unasked_pool(self, case: Case) -> bool:
         asked = {one.worker for one in case.failed}
-        return any(
-            slots and pool not in case.excluded_pools and not asked & {*slots}
-            for pool, slots in self.pools_of(case)
-        )
+        pools = [pool for pool, _ in self.pools_of(case) if pool not in case.excluded_pools]
+        return any(slots and not asked & slots for slots in map(self._all_slots, pools))
 
     def awaited(self, attempt: Attempt) -> list[Case]:
         """The requests that still wait for this try."""
@@ -146,6 +177,7 @@ class Ledger:
         """Begin a step; None stands for the passing of time."""
         self.event, self.now = event, now
         self.roster.killed_in.clear()
+        self.roster.readmitted.clear()
         if event is not None:
             self.note_action(now, event)
         if self.roster.released is not None:
@@ -338,6 +370,7 @@ class Ledger:
     def _note_reconfigured(self, now: float, event: ev.Reconfigured) -> None:
         self.limits = self.roster.limits = event.limits
         self.roster.arrange(event.pools)
+        self.roster.spares.note_reconfigured(event)
         self.hedges = HedgeBook(event.limits)
 
     def _note_reply(self, now: float, event: ev.ReplyArrived | ev.BatchReplied) -> None:

@@ -37,6 +37,8 @@ def check_sweep(ledger: Ledger, now: float, case: Case, chosen: Worker) -> None:
                 raise Violation("sweep order", f"{chosen.id} is asked, {other.id} is worth a wait")
         if pool == chosen.pool:
             return
+        if ledger.may_grow(case, pool):
+            raise Violation("sweep order", f"{chosen.id} is asked, and {pool} can grow")
     raise Violation("sweep order", f"{chosen.id} is in no pool for {case}")
 
 
@@ -48,7 +50,9 @@ def is_preferred(ledger: Ledger, case: Case, other: Worker, chosen: Worker) -> b
         slots = ledger.roster.slots[chosen.pool]
         return sessions.is_before(case.arrived.key, slots, other, chosen)
     if (other.host in case.lost_hosts) != (chosen.host in case.lost_hosts):
-        return chosen.host in case.lost_hosts
+        # A worker that has replied is served before one whose pause has ended by that reply.
+        is_just_back = bool(ledger.roster.replies) and other.id in ledger.roster.readmitted
+        return chosen.host in case.lost_hosts and not is_just_back
     if max(other.errors, chosen.errors) >= PROBATION_FROM:
         return False  # see ``spoilt_checks``
     match ledger.policy_of(chosen.pool):

@@ -7,7 +7,7 @@ from tests.simulation.batch_rules import fill_until, up_for
 from tests.simulation.ledger import Ledger
 from tests.simulation.order_checks import is_preferred
 from tests.simulation.records import TINY_S, Case, Prospect, State, Violation, Worker
-from tests.simulation.session_checks import may_leave
+from tests.simulation.session_checks import has_no_room, may_leave
 from tests.simulation.sessions import could_take
 from tests.simulation.turns import rank_of
 
@@ -27,6 +27,9 @@ def _full_pools(ledger: Ledger, now: float, case: Case) -> Iterator[str]:
     for pool, _ in ledger.pools_of(case):
         workers = [] if pool in case.excluded_pools else _untried(ledger, case, pool)
         if any(worker.state is State.IDLE for worker in workers):
+            return
+        if pool not in case.excluded_pools and ledger.may_grow(case, pool):
+            yield pool
             return
         if workers:
             yield pool
@@ -58,6 +61,14 @@ def is_overflow(ledger: Ledger, now: float, case: Case, chosen: Worker) -> bool:
             for pool in chain(_full_pools(ledger, now, case), _just_overdue(ledger, now, case))
         )
     )
+
+
+def check_has_grown(ledger: Ledger, case: Case) -> None:
+    """Check that a full pool starts a worker before its request overflows, if it can."""
+    full = up_for(ledger, case)[0]
+    free = {*ledger.roster.spares.free(full)} - case.excluded_slots
+    if free and not has_no_room(ledger, case) and not ledger.roster.count_coming(full):
+        raise Violation("grows", f"{case} overflows, and none of {free} starts")
 
 
 def check_overflow(ledger: Ledger, now: float, case: Case, chosen: Worker) -> None:

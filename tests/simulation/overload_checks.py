@@ -35,6 +35,9 @@ class OverloadWatch:
             case ev.TryFailed(why=ev.Why.TIMEOUT):
                 case = self._ledger.cases[action.request]
                 self._note_timeout(case, case.try_of(action.worker), now)
+            case ev.Kill() if any(self._is_open_at_deadline(id, now) for id in action.requests):
+                # After a pause of the loop, an earlier timer has ended the attempt.
+                self._surely_missed_s = 0.0
             case ev.Refuse() if is_shed(action):
                 self._check_shed(self._ledger.cases[action.request], action, now)
             case ev.Forward() if self._missed_s:
@@ -45,7 +48,13 @@ class OverloadWatch:
                 for one in action.tries:
                     self._note_start(one, now)
 
+    def _is_open_at_deadline(self, request: ev.RequestId, now: float) -> bool:
+        case = self._ledger.cases.get(request)
+        return case is not None and case.deadline == now
+
     def on_end_of_step(self) -> None:
+        if self._ledger.roster.spares.pool_of:  # the pool grows before it sheds
+            self._surely_missed_s = 0.0
         for worker in self._ledger.roster.workers.values() if self._missed_s else ():
             if worker.state is State.IDLE:
                 self._surely_missed_s = 0.0
@@ -65,6 +74,7 @@ class OverloadWatch:
             )
             if (
                 is_only_pool
+                and not self._ledger.roster.spares.slots_of(attempt.pool)
                 and now == case.deadline
                 and _is_late(case, attempt.started_at - TINY_S)
             ):

@@ -12,6 +12,8 @@ def check_kill(ledger: Ledger, now: float, action: ev.Kill) -> None:
     attempt = worker.attempt
     if action.requests != (attempt.requests if attempt is not None else ()):
         raise Violation("P9 hang", f"{action}, but it holds {attempt}")
+    if worker.state is State.ASKED:
+        return  # see ``range_checks``
     if now < _kill_at(worker) - TINY_S:
         raise Violation("P9 hang", f"{action} before {_kill_at(worker)}")
     if attempt is None or not attempt.may_run_over:

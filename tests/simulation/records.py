@@ -40,6 +40,7 @@ class State:
     OVERDUE = "overdue"
     EJECTED = "ejected"
     DRAINING = "draining"
+    ASKED = "asked whether it can stop"
 
 
 class Prospect:

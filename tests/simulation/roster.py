@@ -1,13 +1,14 @@
 """Who must be up, and in which state, by the events and actions so far: no help from the core."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome, RequestId, WorkerId, WorkerReply
 from balancer.core.limits import Limits
 from tests.simulation.overtime import LongMemory
 from tests.simulation.records import NEVER, Attempt, Prospect, State, Worker
+from tests.simulation.spare_book import SpareBook
 from tests.simulation.worker_replies import note_record, replies_by_request, time_of_each_s
 
 Exclusion = tuple[frozenset[str], frozenset[str]]
@@ -19,8 +20,9 @@ _LAST = 1_000_000_000
 class Roster:
     """The slots, and the workers that fill them or stand beside."""
 
-    def __init__(self, limits: Limits, pools: Iterable[str]) -> None:
+    def __init__(self, limits: Limits, pools: Iterable[str], spares: SpareBook) -> None:
         self.limits = limits
+        self.spares = spares
         self.slots: dict[str, dict[str, None]] = {pool: {} for pool in pools}
         """The slots of each pool, the pools in the order of the sweep."""
         self.workers: dict[str, Worker] = {}
@@ -39,6 +41,8 @@ class Roster:
         """Of each pool, how many lone requests in a row nobody was asked how long they took."""
         self.killed_in: set[str] = set()
         """The pools in which a worker was killed in this step."""
+        self.readmitted: set[WorkerId] = set()
+        """Who has come back in this step."""
         self.to_release: set[WorkerId] = set()
         """Who was retired and is free: the balancer must say so in this step."""
         self.to_eject: dict[WorkerId, float] = {}
@@ -61,11 +65,19 @@ class Roster:
         tries = (worker.attempt for worker in self.all() if worker.pool == pool)
         return sum(attempt is not None and attempt.is_replaced for attempt in tries)
 
+    def count_coming(self, pool: str) -> int:
+        """How many of the pool's workers are down or connecting."""
+        workers = [self.workers.get(slot) for slot in self.slots[pool]]
+        return len([one for one in workers if one is None or one.state is State.CONNECTING])
+
     def slot_count(self) -> int:
         return sum(map(len, self.slots.values()))
 
     def prospect(
-        self, exclusion: Exclusion, sweep: Iterable[tuple[str, Mapping[str, None]]]
+        self,
+        exclusion: Exclusion,
+        sweep: Iterable[tuple[str, Mapping[str, None]]],
+        may_grow: Callable[[str], bool],
     ) -> str:
         excluded_slots, excluded_pools = exclusion
         seen: set[str | None] = set()
@@ -79,7 +91,7 @@ class Roster:
             }
             if State.IDLE in states:
                 return Prospect.IDLE
-            if State.BUSY in states:
+            if State.BUSY in states or may_grow(pool):
                 return Prospect.BUSY  # the order of the pools is worth the wait
             seen |= states
         if State.EJECTED in seen:
@@ -111,6 +123,7 @@ class Roster:
     def note_slot_added(self, now: float, event: ev.SlotAdded) -> None:
         if event.slot not in self.slots[event.pool]:
             self.slots[event.pool][event.slot] = None
+            self.spares.note_added(event.slot)
             if not event.is_ours:
                 self._static.add(event.slot)
 
@@ -122,7 +135,30 @@ class Roster:
         for worker in self._leave_slot(event.slot):
             self._retire(worker)
 
+    def note_slot_spare(self, now: float, event: ev.SlotSpare) -> None:
+        for worker in self._leave_slot(event.slot):
+            self._retire(worker)
+        self.spares.note_spare(event.slot, event.pool, is_free=event.is_free)
+
+    def note_start(self, now: float, action: ev.StartWorker) -> None:
+        self.note_slot_added(now, ev.SlotAdded(action.slot, self.spares.pool_of[action.slot]))
+
+    def note_asked(self, now: float, action: ev.AskIdle) -> None:
+        worker = self.workers[action.worker.slot]
+        worker.state = State.ASKED
+        worker.ejected_until = NEVER
+
+    def note_idle_answer(self, now: float, event: ev.IdleAnswered) -> None:
+        worker = self.find(event.worker)
+        if worker is not None and worker.state is State.ASKED:
+            self._be_idle(worker, is_known=False)
+
+    def note_stop(self, now: float, action: ev.StopWorker) -> None:
+        slot = action.worker.slot
+        self.note_slot_spare(now, ev.SlotSpare(slot, self.workers[slot].pool, is_free=False))
+
     def _leave_slot(self, slot: str) -> list[Worker]:
+        self.spares.forget(slot)
         for slots in self.slots.values():
             slots.pop(slot, None)
         self._static.discard(slot)
@@ -164,6 +200,7 @@ class Roster:
             older = self.workers.pop(worker.id.slot)
             self.workers[worker.id.slot] = worker
             self._retire(older)
+        self.spares.forget(worker.id.slot)
         worker.batching = event.batching
         pool = [other for other in self.workers.values() if other.pool == worker.pool]
         worker.mean_s = max(other.mean_s for other in pool)
@@ -285,6 +322,7 @@ class Roster:
 
     def note_readmitted(self, now: float, action: ev.Readmitted) -> None:
         worker = self.find(action.worker)
+        self.readmitted.add(action.worker)
         if worker is not None and worker.state is State.EJECTED:
             self._be_idle(worker, is_known=False)
 

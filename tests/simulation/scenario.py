@@ -4,17 +4,18 @@ Each seed has its own subset of the faults: with all of them on at once, each wo
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, TypeVar
 
 from balancer.core.events import Batching
 from balancer.core.limits import HEDGE_P95, Limits
-from balancer.core.pool_settings import Policy, PoolSettings
+from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from tests.simulation.tape import Lane, Tape
 
 ROUTES = ("img", "text", "none")
 """What requests may name. No pool has the last."""
+SCALE_DOWN_AFTER_S = (1.0, 0.25, 0.5, 3.0, 30.0, 0.05)
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -121,6 +122,21 @@ class Scenario:
     """How many events the balancer's loop takes before it looks at the clock."""
     settings: Mapping[str, PoolSettings]
     """The routes, weights and overflows of the pools that have some."""
+    ranges: Mapping[str, WorkerRange] = field(default_factory=dict)
+    """Of the pools that begin with one. Their slots are the upper bound."""
+    range_faults: frozenset[str] = frozenset()
+
+    def settings_with(self, ranges: Mapping[str, WorkerRange]) -> Mapping[str, PoolSettings]:
+        """The settings as the core is told them."""
+        with_range = {
+            pool: replace(self.settings.get(pool, PoolSettings()), range=bounds)
+            for pool, bounds in ranges.items()
+        }
+        return {**self.settings, **with_range}
+
+
+def number_of(slot: str) -> int:
+    return int(slot[1:])
 
 
 LATER_FAULTS = {

@@ -26,6 +26,7 @@ def has_no_room(ledger: Ledger, case: Case) -> bool:
     """For a newcomer at the limit, for a failed try at the limit and a batch for each worker."""
     limits = ledger.limits
     extra = ledger.roster.slot_count() * limits.batch_max if case.attempts else 0
+    extra += ledger.extra_room(case)
     joining = ledger.unplaced.values()
     waiting = len(ledger.queued) + len(joining) - 1
     size_bytes = ledger.queued_bytes + sum(other.arrived.size_bytes for other in joining)
@@ -37,8 +38,7 @@ def could_move(ledger: Ledger, case: Case) -> bool:
     """Whether another worker could take the request, which need not wait for that of its key."""
     if not case.is_sticky or ledger.limits.sticky_wait_s is None:
         return False
-    exclusion = case.excluded_slots, case.excluded_pools
-    return ledger.roster.prospect(exclusion, ledger.pools_of(case)) in AT_ONCE
+    return ledger.prospect_in(case, ledger.pools_of(case)) in AT_ONCE
 
 
 def check_sticky(ledger: Ledger, case: Case, action: ev.Answer) -> None:

@@ -15,18 +15,19 @@ from balancer.core.events import (
     DrainStarted,
     Event,
     Hedge,
-    Kill,
-    Released,
-    Replace,
+    Reason,
+    Refuse,
     RequestArrived,
     RequestsArrived,
-    Spoilt,
+    Why,
 )
 from tests.simulation.checkers import Checkers, Rest
 from tests.simulation.clients import Clients
 from tests.simulation.fault_injection import FaultInjector, Links
 from tests.simulation.launcher import Launcher
 from tests.simulation.ledger import arrivals_of
+from tests.simulation.range_checks import RangeWatch
+from tests.simulation.range_launcher import RangeLauncher
 from tests.simulation.records import Violation
 from tests.simulation.scenario import Fault, Scenario, draw, with_later_faults
 from tests.simulation.tape import Recording, Tape
@@ -94,18 +95,18 @@ class Simulation:
         self._tape = tape
         self._scenario = scenario = scenario or with_later_faults(draw(tape.lane("scenario")), tape)
         self._world = world = World(tape, scenario.grid_s)
-        self._launcher = Launcher(world, scenario)
+        self._launcher = (RangeLauncher if scenario.ranges else Launcher)(world, scenario)
         self._links = Links(world, self._launcher)
         self._clients = Clients(world, scenario)
-        self._dispatcher = core(scenario.limits, scenario.pools, scenario.settings)
+        settings = scenario.settings_with(scenario.ranges)
+        self._dispatcher = core(scenario.limits, scenario.pools, settings)
+        self._range_watch = RangeWatch(scenario) if scenario.ranges else None
         self._checkers = Checkers(scenario, world.executions, ignored)
         self._pauses: list[tuple[float, float]] = []
         self._slow_step_s = 0.0
         # Everything that the one is told, a second core is told too: it must do the same.
         is_doubled = tape.lane("twin").chance(0.25)
-        self._twin = (
-            core(scenario.limits, scenario.pools, scenario.settings) if is_doubled else None
-        )
+        self._twin = core(scenario.limits, scenario.pools, settings) if is_doubled else None
         self.result = Result(scenario)
 
     def play(self) -> Result:
@@ -219,6 +220,8 @@ class Simulation:
             again = self._twin.expire(now) if event is None else self._twin.step(event, now)
             if again != actions:
                 raise Violation("P10 deterministic", f"{event} at {now} gives {again} elsewhere")
+        if self._range_watch is not None:
+            self._range_watch.observe(now, event, actions, dispatcher.next_deadline())
         self._checkers.observe(
             now,
             event,
@@ -232,24 +235,24 @@ class Simulation:
                 self._links.forward(action)
             elif isinstance(action, Hedge):
                 self._links.forward(action.forward)
-            elif isinstance(action, Kill):
-                self._launcher.kill(action)
-            elif isinstance(action, Replace) or (
-                isinstance(action, Spoilt) and action.is_ours and not action.is_repeat
-            ):
-                self._launcher.replace(action)
-            elif isinstance(action, Released):
-                self._launcher.release(action.worker)
+            else:
+                self._launcher.perform(action)
         if self._slow_step_s:
             world.advance(now + self._slow_step_s)
 
     def _check_at_rest(self) -> None:
         trace = self.result.trace
         scenario = self._scenario
+        if self._range_watch is not None:
+            self._range_watch.check_at_rest()
         # Where pools have routes, there may be none for a request that names no route.
         # Requests with long deadlines may still kill workers, and a short grace ends others then.
         may_be_refused = scenario.is_lasting and scenario.limits.revive_grace_s is not None
         probes = [] if scenario.settings or may_be_refused else self._clients.probes
+        if scenario.ranges:
+            actions = [one for *_, actions in trace for one in actions]
+            too_late = {one.request for one in actions if _had_no_time_for_starts(one)}
+            probes = [probe for probe in probes if probe.request not in too_late]
         self._checkers.check_at_rest(
             Rest(
                 next_deadline=self._dispatcher.next_deadline(),
@@ -259,3 +262,13 @@ class Simulation:
                 is_full=not self._scenario.is_lasting,
             )
         )
+
+
+def _had_no_time_for_starts(action: Action) -> bool:
+    """One start may take longer than ``queue_timeout_s``. A request that workers decline may need
+    one start after another, and these may take longer than ``deadline_max_s``."""
+    if not isinstance(action, Refuse):
+        return False
+    was_declined = any(one.why is Why.EMPTY for one in action.tried)
+    is_late = action.reason is Reason.DEADLINE and was_declined
+    return is_late or action.reason is Reason.QUEUE_TIMEOUT

@@ -36,6 +36,7 @@ def _check_room(ledger: Ledger, joining: list[Case], slots_before: int) -> None:
         return
     is_again = any(case.attempts for case in joining)
     extra = slots_before * limits.batch_max if is_again else 0
+    extra += max(map(ledger.extra_room, joining))
     waiting = len(ledger.queued) + len(joining)
     size_bytes = ledger.queued_bytes + sum(case.arrived.size_bytes for case in joining)
     if waiting > limits.queue_limit + extra:

@@ -83,13 +83,16 @@ class Tape:
         self._dice = dice
         self._lanes: dict[str, Lane] = {}
 
-    def lane(self, name: str, grid_s: float = 1.0, *, is_apart: bool = False) -> Lane:
+    def lane(
+        self, name: str, grid_s: float = 1.0, *, is_apart: bool = False, salt: str = ""
+    ) -> Lane:
         """The lane of this name, which must be letters and digits; its grid is set but once.
-        With ``is_apart`` it has its own dice, so that it changes no other lane."""
+        With ``is_apart`` it has its own dice, so that it changes no other lane. Two such
+        lanes may throw the same numbers, unless their ``salt`` differs."""
         if name not in self._lanes:
             dice = self._dice
             if is_apart and dice is not None:
-                dice = Random(repr(dice.getstate()[1][:4]))
+                dice = Random(repr(dice.getstate()[1][:4]) + salt)
             self._lanes[name] = Lane(self._recording.get(name, ()), dice, grid_s)
         return self._lanes[name]
 

@@ -4,13 +4,14 @@ import pytest
 
 from tests.simulation.cancelling import play_cancelling
 from tests.simulation.lanes import play_lanes
+from tests.simulation.ranges import play_ranges
 from tests.simulation.simulator import play
 from tests.simulation.streaming import play_streaming
 
 
 @pytest.mark.parametrize(
     ("play_seed", "seeds"),
-    [(play, 25), (play_cancelling, 5), (play_streaming, 10), (play_lanes, 10)],
+    [(play, 25), (play_cancelling, 5), (play_streaming, 10), (play_lanes, 10), (play_ranges, 10)],
 )
 def test_no_promise_is_broken(play_seed, seeds):
     for seed in range(seeds):

@@ -1,16 +1,31 @@
-"""The protections cost a healthy pool at most one queue of requests, and one worker."""
+"""The protections cost a healthy pool at most one queue of requests, and one worker. A range costs
+no request that has time for a start."""
 
 import pytest
 
 from tests.mutants.planting import planted
 from tests.mutants.table import Mutant
-from tests.simulation.harm import harm_of, random_load
+from tests.simulation.harm import harm_of, harm_of_range, random_load
 
 pytestmark = pytest.mark.system
 
 HARMFUL = [
     Mutant("never catches up", "scheduling/overload.py", " and pool.idle:", " and False:"),
     Mutant("no tests", "pools/error_streak.py", "self.points >= SPOILT_FROM", "self.length >= 3"),
+]
+HARMFUL_RANGES = [
+    Mutant(
+        "grows late",
+        "scheduling/scaling.py",
+        "places = len(coming) *",
+        "places = 3 + len(coming) *",
+    ),
+    Mutant(
+        "grows one by one",
+        "scheduling/scaling.py",
+        "or not free:",
+        "or not free or Spare.STARTING in pool.spares.values():",
+    ),
 ]
 
 
@@ -24,3 +39,16 @@ def test_the_protections_do_no_harm(seed):
 def test_a_harmful_protection_is_found(mutant):
     core = planted(mutant)
     assert not all(harm_of(random_load(seed), core).is_allowed for seed in range(100))
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_range_does_no_harm(seed):
+    harm = harm_of_range(seed)
+    assert harm.starts
+    assert not harm.lost
+
+
+@pytest.mark.parametrize("mutant", HARMFUL_RANGES, ids=lambda mutant: mutant.name)
+def test_a_harmful_range_is_found(mutant):
+    core = planted(mutant)
+    assert any(harm_of_range(seed, core).lost for seed in range(100))

@@ -11,7 +11,7 @@ from tests.simulation.order_checks import (
     check_turn,
     check_way,
 )
-from tests.simulation.overflow_checks import check_overflow, is_overflow
+from tests.simulation.overflow_checks import check_has_grown, check_overflow, is_overflow
 from tests.simulation.records import TINY_S, Attempt, Case, State, Violation, Worker
 from tests.simulation.session_checks import check_keeper
 
@@ -38,6 +38,8 @@ def check_forward(
     has_overflowed = is_overflow(ledger, now, case, worker)
     if not has_overflowed:
         check_sweep(ledger, now, case, worker)
+    elif ledger.event is not None:
+        check_has_grown(ledger, case)
     if worker.state is State.EJECTED and worker.ejected_until > now:
         check_last_resort(ledger, now, case, worker)
     # In the midst of passing dates nobody can tell from outside which of them are behind us.

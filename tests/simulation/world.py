@@ -33,8 +33,11 @@ class World:
         return self._tape.lane(name, self._grid_s)
 
     def later(self, delay_s: float, happening: Callable[[], None]) -> None:
+        self.at(self.now + delay_s, happening)
+
+    def at(self, when: float, happening: Callable[[], None]) -> None:
         self._order += 1
-        heappush(self._happenings, (self.now + delay_s, self._order, happening))
+        heappush(self._happenings, (when, self._order, happening))
 
     def note_execution(self, request: RequestId, pool: str) -> None:
         self.executions[request] += 1

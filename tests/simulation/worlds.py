@@ -1,18 +1,21 @@
-"""The worlds of the campaign. Each seed draws whether its workers have lanes."""
+"""The worlds of the campaign. Each seed draws whether its workers have lanes, and whether its pools
+have ranges."""
 
 from collections.abc import Set
 from random import Random
 
 from balancer.core.dispatcher import Dispatcher
 from tests.simulation.lanes import LaneSimulation
+from tests.simulation.ranges import simulation_with_ranges
 from tests.simulation.simulator import Result, Simulation
 from tests.simulation.tape import Recording, Tape
 
 _SHARE_WITH_LANES = 0.25
+_SHARE_WITH_RANGES = 0.25
 
 
 def play(seed: int, core: type[Dispatcher] = Dispatcher, ignored: Set[str] = frozenset()) -> Result:
-    """Run one seed, with or without lanes. The ignored situations are not looked for."""
+    """Run one seed, of whatever kind. The ignored situations are not looked for."""
     return _simulation(Tape(dice=Random(seed)), core, ignored).play()
 
 
@@ -22,7 +25,10 @@ def replay(recording: Recording, core: type[Dispatcher] = Dispatcher) -> Result:
 
 
 def _simulation(tape: Tape, core: type[Dispatcher], ignored: Set[str]) -> Simulation:
-    # This draw has its own dice, so a seed without lanes is the same as in ``simulator.play``.
-    if tape.lane("world", is_apart=True).chance(_SHARE_WITH_LANES):
+    # These draws have their own dice, so any other seed is the same as in ``simulator.play``.
+    has_lanes = tape.lane("world", is_apart=True).chance(_SHARE_WITH_LANES)
+    if tape.lane("ranges", is_apart=True, salt="ranges").chance(_SHARE_WITH_RANGES):
+        return simulation_with_ranges(tape, core, has_lanes=has_lanes, ignored=ignored)
+    if has_lanes:
         return LaneSimulation(tape, core)
     return Simulation(tape, core, ignored=ignored)

@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 
+from tests.scaling.test_background_work import Notes, application, assert_stays_for, wait_for_end
 from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.web_apps.servers import cluster
@@ -56,3 +57,15 @@ def test_greenlets_run_between_requests_and_hold_back_no_part(library, options, 
                 (tmp_path / "go-on").touch()
                 assert len(response.read()) == 100 << 16
     assert "Traceback" not in server.cluster.log()
+
+
+@pytest.mark.parametrize("options", [[], ["--concurrency", "4"]])
+@pytest.mark.parametrize(
+    ("start", "work"),
+    [("greenlet", "greenlet "), ("thread", "thread mail"), ("pool_job", "thread module_")],
+)
+def test_a_greenlet_of_gevent_keeps_its_worker_until_it_ends(start, work, options, tmp_path):
+    notes = Notes(tmp_path)
+    with application(notes, "app", *options, module="tests.scaling.gevent_program") as server:
+        assert_stays_for(work, server.get(f"/{start}").json, notes)
+        wait_for_end(server.get("/ended").json)

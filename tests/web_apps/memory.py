@@ -5,6 +5,9 @@
 A figure is the sum, over all processes of a server, of how far each one's resident memory rose.
 The kernel's cache of files is not part of it. The exit code is 1 if the cluster takes more than
 150 MB above gunicorn.
+
+The workers are local. With workers on other machines, responses travel in messages, and the slow
+readers take several hundred MB for a moment.
 """
 
 import argparse

@@ -53,6 +53,9 @@ def lines(file):
 @contextmanager
 def opened(server, path):
     with closing(http.client.HTTPConnection("127.0.0.1", server.port, PATIENCE_S)) as connection:
+        connection.connect()
+        # Linux would let the buffer grow to tens of megabytes, which the application then fills.
+        connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 256 * 1024)
         connection.request("GET", path)
         with connection.getresponse() as response:
             yield response
@@ -108,6 +111,7 @@ def test_an_exception_is_in_the_log_and_not_in_the_response(server):
     answer = server.get("/raises")
     assert (answer.status, answer.text) == (500, "Internal Server Error")
     server.cluster.wait_for_log("KeyError: 'a secret'")
+    server.cluster.wait_for_log(f"request {answer.headers['x-request-id']!r} failed")
 
 
 def test_a_request_whose_client_has_left_does_not_run_and_kills_no_worker(server, file):

@@ -22,7 +22,7 @@ def test_plain_http_beyond_loopback_takes_one_option(app):
     flags["allow_plain_http"] = "true"
     assert load(flags, (), {}).http == "0.0.0.0:8000"
     with pytest.raises(ConfigError, match="8080, which needs TLS and a token"):
-        load({**flags, "dashboard": "0.0.0.0:8080"}, (), {})
+        load({**flags, "dashboard": "0.0.0.0:8080", "dashboard_admin": "true"}, (), {})
 
 
 @pytest.mark.parametrize(

@@ -38,10 +38,12 @@ def tasks(expires_at):
         DURATIONS_S,
         expires_at,
         is_ping=st.just(False),
+        asks_idle=st.just(False),
         wants_time=st.just(False),
         stream=st.none(),
         route=st.none() | NAMES,
         declined=st.integers(0, 2),
+        trace=st.none() | st.fixed_dictionaries({"traceparent": NAMES}),
     )
 
 
@@ -68,6 +70,7 @@ def test_a_task_reaches_the_worker(task):
         route=task.route,
         declined=task.declined,
         keeps_empty=task.keeps_empty,
+        trace=task.trace,
     )
     assert worker_messages.decode_task(frames) == task
 
@@ -82,6 +85,7 @@ def test_a_batch_reaches_the_worker(batch):
         routes if any(routes) else (),
         declined if any(declined) else (),
         batch[0].keeps_empty,
+        [task.trace for task in batch] if any(task.trace for task in batch) else (),
     )
     assert worker_messages.decode_batch(frames) == batch
 

@@ -165,12 +165,9 @@ def test_if_batch_raises_each_request_is_retried_alone(capsys: pytest.CaptureFix
         answered([3, 1]),
     ]
     log = capsys.readouterr().err
-    assert log.startswith("request 'r0' and 2 more in its batch failed (try 1): Traceback")
-    assert log.endswith(
-        "ValueError: no good\n"
-        "retrying each request alone\n"
-        "request 'r0' failed (try 1): ValueError: no good\n"
-    )
+    what = "request 'r0' and 2 more in its batch failed (try 1), retrying each request alone"
+    assert log.startswith(f"{what}: Traceback")
+    assert log.endswith("ValueError: no good\nrequest 'r0' failed (try 1): ValueError: no good\n")
     assert log.count("Traceback") == 1
     assert "handler.py" not in log
     assert "handler_calls.py" not in log

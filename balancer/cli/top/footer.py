@@ -99,6 +99,7 @@ _HELP_KEYS = (
 _HELP_STATES = (
     ("idle busy", "in rotation"),
     ("starting connecting", "starting, not in rotation yet"),
+    ("stopping", "was idle, and its pool's range does without it"),
     ("overdue", "still busy with a request that has timed out"),
     ("ejected", "out of rotation for a while after repeated failures"),
     ("draining drained", "taken out of rotation by an operator"),

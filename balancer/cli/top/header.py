@@ -1,6 +1,7 @@
 """Draw the upper part of the screen: the cluster's state, its figures and their graphs."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
 
 from rich.text import Text
 
@@ -19,8 +20,8 @@ from balancer.cli.top.styled_text import (
     pair,
 )
 from balancer.control.chart_points import Point
-from balancer.control.readiness import IN_ROTATION
-from balancer.control.status_text import pool_lines
+from balancer.control.readiness import IN_ROTATION, why_not_ready
+from balancer.control.status_text import pool_lines, range_text
 from balancer.text.number_format import age, count, latency, plural, rate
 
 _GRAPH_LABEL = 11
@@ -56,10 +57,13 @@ def processes(model: Model, width: int) -> list[Text]:
     cluster = model.status["cluster"]
     workers = model.workers
     working = sum(worker["state"] in IN_ROTATION for worker in workers)
-    style = "" if working == len(workers) else WARNING
+    is_well = all(one["state"] in IN_ROTATION or one.get("is_scaling") for one in workers)
+    is_at_rest = not workers and not why_not_ready(model.status)
+    rotation = "start on demand" if is_at_rest else f"{working} of {len(workers)} in rotation"
     balancer = "down" if cluster["balancer_pid"] is None else str(cluster["balancer_pid"])
     parts = [
-        pair("workers", f"{working} of {len(workers)} in rotation", style),
+        pair("workers", rotation, "" if is_well else WARNING),
+        *_ranges(model.status["pools"]),
         pair("launcher", str(cluster["launcher_pid"])),
         pair("balancer", balancer, "" if cluster["balancer_pid"] is not None else TROUBLE),
     ]
@@ -68,6 +72,13 @@ def processes(model: Model, width: int) -> list[Text]:
             f", {plural(cluster['balancer_restarts'], 'restart', write=count)}", WARNING
         )
     return flow(parts, width)
+
+
+def _ranges(pools: Sequence[Mapping[str, Any]]) -> Iterator[Text]:
+    """Yield the number of workers and the range of each pool that has one."""
+    for pool in pools:
+        if bounds := range_text(pool):
+            yield pair(f"pool {escaped(pool['name'])}", f"{pool['workers']} of {bounds}")
 
 
 def figures(model: Model, width: int) -> list[Text]:

@@ -29,6 +29,7 @@ STYLES = {
     "busy": "cyan",
     "starting": "blue",
     "connecting": "blue",
+    "stopping": "blue",
     "overdue": "magenta",
     "ejected": "magenta",
     "draining": "yellow",
@@ -218,10 +219,11 @@ def details(model: Model, width: int) -> list[Text]:
         return []
     worker = model.workers[model.selected_place]
     why = reason(worker) or "in rotation"
+    is_trouble = worker["why"] and not worker.get("is_scaling")
     return [
         *flow(_process(worker), width)[:1],
         *flow(_figures(worker), width)[:2],
-        Text(" " * MARGIN).append(why, WARNING if worker["why"] else QUIET),
+        Text(" " * MARGIN).append(why, WARNING if is_trouble else QUIET),
     ]
 
 

@@ -2,6 +2,9 @@
 
 A plain socket speaks ZMTP itself. It is faster than libzmq, which passes each message through a
 thread of its own. But it reads and writes only while its methods are called.
+
+``Client`` uses it for one ipc or loopback address without a key. It sends heartbeats only while
+calls are open, and notices a frozen balancer after 4 to 5 s.
 """
 
 import errno

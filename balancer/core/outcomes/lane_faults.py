@@ -5,6 +5,10 @@
 - A request **ignores its cancellation**, as a thread must. The process is replaced, and killed when
   its other requests have ended. One that cannot be killed goes on with the lanes that are left.
 - It is **closing**: it ends by itself after the requests that it has.
+
+A loop counts as blocked after 2 s, or after half of a ``try_timeout`` below 4 s. Its other requests
+then go only to a worker with room whose loop runs well. If no single request is the cause, the log
+has the stack at the kill.
 """
 
 from balancer.core.core_state import CoreState

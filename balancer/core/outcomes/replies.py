@@ -111,6 +111,7 @@ class Replies:
         self._core.timers.cancel(held.alarm)
         is_late = lane.process.state is _OVERDUE
         lane.held = None
+        lane.process.idle_since = now
         self._core.pools.move(lane, _REPLIED)
         self._serve_next(lane.process, held, is_late, now)
 
@@ -142,6 +143,7 @@ class Replies:
         if held.alarm is not None:
             self._core.timers.cancel(held.alarm)
         member.held = None
+        member.process.idle_since = now
         self._core.pools.move(member, _REPLIED)
         pool = member.pool
         elapsed_s = now - held.started_at

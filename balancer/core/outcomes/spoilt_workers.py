@@ -2,6 +2,17 @@
 
 Errors in a row may also come from bad requests. So a worker on probation lets one request pass and
 gets the next as a test, then lets two pass, and so on. Its first success ends the probation.
+
+- Probation begins after three errors in a row. Status 400 is no error of the worker, and a batch
+  counts once.
+- After six failed tests, the worker is replaced. A test counts a third if other requests of its
+  round failed, and not at all if most did.
+- If the new process fails in the same way before its first success, it stays, and is ejected with a
+  backoff. So is a broken worker that the cluster has not started.
+- While the others mostly succeed, the worker is ejected between its tests. That lasts for at most
+  ``ejection`` for each request of the round, and at most half of a waiting request's time left.
+- If such a pause proves needless, the next takes three more errors, until the pool has had 50
+  successes in a row.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,16 @@
-"""Handle attempts that take too long: fail them, and replace or kill their workers."""
+"""Handle attempts that take too long: fail them, and replace or kill their workers.
+
+With ``overtime``, at most one old process for each slot continues beside its replacement.
+
+At the limit of a task, the worker is killed at once, and the attempt ends as ``timeout``. The
+request's first such retry costs no retry budget. If no worker is left, the error names that limit.
+While the balancer is down, the worker ends itself with SIGALRM 1 s after the limit.
+
+The worker of a web application has the whole ``deadline``, from when it gets the request. Each part
+of a streamed response has that time anew, and so has the cleanup after the last part. The worker is
+then killed with its stack in the log, and no replacement starts before. After a slow GET, the next
+ones move on later, as long jobs do.
+"""
 
 from dataclasses import replace
 from math import inf

@@ -38,7 +38,8 @@ from balancer.core.pool_settings import Policy
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.lanes import Lanes
 from balancer.core.pools.policies import assume_slowest
-from balancer.core.pools.pool import Member
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.spare_slots import Spare
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.isolation import Isolation
@@ -96,6 +97,7 @@ class Workers:
             return
         self._core.timers.cancel(member.alarm)
         member.alarm = None
+        member.idle_since = now
         member.batching = event.batching
         member.task_timeouts_s = event.task_timeouts_s
         if event.lanes > 1:
@@ -124,6 +126,12 @@ class Workers:
     def on_slot_retired(self, slot: str, now: float) -> None:
         """Remove a slot, and let its process finish its requests."""
         for member in self._core.pools.remove(slot):
+            self._retire(member, now)
+        self._scheduler.reschedule_all(now)
+
+    def on_slot_spare(self, slot: str, pool: Pool, state: Spare, now: float) -> None:
+        """Do the same as for a retired slot, but let this one get a worker on demand."""
+        for member in self._core.pools.make_spare(slot, pool, state):
             self._retire(member, now)
         self._scheduler.reschedule_all(now)
 

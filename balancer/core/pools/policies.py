@@ -6,6 +6,7 @@ from balancer.core.events import Outcome, WorkerReply
 from balancer.core.pool_settings import Policy
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.spare_slots import by_number
 from balancer.core.pools.worker_states import State
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
@@ -27,11 +28,21 @@ def by_preference(pool: Pool) -> Iterable[Member]:
         idle = sorted(latest_first, key=lambda member: member.mean_s)
     if pool.concurrency > 1:
         idle = sorted(idle, key=_load)
+        if pool.settings.range is not None:
+            idle = _fill_in_order(idle, pool, pool.settings.range.least)
     return sorted(idle, key=_probation_rank) if pool.streaks else idle
 
 
 def _load(member: Member) -> int:
     return member.load
+
+
+def _fill_in_order(idle: list[Member], pool: Pool, least: int) -> list[Member]:
+    """Put the workers above the lower bound last, by their numbers. If they shared the requests
+    evenly, none would ever be idle and stop."""
+    further = sorted(pool.members, key=by_number)[least:]
+    places = {slot: place for place, slot in enumerate(further)}
+    return sorted(idle, key=lambda member: places.get(member.slot, -1))
 
 
 def _probation_rank(member: Member) -> int:

@@ -12,6 +12,7 @@ from balancer.core.pools.batch_budget import ServiceTime
 from balancer.core.pools.error_streak import ErrorStreak
 from balancer.core.pools.hedge_rules import HedgeRules
 from balancer.core.pools.lanes import Lanes
+from balancer.core.pools.spare_slots import Spare
 from balancer.core.pools.worker_states import (
     AT_WORK,
     IN_ROTATION,
@@ -40,6 +41,7 @@ class Member:
         "has_supervisor",
         "held",
         "host",
+        "idle_since",
         "is_lane",
         "is_ours",
         "is_streaming",
@@ -79,10 +81,13 @@ class Member:
         self.held: Assignment | None = None
         self.lanes: Lanes[Member] | None = None
         """Set for a process that takes several requests at once. It then holds none itself."""
+        self.idle_since = 0.0
+        """When the process got ready, or last ended a request."""
         self.is_streaming = False
         """True for a lane that has sent a chunk, until its stream ends."""
         self.alarm: Alarm | None = None
-        """While connecting: when to stop waiting for the worker. While ejected: when that ends."""
+        """While connecting: when to stop waiting for the worker. While ejected: when that ends.
+        While asked: when to check for its answer."""
         self.try_alarm: Alarm | None = None
         """Due when the attempt times out, or earlier. Most attempts end long before, so the alarm
         is kept for the next ones: that costs less than a new one for each."""
@@ -126,7 +131,7 @@ class OutOfRotation(NamedTuple):
 
     down: tuple[Member, ...]
     unresponsive: tuple[Member, ...]
-    """Overdue or still connecting. They will reply or be killed."""
+    """Overdue, asked or still connecting. They will reply or be killed."""
     ejected: tuple[Member, ...]
     last_resorts: tuple[Member, ...]
     """Ejected, but busy with a request that had no other worker left."""
@@ -171,6 +176,10 @@ class Pool:
         self.overflow: Pool | None = None
         """The pool whose idle workers take requests that would wait for this one."""
         self.members: dict[str, Member] = {}
+        self.spares: dict[str, Spare] = {}
+        """With a range: the slots that get a worker on demand, or are getting one."""
+        self.idle_alarm: Alarm | None = None
+        """Due when a worker may have been idle for long enough to stop."""
         self.idle: dict[str, Member] = {}
         """The last one is asked first. It has just replied, so it is warm, and the others may sleep
         on. New and readmitted workers are put first, because the others are known to be good."""
@@ -201,11 +210,16 @@ class Pool:
         if self._unavailable is None:
             self._unavailable = OutOfRotation(
                 self._in_state(State.DOWN),
-                self._in_state(State.OVERDUE, State.CONNECTING),
+                self._in_state(State.OVERDUE, State.CONNECTING, State.ASKED),
                 self._in_state(State.EJECTED),
                 self._in_state(State.LAST_RESORT),
             )
         return self._unavailable
+
+    def count_spare_lanes(self) -> int:
+        """Return how many requests the workers of the spare slots will take at once."""
+        bounds = self.settings.range
+        return len(self.spares) * (1 if bounds is None else bounds.concurrency)
 
     def at_work(self) -> list[Member]:
         """Return the workers and lanes whose attempts have not timed out."""
@@ -239,6 +253,8 @@ class Pools:
         """The pools in the order in which they are asked."""
         self.have_overflow = False
         """True if some pool overflows into another."""
+        self.have_range = False
+        """True if some pool has a range, or has had one."""
         self.arrange(names, settings)
         self._members: dict[str, Member] = {}
         self._newest: dict[str, int] = {}
@@ -283,6 +299,10 @@ class Pools:
             pool.settings = settings.get(pool.name) or PoolSettings()
             pool.overflow = self._pools.get(pool.settings.overflow or "")
         self.have_overflow = any(pool.overflow is not None for pool in self.order)
+        self.have_range |= any(pool.settings.range is not None for pool in self.order)
+
+    def named(self, name: str) -> Pool:
+        return self._pools[name]
 
     def update_order(self, leaving: str = "") -> bool:
         """Drop the pools that are no longer configured and have no worker but ``leaving``. Return
@@ -303,10 +323,16 @@ class Pools:
             member = Member(slot, pool, is_ours)
             self._members[slot] = member
             pool.members[slot] = member
+            if slot in pool.spares:
+                pool.spares[slot] = Spare.STARTING
+                pool.backlog = None  # with one more worker it may keep up
             pool.invalidate_unavailable()
 
     def remove(self, slot: str) -> list[Member]:
         """Remove a worker from its pool. Return it and its replacements for the caller to end."""
+        if self.have_range:
+            for pool in self._pools.values():
+                pool.spares.pop(slot, None)
         member = self._members.pop(slot, None)
         if member is None:
             return []
@@ -318,6 +344,13 @@ class Pools:
         for successor in successors:
             del self._aside[successor.worker]
         return [member, *successors]
+
+    def make_spare(self, slot: str, pool: Pool, state: Spare) -> list[Member]:
+        """Do the same as ``remove``, but let the slot get a worker on demand."""
+        members = self.remove(slot)
+        pool.spares[slot] = state
+        self.have_range = True
+        return members
 
     def current(self, slot: str) -> Member | None:
         return self._members.get(slot)
@@ -475,6 +508,8 @@ class Pools:
             pool.serving += 1
         elif state is State.EJECTED:
             pool.ejected += 1
+        if state is _IDLE and pool.spares:
+            pool.spares.pop(member.slot, None)
         if before is _DOWN:
             self._up[member.worker] = member
         elif state is _DOWN:

@@ -4,6 +4,12 @@ Each slot of a pool has a weight for each key, computed from their names alone. 
 order of their weights are the key's own order, and the first one is the key's home. If the worker
 there is down, the key goes to the next slot of its order. So the keys of a dead worker spread over
 all others, no other key moves, and a new slot takes its share of the keys from all.
+
+The keys of a drained worker belong to others until it is ready, so their replies say ``hit``. An
+answer from another pool says ``moved``.
+
+A key has a home in each pool. Pools with weights share the keys. If the weights change, only as
+many keys move as the new shares need.
 """
 
 from _blake2 import blake2b  # hashlib would load all of OpenSSL

@@ -28,6 +28,8 @@ to those. A worker in these two states is *in rotation*: requests wait for it. :
   it IDLE first. Only a request with no other worker left goes to it, as a LAST_RESORT.
 - DRAINING: the worker finishes what it has, because the launcher has replaced its process, or has
   drained or retired its slot.
+- ASKED: in a pool with a range, an IDLE worker is asked whether it can stop
+  (``scheduling/scaling.py``). It is RETIRED if so, and else READY again.
 
 YIELDED is a chunk of a stream. It makes the worker BUSY until the stream ends, unless it is
 DRAINING.
@@ -68,6 +70,7 @@ class State(StrEnum):
     """Busy, although it was ejected. No other request waits for it."""
     DRAINING = "draining"
     CANCELLED = "cancelled"
+    ASKED = "asked"
 
 
 IN_ROTATION = {State.IDLE, State.BUSY}
@@ -91,6 +94,7 @@ class Signal(StrEnum):
     LOST = "lost"
     CANCELLED = "cancelled"
     WITHDRAWN = "withdrawn"
+    ASKED = "asked"
 
 
 WORKER_TRANSITIONS: dict[tuple[State, Signal], State] = {
@@ -130,6 +134,11 @@ WORKER_TRANSITIONS: dict[tuple[State, Signal], State] = {
     (State.EJECTED, Signal.LOST): State.DOWN,
     (State.LAST_RESORT, Signal.LOST): State.DOWN,
     (State.DRAINING, Signal.LOST): State.DOWN,
+    # Only in a pool with a range.
+    (State.IDLE, Signal.ASKED): State.ASKED,
+    (State.ASKED, Signal.READY): State.IDLE,
+    (State.ASKED, Signal.RETIRED): State.DOWN,
+    (State.ASKED, Signal.LOST): State.DOWN,
     # Only for a lane.
     (State.BUSY, Signal.CANCELLED): State.CANCELLED,
     (State.OVERDUE, Signal.CANCELLED): State.CANCELLED,
@@ -140,5 +149,6 @@ WORKER_TRANSITIONS: dict[tuple[State, Signal], State] = {
     (State.BUSY, Signal.WITHDRAWN): State.OVERDUE,
     (State.OVERDUE, Signal.WITHDRAWN): State.OVERDUE,
     (State.EJECTED, Signal.WITHDRAWN): State.OVERDUE,
+    (State.ASKED, Signal.WITHDRAWN): State.OVERDUE,
     (State.DRAINING, Signal.WITHDRAWN): State.DRAINING,
 }

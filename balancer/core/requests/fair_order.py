@@ -1,7 +1,8 @@
 """The order in which a pool takes its waiting requests: by priority, then round robin by client.
 
 No client has to wait for all requests of another. Clients are told apart by their connections. A
-proxy has one connection for many clients, so these take turns in the same way, as senders.
+proxy has one connection for many clients, so these take turns in the same way, as senders. The
+first frame of the envelope tells them apart.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -2,6 +2,14 @@
 
 A request that may have run in a failed attempt is sent alone from then on, so that the next failure
 is certainly its own. A request marked ``once`` is always sent alone.
+
+The requests of a failed batch go ahead of untried ones, and to another worker after an invalid
+reply. They get no strike, are no suspects and cost no retry budget.
+
+The time of a batch for a plain function is estimated from the slowest recent requests. Requests
+above half of the budget travel alone, and so do all requests of a pool where some take long. After
+thousands of quick requests, the first slow ones may share a worker. If three or more requests
+arrive together, 0.2 ms of work are not divided further, even if other workers are idle.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,8 @@
 """Hedge slow requests: send them to a second worker, too. The first answer counts.
 
 That costs work and no request may wait for it. So a request is hedged only if a worker of its pool
-is idle, no other request waits for one, and few were hedged lately.
+is idle, no other request waits for one, and few were hedged lately. The time ``p95`` is at
+least 1 ms.
 """
 
 from balancer.core.core_state import CoreState

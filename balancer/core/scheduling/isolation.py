@@ -13,6 +13,11 @@ suspects may share again.
 
 Slow suspects cannot all run alone before their deadlines. Then half of them run together. If that
 process dies, the cause is among them, so they are next, and are halved again.
+
+The newest suspect runs first. A process with an open stream is not reserved. A suspect that has had
+no turn after half of its remaining time shares a process once more. A request that loses its first
+process while C code blocks the loop is a suspect at once. The requests that die with a shared
+process use no retry budget.
 """
 
 from dataclasses import replace

@@ -46,21 +46,27 @@ class Overflow:
 
 
 def idle_elsewhere(request: Request, full: Pool) -> Member | None:
-    """Return an idle worker for the request from a busy pool's fallback pool, or None.
-
-    A request with a key first waits for the worker of that key. A deferred suspect stays where it
-    is, so that it does not take down the workers of two pools.
-    """
+    """Return an idle worker for the request from a busy pool's fallback pool, or None."""
     pool = full.overflow
     affinity = request.placement.affinity
-    if pool is None or pool.name in request.placement.excluded_pools or request.waits.is_deferred:
+    if pool is None or not may_overflow(request, pool):
         return None
     if affinity is None or request.runs.attempts:
         idle = other_hosts_first(by_preference(pool), request)
-    elif affinity.may_wait:
-        return None
     else:
         idle = idle_by_key(affinity, pool)
-    if request.placement.needs_own_process:
-        return None
     return next((member for member in idle if member.slot not in request.placement.excluded), None)
+
+
+def may_overflow(request: Request, pool: Pool) -> bool:
+    """Return True if a request that waits for a busy pool may go to this fallback pool.
+
+    A request with a key first waits for the worker of that key. A suspect stays where it is, so
+    that it does not take down the workers of two pools.
+    """
+    placement = request.placement
+    affinity = placement.affinity
+    if affinity is not None and affinity.may_wait and not request.runs.attempts:
+        return False
+    is_suspect = request.waits.is_deferred or placement.needs_own_process
+    return pool.name not in placement.excluded_pools and not is_suspect

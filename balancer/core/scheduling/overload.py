@@ -4,8 +4,17 @@ Otherwise an overloaded pool is busy only with requests whose time is almost ove
 
 A pool is behind from the moment that work is wasted: a request waited for more than half of its
 time, and its deadline passed while a worker ran it. That lasts until a free worker finds no request
-with a similar timeout. Meanwhile no such request is to wait for more than half of its time. If that
-leaves too little, the share is halved again.
+with a similar timeout: up to twice the missed one. Meanwhile no such request is to wait for more
+than half of its time. If one waits for most of that and still misses its deadline in a worker, the
+share is halved again.
+
+- A free worker refuses the requests that have waited longer, but never the last one of a priority.
+- A new request is refused at once if more of its priority wait ahead of it than the workers have
+  just begun in such a time, provided that this was one for each worker or more.
+- A request that may have run is never refused like this.
+- With a ``sticky_wait`` above half of the timeout, a pool stays behind while any request waits.
+
+Each time that a pool falls behind, it may refuse quick requests that would just have ended in time.
 """
 
 from collections.abc import Iterable
@@ -15,6 +24,7 @@ from balancer.core.events import Reason
 from balancer.core.limits import Limits
 from balancer.core.pools.backlog import Backlog
 from balancer.core.pools.pool import Pool
+from balancer.core.pools.spare_slots import Spare
 from balancer.core.requests.error_texts import OVERLOADED
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
@@ -26,6 +36,8 @@ def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now:
     member = core.pools.find(request.runs.worker) if request.runs.worker is not None else None
     if member is None or request.history.may_have_run:
         return
+    if Spare.STARTING in member.pool.spares.values():
+        return  # the pool grows before it sheds
     backlog = member.pool.backlog or Backlog(now)
     if backlog.record_miss(request.runs.started_at - request.arrived_at, request.timeout_s):
         member.pool.backlog = backlog
@@ -67,7 +79,7 @@ def is_too_far_back(request: Request, pool: Pool, queue: Queue, now: float) -> b
     backlog = pool.backlog
     if backlog is None or not backlog.concerns(request.timeout_s):
         return False
-    if pool.idle or request.runs.attempts:
+    if pool.idle or pool.spares or request.runs.attempts:
         return False
     since = now - backlog.share * request.timeout_s
     if backlog.has_begun_fewer(pool.serving * pool.concurrency, since):

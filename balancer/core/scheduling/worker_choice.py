@@ -1,9 +1,10 @@
 """Choose where a request goes next, in pure functions.
 
 The order of the pools is a preference. A pool with busy workers is waited for, and a pool with no
-worker up is skipped. Within a pool the worker that became idle last is asked first, because its
-memory is in the caches: of 64 workers under the load of 4, that costs a third less than taking
-turns. A pool can have another policy, and a request with a key prefers the worker of that key.
+worker up is skipped, unless it has a range and can start one (``scaling.py``). Within a pool the
+worker that became idle last is asked first, because its memory is in the caches: of 64 workers
+under the load of 4, that costs a third less than taking turns. A pool can have another policy, and
+a request with a key prefers the worker of that key.
 
 A worker that has declined, sent an invalid reply or timed out is not asked again. The process that
 replaces a dead one may be. An ejected worker is asked only if no worker in rotation is left.
@@ -17,7 +18,7 @@ from balancer.core.fast_dataclass import record
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import idle_by_key
-from balancer.core.pools.worker_states import IN_ROTATION
+from balancer.core.pools.worker_states import IN_ROTATION, State
 from balancer.core.requests.request_lifecycle import Request
 
 
@@ -72,6 +73,8 @@ def choose(request: Request) -> Choice:
                     return member
         if pool.serving > len(excluded) or (pool.serving and _has_untried_serving(pool, excluded)):
             return pool
+        if _may_provide_worker(request, pool):
+            return pool
         unavailable = pool.unavailable()
         is_down = is_down or _has_untried(unavailable.down, excluded)
         is_starting = is_starting or any(
@@ -92,6 +95,13 @@ def choose(request: Request) -> Choice:
     if is_down or is_alive:
         return AwaitWorker(is_alive, is_starting)
     return _GIVE_UP
+
+
+def _may_provide_worker(request: Request, pool: Pool) -> bool:
+    """Return True if a pool with a range can start a worker that the request has not tried, or can
+    keep one that was about to stop."""
+    asked = [one.slot for one in pool.unavailable().unresponsive if one.state is State.ASKED]
+    return any(slot not in request.placement.excluded for slot in [*pool.spares, *asked])
 
 
 def other_hosts_first(members: Iterable[Member], request: Request) -> list[Member]:
@@ -120,9 +130,9 @@ def has_unasked_pool(request: Request) -> bool:
     """Return True if the request has a pool left whose handler has not seen it yet."""
     tried = {one.worker for one in request.history.tried}
     placement = request.placement
+    left = [pool for pool in placement.pools if pool.name not in placement.excluded_pools]
     return any(
-        pool.members and pool.name not in placement.excluded_pools and not tried & {*pool.members}
-        for pool in placement.pools
+        slots and not tried & slots for slots in [{*one.members, *one.spares} for one in left]
     )
 
 

@@ -34,7 +34,7 @@ spec:
       containers:
         - name: worker
           image: jobs:1
-          command: [python, -m, workers]
+          command: [failover-cluster, worker]
           args:
             - jobs:resize
             - --bind=tcp://0.0.0.0:6001

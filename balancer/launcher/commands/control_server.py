@@ -9,6 +9,8 @@ from datetime import UTC, datetime
 from time import monotonic
 from typing import Any
 
+from balancer.config.config_error import ConfigError, read_value
+from balancer.config.value_types_and_ranges import WORKERS, WorkerCount
 from balancer.control.balancer_protocol import Answer, Query, TraceQuery
 from balancer.control.channel import Channel, Message, listen
 from balancer.control.runtime_directory import CONTROL
@@ -295,7 +297,9 @@ class ControlServer:
             case {"op": "kill", "worker": str(worker)}:
                 return self._operations.kill(worker)
             case {"op": "scale", "pool": str(pool), "workers": int(workers)} if workers is not True:
-                return self._operations.scale(pool, workers)
+                return self._operations.scale(pool, WorkerCount(workers, workers))
+            case {"op": "scale", "pool": str(pool), "workers": str(text)} if ".." in text:
+                return self._operations.scale(pool, _read_range(text))
             case {"op": "endpoints", "pool": str(pool), "endpoints": list(endpoints)}:
                 return self._operations.set_endpoints(pool, endpoints)
         return None
@@ -336,6 +340,15 @@ class ControlServer:
 
         pids = status.worker_pids(self._supervisor)
         self._memory.refresh(pids, lambda: self.queries.ask({"op": "status", "id": 0}, combine))
+
+
+def _read_range(text: str) -> WorkerCount:
+    """Return the bounds in a text like "1..8". Raise CommandRefused if they make no sense."""
+    try:
+        count: WorkerCount = read_value(WORKERS, text, "workers")
+    except ConfigError as error:
+        raise CommandRefused(str(error)) from None
+    return count
 
 
 def _trace_query(command: Message) -> TraceQuery:

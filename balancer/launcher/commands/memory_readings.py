@@ -1,4 +1,9 @@
-"""Measure the memory of the workers for the status, without delaying the launcher."""
+"""Measure the memory of the workers for the status, without delaying the launcher.
+
+A measurement takes 10 to 25 ms for each GiB of each worker, and runs only when the status is asked
+for. So the values of four workers of 500 MiB can be a few seconds old, and those of 256 such
+workers about two minutes. A worker that has not been measured yet has none.
+"""
 
 import time
 from collections.abc import Callable, Iterable

@@ -2,21 +2,28 @@
 
 import os
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.control.balancer_protocol import Figures, PoolFigures, WorkerFigures
+from balancer.control.balancer_protocol import Figures, WorkerFigures
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.workers.slot_states import SlotState
+from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.process.memory_use import MemoryUse
 
 _UP = ("idle", "busy", "overdue", "ejected")
 """The states of a worker that runs."""
+_WHY_SCALING = {
+    "starting": "starts on demand",
+    "connecting": "starts on demand",
+    "stopping": "is not needed for now",
+}
+"""The states in which a pool with a range grows or shrinks, and their reasons."""
 _NO_FIGURES: Figures = {
     "workers": {},
     "pools": [],
@@ -56,13 +63,14 @@ def assemble(
         "workers": [
             _slot_status(slot, workers.get(slot.name, {}), memory_by_pid, now)
             for slot in supervisor
+            if slot.state is not SlotState.SPARE or slot.processes.is_any_alive
         ]
-        + _endpoint_statuses(config, workers),
+        + _endpoint_statuses(config, supervisor, workers),
         "templates": [
             {"pool": one.pool, "pid": one.pid, "is_loaded": one.is_loaded, "why": one.why_unusable}
             for one in supervisor.templates
         ],
-        "pools": _pool_statuses(config, counted["pools"]),
+        "pools": _pool_statuses(config, supervisor, counted),
         "queue": {
             **counted["queue"],
             "limit": config.limits.queue_limit,
@@ -75,8 +83,14 @@ def assemble(
 
 def worker_pids(supervisor: WorkerSupervisor) -> list[int]:
     """Return the pids of the workers that the status shows."""
-    processes = (slot.processes.current or slot.processes.successor for slot in supervisor)
+    processes = map(_shown_process, supervisor)
     return [process.pid for process in processes if process and process.pid is not None]
+
+
+def _shown_process(slot: WorkerSlot) -> WorkerProcess | None:
+    if slot.state is SlotState.SPARE:
+        return slot.processes.unneeded
+    return slot.processes.current or slot.processes.successor
 
 
 def _slot_status(
@@ -85,10 +99,11 @@ def _slot_status(
     memory_by_pid: Mapping[int, MemoryUse | None],
     now: float,
 ) -> dict[str, Any]:
-    process = slot.processes.current or slot.processes.successor
+    process = _shown_process(slot)
     deaths = slot.death_record
     pid = process.pid if process is not None else None
     state = _state(slot, figures)
+    is_scaling = _is_scaling(slot) and state in _WHY_SCALING
     death_age_s = round(now - deaths.died_at, 1) if deaths.last_death else None
     return {
         "name": slot.name,
@@ -96,7 +111,8 @@ def _slot_status(
         "pid": pid,
         "incarnation": process.link.incarnation if process else slot.processes.incarnation,
         "state": state,
-        "why": why_not(slot, state, figures, now),
+        "why": _WHY_SCALING[state] if is_scaling else why_not(slot, state, figures, now),
+        "is_scaling": is_scaling,
         "endpoint": process.endpoint if process is not None else "",
         "restarts": deaths.restarts,
         **_counted(figures),
@@ -107,7 +123,18 @@ def _slot_status(
     }
 
 
+def _is_scaling(slot: WorkerSlot) -> bool:
+    """Return True if a slot of a range gets or loses its worker, and not because of a failure. A
+    reload or a restart also fills a spare slot, with a successor."""
+    if slot.state is SlotState.SPARE or slot.is_starting_on_demand:
+        return True
+    processes = slot.processes
+    return slot.has_range and processes.current is None and processes.successor is not None
+
+
 def _state(slot: WorkerSlot, figures: WorkerFigures) -> str:
+    if slot.state is SlotState.SPARE:
+        return "stopping"
     if slot.state is SlotState.FAILED:
         return "failed"
     if slot.state in (SlotState.DRAINED, SlotState.RETIRED):
@@ -121,9 +148,9 @@ def _reported_state(figures: WorkerFigures) -> str:
 
 
 def _endpoint_statuses(
-    config: Config, workers: Mapping[str, WorkerFigures]
+    config: Config, supervisor: WorkerSupervisor, workers: Mapping[str, WorkerFigures]
 ) -> list[dict[str, Any]]:
-    return [
+    rows: list[dict[str, Any]] = [
         {
             "name": slot,
             "pool": pool.name,
@@ -131,6 +158,7 @@ def _endpoint_statuses(
             "incarnation": 0,
             "state": _reported_state(figures := workers.get(slot, {})),
             "why": why_not_endpoint(figures) if endpoint else f"waits for its start on {config.on}",
+            "is_scaling": False,
             "endpoint": endpoint,
             "restarts": 0,
             **_counted(figures),
@@ -141,19 +169,47 @@ def _endpoint_statuses(
         }
         for pool in config.pools
         for slot, endpoint in zip(pool.slots, pool.endpoints, strict=False)
+        if not supervisor.is_spare(slot)
     ]
+    for row in rows:
+        if supervisor.is_starting_on_demand(row["name"]) and row["state"] not in _UP:
+            row.update(state="starting", why=_WHY_SCALING["starting"], is_scaling=True)
+    return rows
 
 
-def _pool_statuses(config: Config, counted: Iterable[PoolFigures]) -> list[dict[str, Any]]:
+def _pool_statuses(
+    config: Config, supervisor: WorkerSupervisor, counted: Figures
+) -> list[dict[str, Any]]:
     pools = {pool.name: pool for pool in config.pools}
-    return [{**figures, **_pool_settings(pools.get(figures["name"]))} for figures in counted]
+    statuses = []
+    for figures in counted["pools"]:
+        name = figures["name"]
+        pool = pools.get(name) or PoolConfig(name=name, handler=None)
+        deaths = (counted["workers"].get(slot, {}).get("died", 0) for slot in pool.slots)
+        sizes = _pool_sizes(pool, supervisor)
+        statuses.append(
+            {**figures, **sizes, **_pool_settings(pools.get(name)), "died": sum(deaths)}
+        )
+    return statuses
+
+
+def _pool_sizes(pool: PoolConfig, supervisor: WorkerSupervisor) -> dict[str, int]:
+    slots = pool.slots
+    spare = [slot for slot in slots if supervisor.is_spare(slot)]
+    return {
+        "workers": len(slots) - len(spare),
+        "workers_min": len(slots) if pool.workers_min is None else pool.workers_min,
+        "workers_max": len(slots),
+        "spare": len(spare),
+        "started_on_demand": supervisor.scaling_log.starts[pool.name],
+        "stopped_idle": supervisor.scaling_log.stops[pool.name],
+    }
 
 
 def _pool_settings(pool: PoolConfig | None) -> dict[str, Any]:
     if pool is None:
-        return {"workers": 0, "routes": [], "weight": None, "policy": None, "overflow": None}
+        return {"routes": [], "weight": None, "policy": None, "overflow": None}
     return {
-        "workers": len(pool.slots),
         "routes": [*filter(None, pool.routes)],
         "weight": pool.weight,
         "policy": pool.policy.value,

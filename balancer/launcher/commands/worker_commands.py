@@ -9,7 +9,7 @@ from typing import NamedTuple
 from balancer.config.cluster import check_workers
 from balancer.config.config_error import ConfigError, read_all
 from balancer.config.pools import PoolConfig
-from balancer.config.value_types_and_ranges import ENDPOINT, WORKERS_MAX
+from balancer.config.value_types_and_ranges import ENDPOINT, WORKERS_MAX, WorkerCount
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.shutdown import Shutdown
@@ -21,6 +21,7 @@ from balancer.text.number_format import plural
 from balancer.text.printable_text import quoted
 
 _ONLY_ENDPOINTS = "there are only endpoints here: restart each worker where it was started"
+_IN_USE = (SlotState.SUPERVISED, SlotState.SPARE)
 _ALL_DRAINED = "a drained worker is not restarted: 'ready WORKER' brings it back"
 
 
@@ -57,12 +58,17 @@ class Operations:
             return CommandResult(
                 f"{worker} is drained already: 'ready {worker}' brings it back", False
             )
+        was_spare = slot.state is SlotState.SPARE
         slot.drain()
+        if was_spare:
+            return CommandResult(f"{worker} is no longer started on demand")
         return CommandResult(f"{worker} finishes its current request, then stops")
 
     def ready(self, worker: str) -> CommandResult:
         """Start a worker that was drained, or that is not restarted by itself."""
         slot = self._slot(worker)
+        if slot.state is SlotState.SPARE:
+            return CommandResult(f"{worker} starts when a request needs it", False)
         if slot.processes.successor is not None:
             return CommandResult(f"{worker} is starting already", False)
         if slot.state is SlotState.SUPERVISED:
@@ -76,8 +82,11 @@ class Operations:
         config = self._context.config
         if config.on is not None:
             self._check_on_engine(worker)
+            spare = self._supervisor.spare_on_engine
+            if worker in spare:
+                return CommandResult(f"{worker} starts when a request needs it", False)
             self._dask.restart(worker)
-            number = sum(pool.workers for pool in config.pools)
+            number = sum(max(1, len(set(pool.slots) - spare)) for pool in config.pools)
         elif worker is not None:
             if self._slot(worker).state is SlotState.DRAINED:
                 raise CommandRefused(f"{worker} is drained: 'ready {worker}' brings it back")
@@ -87,11 +96,13 @@ class Operations:
             self._refuse_in_reload()
             if not any(pool.handler for pool in config.pools):
                 return CommandResult(_ONLY_ENDPOINTS, False)
-            names = [one.name for one in self._supervisor if one.state is SlotState.SUPERVISED]
-            if not names:
+            slots = [one for one in self._supervisor if one.state in _IN_USE]
+            if not slots:
                 return CommandResult("no worker is running: 'ready WORKER' starts one", False)
-            if not (number := self._rolling_restart.restart(names)):
+            empty = [one for one in slots if one.state is SlotState.SPARE]
+            if not (number := self._rolling_restart.restart(one.name for one in slots)):
                 return CommandResult("all workers are about to be replaced already", False)
+            number = max(1, number - len(empty))
         if worker is not None:
             return CommandResult(f"{worker} is replaced once its successor is ready")
         return CommandResult(
@@ -110,7 +121,10 @@ class Operations:
                 raise CommandRefused(error)
             return error is not None
         slots = self._slots_to_restart(worker)
-        outdated = [slot for slot in slots if not slot.processes.serves_since(since)]
+        started = [slot for slot in slots if slot.state is not SlotState.SPARE]
+        renewed = {slot.pool for slot in slots if slot in started or slot.code_from > since}
+        outdated = [slot for slot in started if not slot.processes.serves_since(since)]
+        outdated += _first_spare(slots, renewed)
         for slot in outdated:
             failed = slot.failed_replacement
             if failed.started_at > since:
@@ -139,6 +153,8 @@ class Operations:
         """Kill the worker's process, as ``kill -9`` would."""
         if self._context.config.on is not None:
             self._check_on_engine(worker)
+            if self._supervisor.is_spare(worker):
+                return CommandResult(f"{worker} is down already", False)
             self._dask.send({"op": "kill", "worker": worker})
             return CommandResult(f"{worker} is killed")
         slot = self._slot(worker)
@@ -153,34 +169,34 @@ class Operations:
         process.kill("killed by hand")
         return CommandResult(f"{worker} (pid {process.pid}) is killed")
 
-    def scale(self, pool_name: str, workers: int) -> CommandResult:
-        """Set the number of workers of a pool."""
+    def scale(self, pool_name: str, count: WorkerCount) -> CommandResult:
+        """Set the number of workers of a pool, or its range."""
         self._refuse_at_the_end()
         self._refuse_in_reload()
         config = self._context.config
         pool = self._pool(pool_name)
         others = sum(one.workers for one in config.pools) - pool.workers
-        if not 1 <= workers <= WORKERS_MAX - others:
+        if not 1 <= count.most <= WORKERS_MAX - others:
             raise CommandRefused(
-                f"{workers} workers are not possible: 1 to {WORKERS_MAX - others} are"
+                f"{count} workers are not possible: 1 to {WORKERS_MAX - others} are"
             )
-        if workers == pool.workers:
-            return CommandResult(f"pool {pool_name} has {plural(workers, 'worker')} already", False)
-        pools = (
-            replace(other, workers=workers) if other is pool else other for other in config.pools
-        )
+        workers = "1 worker" if count == (1, 1) else f"{count} workers"
+        if count == pool.count:
+            return CommandResult(f"pool {pool_name} has {workers} already", False)
+        pools = (pool.with_count(count) if other is pool else other for other in config.pools)
         self._context.config = replace(config, pools=tuple(pools))
-        (self._rolling_restart if config.on is None else self._dask).scale()
-        return CommandResult(
-            f"pool {pool_name} goes from {pool.workers} to {plural(workers, 'worker')}"
-        )
+        (self._supervisor if config.on is None else self._dask).scale()
+        return CommandResult(f"pool {pool_name} goes from {pool.count} to {workers}")
 
     def scale_by(self, step: int) -> CommandResult:
-        """Add workers to the first pool that has a handler; a negative ``step`` removes them."""
+        """Add workers to the first pool that has a handler; a negative ``step`` removes them.
+        In a range, the upper bound moves."""
         pool = next((pool for pool in self._context.config.pools if pool.handler), None)
         if pool is None:
             raise CommandRefused("there are only endpoints here: nothing to start or stop")
-        return self.scale(pool.name, pool.workers + step)
+        most = pool.workers + step
+        least = most if pool.workers_min is None else min(pool.workers_min, most)
+        return self.scale(pool.name, WorkerCount(least, most))
 
     def set_endpoints(self, pool_name: str, texts: list[object]) -> CommandResult:
         """Replace a pool's list of worker addresses. Workers that stay are not touched."""
@@ -256,3 +272,9 @@ class Operations:
     def _refuse_in_reload(self) -> None:
         if self._rolling_restart.is_reloading:
             raise CommandRefused("a reload is under way: try again when it is done")
+
+
+def _first_spare(slots: list[WorkerSlot], other_than: set[str]) -> list[WorkerSlot]:
+    """Return the first spare slot of each pool, but not of the pools with these names."""
+    spare = [one for one in slots if one.state is SlotState.SPARE and one.pool not in other_than]
+    return list({one.pool: one for one in reversed(spare)}.values())

@@ -1,5 +1,13 @@
 """Reload the configuration, or only the handlers' code: import the handlers, then replace the
-workers."""
+workers.
+
+New pools and workers are added. Those that the configuration no longer names are removed at the
+end. If a pool changes both its handler and its routes, its old workers get requests for the new
+routes until they are replaced.
+
+After a save, all workers are replaced at once, but those of a range in turn. A slow import then
+counts twice: once for the check, and once in the new workers.
+"""
 
 from collections.abc import Callable
 from operator import attrgetter
@@ -18,7 +26,7 @@ FILES_SHOWN_MAX = 3
 _FIXED_OPTIONS = (
     *("name", "bind", "key", "on", "max_body", "log_format", "ipc_access", "runtime_dir", "reload"),
     *("http", "dashboard", "dashboard_admin", "allowed_hosts", "tls_cert", "tls_key", "token"),
-    *("app", "retry_post", "trusted_proxies", "allow_plain_http"),
+    *("app", "retry_post", "trusted_proxies", "allow_plain_http", "otel"),
 )
 _FIELDS = {"max_body": "limits.max_body_bytes", "ipc_access": "ipc_mode"}
 """The fields of ``Config`` that are not named after their option."""

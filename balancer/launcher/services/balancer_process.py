@@ -12,13 +12,14 @@ from balancer.control.balancer_protocol import (
     InUse,
     LogLine,
     Report,
+    ScaleRequest,
     WorkerReport,
 )
 from balancer.launcher.context import CANNOT_BIND, POOL_FAILED, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.process.child_process import Process
 
-PassedOn = Bound | WorkerReport | Answer | InUse
+PassedOn = Bound | WorkerReport | ScaleRequest | Answer | InUse
 """The balancer's reports that other parts of the launcher handle."""
 
 

@@ -1,12 +1,15 @@
 """The launcher's side of the Dask process: send it commands, pass on its workers' addresses."""
 
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Literal
 
 from balancer.config.cluster import Config, to_json
+from balancer.config.pools import slot_name
 from balancer.control.channel import Message
 from balancer.control.dask_commands import DaskCommand
 from balancer.launcher.context import POOL_FAILED, LauncherContext
+from balancer.launcher.services.dask_spares import DaskSpares
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.net.keys.key_file import create_key_file
@@ -27,22 +30,30 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         self._had_workers = False
         self._restart_errors: dict[float, str | None] = {}
         """The result for each command that waits for a restart; None while it is under way."""
+        self._spares = DaskSpares(context, supervisor)
         if self.is_wanted:
+            self._spares.follow_config()
             key = Path(str(context.worker_key))
             create_key_file(str(key))
             context.directory.write_secret(key.name, key.read_text().strip())  # to restore it
 
     def scale(self) -> None:
         """Tell the Dask process the new numbers of workers in the latest configuration."""
-        self._supervisor.reconfigure_balancer()
+        self._follow_config()
         self._send_config("scale")
 
     def reload(self, config: Config, waiter: float | None = None) -> None:
         """Send the project's code to the Dask machines again, and replace the workers one by
         one."""
         self._context.config = config
-        self._supervisor.reconfigure_balancer()
+        self._follow_config()
         self._send_config("reload", waiter)
+
+    def _follow_config(self) -> None:
+        self._spares.follow_config()
+        self._place(self._context.endpoints.placed)
+        self._supervisor.reconfigure_balancer()
+        self._spares.tell_balancer()
 
     def restart(self, worker: str | None, waiter: float | None = None) -> None:
         """Restart the named worker on Dask with its present code, or all workers with new code."""
@@ -59,12 +70,60 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
             self.restart(worker, waiter)
         return None if self._restart_errors[waiter] is None else self._restart_errors.pop(waiter)
 
+    def on_start_asked(self, slot: str) -> None:
+        """Handle the balancer's request to start a worker in a spare slot."""
+        if self._spares.start(slot):
+            self._send_spare()
+            self._spares.record(slot, +1)
+
+    def on_stop_asked(self, slot: str) -> None:
+        """Handle the balancer's request to stop an idle worker."""
+        if self._make_spare(slot):
+            self._spares.record(slot, -1)
+
+    def on_balancer_started(self) -> None:
+        """Tell a new balancer which slots are spare."""
+        self._spares.tell_balancer()
+
+    def _make_spare(self, slot: str) -> bool:
+        """Have the slot's worker stopped. Return False if the slot is spare already, or gone."""
+        if not self._spares.stop(slot):
+            return False
+        self._place(self._context.endpoints.placed)
+        self._supervisor.reconfigure_balancer()
+        self._send_spare()
+        return True
+
+    def _give_up(self, slot: str) -> None:
+        """Stop trying to start a worker in this slot, unless its pool needs it at all times."""
+        if self._spares.is_above_lower_bound(slot) and self._make_spare(slot):
+            text = "cannot start; it is tried again when a request needs it"
+            self._context.console.write(slot, text, "warning", event="failed", worker=slot)
+
+    def _send_spare(self) -> None:
+        self.send({"op": "spare", "spare": sorted(self._spares.names)})
+
+    def _place(self, addresses: Mapping[str, Sequence[str]]) -> bool:
+        """Record the workers' addresses by pool; return True if they have changed. A spare slot
+        gets none: the Dask process may not know yet that it is spare."""
+        placed = {
+            pool: [
+                "" if slot_name(pool, number) in self._spares.names else address
+                for number, address in enumerate(of_pool, 1)
+            ]
+            for pool, of_pool in addresses.items()
+        }
+        has_changed = placed != self._context.endpoints.placed
+        self._context.endpoints.placed = placed
+        return has_changed
+
     def stop(self) -> None:
         """Ask the Dask process to stop its workers and end; kill it if that takes too long."""
         self.ask_to_stop({"op": "stop"}, self._context.config.stop_grace_s + STOP_MARGIN_S)
 
     def _on_started(self) -> None:
         self._restart_errors.clear()  # the new process is asked again
+        self._spares.starting.clear()
         self._send_config("start")
 
     def _send_config(
@@ -77,6 +136,7 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
                 "key": self._context.worker_key,
                 "project": self._context.project_path,
                 "had_workers": self._had_workers,
+                "spare": sorted(self._spares.names),
                 "waiter": waiter,
             }
         )
@@ -84,17 +144,28 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
     def _on_message(self, message: Message) -> None:
         match message:
             case {"op": "placed", "addresses": addresses, "round": number} if self.is_wanted:
-                if addresses != self._context.endpoints.placed:
-                    self._context.endpoints.placed = addresses
+                if self._place(addresses):
                     self._had_workers |= any(map(any, addresses.values()))
                     self._supervisor.reconfigure_balancer()
+                self._spares.on_free(message["free"])
                 self._context.send_to_balancer({"op": "in_use", "round": number})
+            case {"op": "start", "slot": slot}:
+                if self._spares.start(slot):
+                    self._send_spare()
+            case {"op": "start_ended", "slot": slot}:
+                self._spares.starting.discard(slot)
+            case {"op": "give_up", "slot": slot}:
+                self._give_up(slot)
             case {"op": "restarted", "waiter": float(waiter), "error": error}:
                 self._restart_errors[waiter] = error
             case {"op": "routes", "pool": pool, "routes": routes}:
                 self._supervisor.on_routes(pool, tuple(routes), message["descriptions"])
+            case {"op": "output", "worker": worker, "line": line}:
+                self._context.console.write_output(worker, line, worker=worker)
             case {"op": "log", "source": source, "text": text, "level": level}:
                 self._context.console.write(source, text, level, **message["fields"])
+            case {"op": "event", "source": source, "text": text}:
+                self._context.console.publish(source, text, **message["fields"])
             case {"op": "failed", "error": error, "exit_code": exit_code}:
                 if exit_code == POOL_FAILED:
                     self._context.console.release()

@@ -20,7 +20,7 @@ class EndpointLists:
         self.found: dict[str, Sequence[str]] = {}
         """By dns address: the tcp addresses of its latest successful look-up."""
         self.placed: Mapping[str, Sequence[str]] = {}
-        """By pool on an engine: the address of each slot, empty while its worker starts."""
+        """By pool on an engine: the address of each slot, empty while it has no ready worker."""
         self._config = Config()
         self._numbers: dict[str, dict[str, int]] = {}
         """By pool of endpoints: the slot number of each address."""

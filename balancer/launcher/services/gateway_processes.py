@@ -163,6 +163,7 @@ class HttpProcess(WebProcess):
             "deadline_s": config.limits.deadline_s,
             "deadline_max_s": config.limits.deadline_max_s,
             "keeps_slow_workers": config.limits.keeps_slow_workers,
+            "otel": config.otel,
             "stream_idle_s": config.limits.stream_idle_s,
             "client_limit": config.limits.client_limit,
             "max_body_bytes": max_upload_bytes or config.limits.max_body_bytes,

@@ -9,6 +9,7 @@ from balancer.config.cluster import Config
 from balancer.config.cpus_and_thread_limits import THREAD_VARIABLES, thread_limits
 from balancer.config.options import OPTIONS
 from balancer.config.pools import PoolConfig
+from balancer.process.output_records import RECORDS_VARIABLE
 from balancer.text.units import format_duration_s
 
 STOP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
@@ -49,6 +50,8 @@ def common_arguments(config: Config, pool: PoolConfig) -> list[str]:
         arguments.append("--describe")
     if config.app is not None or concurrency > 1:
         arguments += ["--stop-grace", format_duration_s(config.stop_grace_s)]
+    if config.otel:
+        arguments.append("--otel")
     if config.max_requests is not None:
         arguments += ["--max-requests", str(config.max_requests)]
     if config.max_rss_bytes is not None:
@@ -66,7 +69,13 @@ def worker_environment(config: Config, pool: PoolConfig, number: int) -> dict[st
     """Return the environment of the pool's worker with this number, counted from 1."""
     inherited = {name: value for name, value in os.environ.items() if name not in _REMOVED}
     chosen = inherited | pool.variables_of(number) | {"WORKER_NUMBER": str(number)}
+    chosen |= log_variables(config)
     return chosen | thread_limits(chosen, sum(one.workers for one in config.pools))
+
+
+def log_variables(config: Config) -> dict[str, str]:
+    """Return the variables that make a worker's output fit the format of the log."""
+    return {RECORDS_VARIABLE: "1"} if config.log_format == "json" else {}
 
 
 def template_environment(environment: Mapping[str, str]) -> dict[str, str]:

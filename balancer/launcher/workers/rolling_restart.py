@@ -1,7 +1,7 @@
 """Replace workers while the others serve: to recycle them, on request, or for a new
 configuration."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from time import monotonic
 
 from balancer.launcher.context import LauncherContext
@@ -21,8 +21,12 @@ def describe_failed_restart(trouble: str) -> str:
 class RollingRestart:
     """Replace worker processes without an outage, one worker at a time in each pool.
 
-    With the option ``reload`` all slots begin at once, but only if the configuration or the code
-    has changed.
+    With the option ``reload`` all slots of a fixed pool begin at once, but only if the
+    configuration or the code has changed.
+
+    A spare slot of a pool with a range gets no process, unless no other worker of the pool has got
+    one. That one proves the new code, and renews the pool's routes and template. The spare slot
+    still has its turn, because it may get a worker with the old code until then.
 
     ``slots`` is the supervisor's own table. ``add`` creates a slot in it, which has no process yet.
     """
@@ -49,6 +53,8 @@ class RollingRestart:
         """Slots whose replacement was requested by a user and is under way."""
         self._by_reload: set[str] = set()
         """Slots whose replacement is under way for the reload."""
+        self._unproven: set[str] = set()
+        """Pools in which no process has been started since the latest reload or restart."""
         self._is_new_config = False
         """True if the latest reload changed the configuration, not only the code."""
         self._is_stopped = False
@@ -69,27 +75,45 @@ class RollingRestart:
         config = self._context.config
         self.is_reloading = True
         self._templates.renew(pool.name for pool in config.pools)
+        self._unproven = {pool.name for pool in config.pools}
         self._pending_handlers = {slot: handler for slot, _, handler in config.worker_slots()}
-        for name, pool, handler in config.worker_slots():
+        for name, pool, handler in sorted(
+            config.worker_slots(), key=lambda one: self._turn(one[0])
+        ):
             if name not in self._slots:
                 self._add(name, pool, handler, SlotState.VACANT)
             if self._slots[name].state is SlotState.DRAINED:
                 self._slots[name].use_at_next_start(self._pending_handlers.pop(name))
             elif self._slots[name].state is not SlotState.RETIRED:
                 self._queue.add(pool, name)  # a retired one is added again after its end
+        self._retire_spare_slots({one.name for one in config.pools if one.workers_min is None})
         self._begin_next()
         self._end_reload_if_done()
+
+    def _retire_spare_slots(self, fixed_pools: set[str]) -> None:
+        """Remove the spare slots that pools with a fixed number no longer list. The balancer would
+        fill them."""
+        for slot in self._slots.values():
+            is_listed = slot.name in self._pending_handlers
+            if slot.state is SlotState.SPARE and slot.pool in fixed_pools and not is_listed:
+                slot.retire()
 
     def restart(self, names: Iterable[str]) -> int:
         """Replace the processes of these workers, with the same handlers. Return how many of them
         were not about to be replaced already."""
         added = [name for name in names if name not in self._requested | self._by_request]
         self._templates.renew(self._slots[name].pool for name in added)
-        for name in added:
+        for name in sorted(added, key=self._turn):
             self._requested.add(name)
+            self._unproven.add(self._slots[name].pool)
             self._queue.add(self._slots[name].pool, name)
         self._begin_next()
         return len(added)
+
+    def _turn(self, name: str) -> bool:
+        """Sort the workers that run before the slots of a range that need no process."""
+        slot = self._slots.get(name)
+        return slot is None or (slot.has_range and slot.state is not SlotState.SUPERVISED)
 
     def scale(self) -> None:
         """Start the workers that the configuration has added, and remove those that it dropped."""
@@ -97,7 +121,10 @@ class RollingRestart:
         for name, pool, handler in wanted:
             if name not in self._slots:
                 slot = self._add(name, pool, handler, SlotState.VACANT)
-                slot.replace(handler, "scaled", has_new_code=True)
+                if slot.has_range:
+                    slot.make_spare()
+                else:
+                    slot.replace(handler, "scaled", has_new_code=True)
             elif self._slots[name].state is SlotState.RETIRED:
                 self._pending_handlers[name] = handler  # started after its last process has ended
         names = {name for name, _, _ in wanted}
@@ -173,7 +200,9 @@ class RollingRestart:
 
     def _begin_next(self) -> None:
         """Begin to replace each queued worker whose pool has no other replacement under way."""
-        all_at_once = self.is_reloading and self._context.config.reload
+        config = self._context.config
+        fixed = {pool.name for pool in config.pools if pool.workers_min is None}
+        all_at_once = fixed if self.is_reloading and config.reload else set()
         while not self._is_stopped and (names := list(self._queue.begin(all_at_once=all_at_once))):
             for name in names:
                 if not self._begin(name):
@@ -198,6 +227,13 @@ class RollingRestart:
         if slot.state is SlotState.DRAINED:
             slot.use_at_next_start(handler or slot.handler)
             return False
+        if (handler is not None or was_requested) and self._needs_no_process(slot):
+            slot.use_at_next_start(handler or slot.handler)
+            if slot.state is not SlotState.SPARE:
+                slot.make_spare()
+            return False
+        if handler is not None or was_requested:
+            self._unproven.discard(slot.pool)
         if handler is not None:
             under_way = self._by_reload if self.is_reloading else self._by_request
             under_way.add(name)
@@ -210,6 +246,11 @@ class RollingRestart:
         else:
             return False  # another process has taken over already
         return True
+
+    def _needs_no_process(self, slot: WorkerSlot) -> bool:
+        """Return True for an empty slot of a range in which another worker tries the new code."""
+        is_empty = slot.state is not SlotState.SUPERVISED
+        return is_empty and slot.has_range and slot.pool not in self._unproven
 
     def _stop_reload(self, slot: WorkerSlot, trouble: str) -> None:
         """Give up the reload, and mark as failed the workers that it added but did not start."""
@@ -240,10 +281,11 @@ class RollingRestart:
         for slot in unwanted:
             slot.retire()
         retired = f", {len(unwanted)} retired" if unwanted else ""
-        done = f"the new code runs in {plural(len(wanted), 'worker')}"
+        spare = {name for name, slot in self._slots.items() if slot.state is SlotState.SPARE}
+        done = f"the new code runs in {plural(len(wanted - spare), 'worker')}"
         if self._is_new_config:
-            done = f"{len(wanted)} workers follow the new configuration"
-            done = done if wanted else "the new configuration applies"
+            done = f"{len(wanted - spare)} workers follow the new configuration"
+            done = done if wanted - spare else "the new configuration applies"
         self._context.log(f"reloaded: {done}{retired}")
 
 
@@ -260,11 +302,11 @@ class ReplacementQueue:
         """Queue a worker for replacement, even during one, unless it is waiting already."""
         self._waiting.setdefault(pool, {})[slot] = None
 
-    def begin(self, *, all_at_once: bool = False) -> Iterator[str]:
+    def begin(self, *, all_at_once: Container[str] = ()) -> Iterator[str]:
         """Yield the workers whose replacement begins now. Call ``end`` for each when it is
-        finished. With ``all_at_once`` no worker waits for another."""
+        finished. In the pools ``all_at_once``, no worker waits for another."""
         for pool, waiting in self._waiting.items():
-            while waiting and (all_at_once or pool not in self._in_progress):
+            while waiting and (pool in all_at_once or pool not in self._in_progress):
                 slot = next(iter(waiting))
                 del waiting[slot]
                 self._in_progress[pool] = slot

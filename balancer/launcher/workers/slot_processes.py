@@ -35,6 +35,8 @@ class SlotProcesses:
         """Process that takes over from the current one as soon as it is in rotation."""
         self.leaving: list[WorkerProcess] = []
         """Processes that get no new requests, finish their current one, and stop."""
+        self.unneeded: WorkerProcess | None = None
+        """The leaving process that was stopped for idleness. The slot is free when it has ended."""
         self.incarnation = 0
         """Number of the latest link. The balancer numbers links, not processes."""
         self._slot = slot
@@ -114,6 +116,13 @@ class SlotProcesses:
             self.successor = None
         if self.current is not None:
             self._release(self.current)
+            self.current = None
+
+    def release_unneeded(self) -> None:
+        """Let the idle current process stop."""
+        if self.current is not None:
+            self._release(self.current)
+            self.unneeded = self.current
             self.current = None
 
     def _release(self, process: WorkerProcess) -> None:

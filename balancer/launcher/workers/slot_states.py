@@ -7,6 +7,7 @@ question: who starts its next process?
     VACANT      A reload or a command. The slot was just added, or --no-restart left it empty.
     FAILED      A reload or a command. The last one that tried could not start a process.
     DRAINED     Only the command ``ready``. A user has emptied the slot.
+    SPARE       The balancer, when a request waits. Only a pool with a range has such slots.
     RETIRED     Nobody. The slot has left its pool, and is forgotten when its processes have ended.
 
     first configuration                added by a reload or ``scale``
@@ -22,7 +23,9 @@ question: who starts its next process?
             +--------------------------- | FAILED |
                                          +--------+
 
-    the command ``drain`` moves each of these three to DRAINED
+    SUPERVISED --UNNEEDED--> SPARE --NEEDED--> SUPERVISED
+    VACANT     --UNNEEDED--> SPARE
+    the command ``drain`` moves each of these four to DRAINED
     a configuration without the worker moves every state to RETIRED
 
 The commonest event changes no state: when its process dies, a slot stays SUPERVISED, waits for its
@@ -47,6 +50,7 @@ class SlotState(Enum):
     VACANT = auto()
     FAILED = auto()
     DRAINED = auto()
+    SPARE = auto()
     RETIRED = auto()
 
 
@@ -63,6 +67,10 @@ class SlotSignal(Enum):
     """A user has asked for a process, with ``ready``."""
     DRAINED = auto()
     """A user has asked for no process, with ``drain``."""
+    NEEDED = auto()
+    """The balancer has asked for a worker."""
+    UNNEEDED = auto()
+    """The pool has a range, and does without this worker for now."""
     RETIRED = auto()
     """The configuration no longer lists the worker."""
 
@@ -87,5 +95,11 @@ SLOT_TRANSITIONS: dict[tuple[SlotState, SlotSignal], SlotState] = {
     (SlotState.DRAINED, SlotSignal.GIVEN_UP): SlotState.DRAINED,  # a start from before the drain
     (SlotState.DRAINED, SlotSignal.START_ASKED): SlotState.VACANT,
     (SlotState.DRAINED, SlotSignal.RETIRED): SlotState.RETIRED,
+    (SlotState.SUPERVISED, SlotSignal.UNNEEDED): SlotState.SPARE,
+    (SlotState.VACANT, SlotSignal.UNNEEDED): SlotState.SPARE,
+    (SlotState.FAILED, SlotSignal.UNNEEDED): SlotState.SPARE,
+    (SlotState.SPARE, SlotSignal.NEEDED): SlotState.SUPERVISED,
+    (SlotState.SPARE, SlotSignal.DRAINED): SlotState.DRAINED,
+    (SlotState.SPARE, SlotSignal.RETIRED): SlotState.RETIRED,
     (SlotState.RETIRED, SlotSignal.RETIRED): SlotState.RETIRED,  # by a second reload
 }

@@ -132,7 +132,7 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
             self.start_worker(worker)
 
     def _on_output(self, line: str) -> None:
-        self._context.console.write(self.name, f"| {line}", output=True)
+        self._context.console.write_output(self.name, line)
 
     def _log(self, text: str, level: str = "info") -> None:
         super()._log(f"template {text}", level)

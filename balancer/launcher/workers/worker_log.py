@@ -32,6 +32,14 @@ class WorkerLog:
             text = f"ready after {_ms_since(process.started_at)} ms"
         self.write(f"{text} (pid {process.pid})", event="ready", pid=process.pid)
 
+    def publish_on_demand(self, process: WorkerProcess) -> None:
+        """Publish as an event that a worker is ready which a request needs. The log has one line
+        for all workers of a burst."""
+        text = f"ready after {_ms_since(process.started_at)} ms (pid {process.pid})"
+        self._console.publish(
+            self._worker, text, worker=self._worker, event="ready", pid=process.pid
+        )
+
     def write_replaced(self, process: WorkerProcess, old: WorkerProcess | None, why: str) -> None:
         """Log that a worker's new process has taken over, from an old one if there was one."""
         what = "filled" if old is None else "replaced"

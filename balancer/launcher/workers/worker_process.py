@@ -247,9 +247,7 @@ class WorkerProcess:
     def _on_output(self, line: str) -> None:
         if self.end.restart_cause is RestartCause.HUNG and len(self.end.stack) < STACK_LINES_MAX:
             self.end.stack.append(line)
-        self._context.console.write(
-            self._name, f"| {line}", worker=self._name, pid=self.pid, output=True
-        )
+        self._context.console.write_output(self._name, line, worker=self._name, pid=self.pid)
 
     # --- trouble ----------------------------------------------------------------------------------
 
@@ -266,6 +264,8 @@ class WorkerProcess:
         if not self.is_alive:
             return
         doing = f"request {request}" if request else "an earlier balancer's request"
+        if not request and self.link.in_rotation_at is not None:
+            doing = "its background work"  # it was asked whether it is idle
         killed = "its stack follows, then it is killed"
         reason = f"hung in {doing}"
         if is_blocked:

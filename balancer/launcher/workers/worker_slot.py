@@ -14,9 +14,10 @@ Every process reports the same steps. What follows depends on its role:
     successor  it takes over, and the old one leaves  the replacement has failed
     leaving    -                                      the slot may be settled now
 
-``WorkerSlot`` has five parts, in this order: the orders that it takes, the steps of a process, the
-restart, the replacement, and what the balancer is told. Its ``SlotProcesses`` start and connect the
-processes, its ``DeathRecord`` computes the delays, and its ``WorkerLog`` writes the lines.
+``WorkerSlot`` has six parts, in this order: the orders that it takes, the steps of a process, the
+restart, the replacement, what the balancer is told, and the starts and stops of a range. Its
+``SlotProcesses`` start and connect the processes, its ``DeathRecord`` computes the delays, and its
+``WorkerLog`` writes the lines.
 
 It reports to two others. ``WorkerSupervisor`` learns what concerns the whole cluster, such as a
 handler that cannot start. ``RollingRestart`` waits until one slot is settled before it replaces the
@@ -49,6 +50,7 @@ class SlotOwner(Protocol):
     is_stopping: bool
 
     def keeps_trying(self, slot: "WorkerSlot") -> bool: ...
+    def awaits_start(self, pool: str) -> bool: ...
     def on_booted(self, pool: str, process: WorkerProcess) -> None: ...
     def on_boot_error(self, slot: "WorkerSlot", process: WorkerProcess, report: Report) -> None: ...
     def on_failing(self, slot: "WorkerSlot", error: str) -> None: ...
@@ -97,6 +99,8 @@ class WorkerSlot:
         says it all."""
         self.failed_replacement = Replacement()
         """The latest replacement that has failed."""
+        self.code_from = 0.0
+        """When the code was loaded of its latest process that got ready."""
         self._state = state
         self._context = context
         self._supervisor = supervisor
@@ -107,6 +111,8 @@ class WorkerSlot:
         """Only for the log: the first death of a handler that cannot load needs no line."""
         self._is_removed_until_boot = False
         """True if the balancer must not wait for this worker until a process of it has booted."""
+        self._on_demand: WorkerProcess | None = None
+        """The process that the balancer has asked for, until it is ready."""
 
     @property
     def state(self) -> SlotState:
@@ -116,6 +122,24 @@ class WorkerSlot:
     def restart_at(self) -> float | None:
         """When the next process starts, while a restart is scheduled."""
         return self._restart_timer.due_at
+
+    @property
+    def has_range(self) -> bool:
+        """True if the slot's pool has as many workers as it needs."""
+        pools = self._context.config.pools
+        return any(pool.name == self.pool and pool.workers_min is not None for pool in pools)
+
+    @property
+    def is_starting_on_demand(self) -> bool:
+        """True while the first process that the balancer has asked for is on its way."""
+        return self._on_demand is not None and self._on_demand is self.processes.current
+
+    @property
+    def is_awaited(self) -> bool:
+        """True if the slot has no ready process, and the balancer lets requests wait for one."""
+        current = self.processes.current
+        is_ready = current is not None and current.link.was_ever_in_rotation
+        return self._state is SlotState.SUPERVISED and not (is_ready or self._is_removed_until_boot)
 
     def _change_state(self, signal: SlotSignal) -> None:
         self._state = SLOT_TRANSITIONS[self._state, signal]
@@ -140,7 +164,10 @@ class WorkerSlot:
         """
         assert self.processes.successor is None, "a successor is starting already"
         self._restart_timer.cancel()  # the successor takes over, or its failure starts a process
-        if self._state in _WAITS_FOR_ORDER:
+        if self._state is SlotState.SPARE:
+            self._change_state(SlotSignal.NEEDED)
+            self._add_to_balancer()
+        elif self._state in _WAITS_FOR_ORDER:
             self.handler = handler
             self._add_to_balancer()
         self._latest_replacement = Replacement(why, monotonic())
@@ -165,7 +192,7 @@ class WorkerSlot:
         self.replace(handler, why, has_new_code=True)
 
     def use_at_next_start(self, handler: str) -> None:
-        """Give a drained slot the handler of a new configuration, without starting a process."""
+        """Give a drained or spare slot the handler of a new configuration, but no process."""
         self.handler = handler
 
     def drain(self) -> None:
@@ -177,7 +204,7 @@ class WorkerSlot:
     def retire(self) -> None:
         """Leave the pool, and let the processes finish their requests and exit.
         ``RollingRestart.on_settled`` follows when the last one has ended."""
-        if self._state in _WAITS_FOR_ORDER:
+        if self._state in (*_WAITS_FOR_ORDER, SlotState.SPARE):
             # The balancer expects no worker here. RETIRED does not say that, so the flag must, in
             # case a new balancer starts.
             self._is_removed_until_boot = True
@@ -225,12 +252,17 @@ class WorkerSlot:
             return  # a balancer that was frozen reports too late
         was_in_rotation = process.link.was_ever_in_rotation
         process.on_in_rotation()
+        self.code_from = max(self.code_from, process.code_from)
         if process is self.processes.successor:
             self._take_over(process)
         elif process is self.processes.current:
             self.status_note = ""
             self.death_record.forget_stack()
-            self.log.write_ready(process, self.death_record, was_in_rotation=was_in_rotation)
+            if process is self._on_demand:
+                self._on_demand = None
+                self.log.publish_on_demand(process)
+            else:
+                self.log.write_ready(process, self.death_record, was_in_rotation=was_in_rotation)
 
     def on_recycle_requested(self, process: WorkerProcess) -> None:
         """Queue the slot for a replacement, because a process has reached its limit of requests or
@@ -315,7 +347,7 @@ class WorkerSlot:
         if delay_s == 0:
             self.start()
         else:
-            self._restart_timer.set(delay_s, self.start)
+            self._restart_timer.set(delay_s, self._start_or_give_up)
         return f"restarting {describe_delay(delay_s)}{policy.log_note}"
 
     def _report_failing(self) -> None:
@@ -369,6 +401,9 @@ class WorkerSlot:
     def on_reload_stopped(self, failed_worker: str) -> None:
         """Give up if the slot still waits for a successor, because the reload starts no more."""
         if self._state in (SlotState.VACANT, SlotState.FAILED) and self.processes.is_settled:
+            if self.has_range and self._supervisor.keeps_trying(self):
+                self.make_spare()
+                return
             self._change_state(SlotSignal.GIVEN_UP)
             self.status_note = f"not started: the reload stopped at {failed_worker}"
 
@@ -376,6 +411,10 @@ class WorkerSlot:
         """Handle the end of a process that was replaced, drained or retired."""
         if process.end.kill_reason or not process.end.is_stopping:
             self.log.write_death_while_leaving(process)
+        if process is self.processes.unneeded:
+            self.processes.unneeded = None
+            if self._state is SlotState.SPARE:
+                self._offer_to_balancer()
         if self.processes.is_settled and self._state in (SlotState.DRAINED, SlotState.RETIRED):
             event = "retired" if self._state is SlotState.RETIRED else "drained"
             self.log.write(f"{event}: finished its last request and exited", event=event)
@@ -392,7 +431,9 @@ class WorkerSlot:
     def on_balancer_started(self) -> None:
         """Tell a new balancer about the slot's processes, or that none is expected."""
         stays_empty = self._state in _WAITS_FOR_ORDER and self.processes.successor is None
-        if self._is_removed_until_boot or stays_empty:
+        if self._state is SlotState.SPARE:
+            self._offer_to_balancer()
+        elif self._is_removed_until_boot or stays_empty:
             self._remove_from_balancer()
         self.processes.connect_new_balancer()
 
@@ -409,3 +450,58 @@ class WorkerSlot:
 
     def _remove_from_balancer(self) -> None:
         self._context.send_to_balancer({"op": "removed", "slot": self.name})
+
+    def _offer_to_balancer(self) -> None:
+        is_free = self.processes.unneeded is None
+        self._context.send_to_balancer(
+            {"op": "spare", "slot": self.name, "pool": self.pool, "is_free": is_free}
+        )
+
+    # --- 6. a pool with a range: the balancer starts and stops the worker -------------------------
+
+    def start_on_demand(self) -> bool:
+        """Start the worker that the balancer asks for. Return False if the slot is not spare any
+        more; the balancer has been told that."""
+        if self._state is not SlotState.SPARE:
+            return False
+        self._change_state(SlotSignal.NEEDED)
+        self._add_to_balancer()
+        self.status_note = "starting"
+        self.death_record.down_since = monotonic()
+        self.start()
+        self._on_demand = self.processes.current
+        return True
+
+    def stop_for_idleness(self) -> bool:
+        """Stop the idle worker that the balancer has given up. Return True if the slot is spare
+        now. A successor goes on, because a reload or a restart waits for it."""
+        if self.processes.successor is not None:
+            self.processes.release_unneeded()
+            self._add_to_balancer()
+        elif self._state is SlotState.SUPERVISED:
+            self.make_spare()
+            return True
+        return False
+
+    def make_spare(self) -> None:
+        """Start no process until the balancer asks for one. Stop the current one, if any."""
+        self._change_state(SlotSignal.UNNEEDED)
+        self._restart_timer.cancel()
+        self._is_removed_until_boot = False
+        self.processes.release_unneeded()
+        self._offer_to_balancer()
+
+    def _start_or_give_up(self) -> None:
+        """Restart the worker, or make its slot spare if it has failed to start for long. Else one
+        burst could leave workers that load a model and run out of memory for ever.
+
+        Requests try each number of the pool in turn. None is offered again meanwhile, so that they
+        come to an end.
+        """
+        down_s = monotonic() - self.death_record.down_since
+        is_long = down_s >= self._context.config.limits.scale_down_after_s
+        has_failed = self.has_range and self._is_removed_until_boot and is_long
+        if has_failed and not self._supervisor.awaits_start(self.pool):
+            self.make_spare()
+        else:
+            self.start()

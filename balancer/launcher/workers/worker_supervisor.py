@@ -21,6 +21,7 @@ from balancer.control.balancer_protocol import WorkerReport
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
 from balancer.launcher.workers.arguments_and_environment import why_not_preloaded
 from balancer.launcher.workers.rolling_restart import RollingRestart
+from balancer.launcher.workers.scaling_log import ScalingLog
 from balancer.launcher.workers.slot_processes import SlotIdentity
 from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.templates import Templates
@@ -45,6 +46,11 @@ class WorkerSupervisor:
         """True once the workers were told to end with the cluster. No slot starts a process."""
         self.templates = Templates(context)
         self.rolling_restart = RollingRestart(context, self._slots, self._add, self.templates)
+        self.scaling_log = ScalingLog(context)
+        self.spare_on_engine: set[str] = set()
+        """The spare slots of the workers on Dask."""
+        self.starting_on_engine: set[str] = set()
+        """The slots on Dask whose workers start on demand."""
         self._tracebacks = LogThrottle()
         self._failing: set[str] = set()
         """The workers that could not start while their pool had no ready one yet."""
@@ -63,8 +69,11 @@ class WorkerSupervisor:
         self.restarts: Counter[str] = Counter()
         """Number of restarts by cause."""
         context.endpoints.configure(context.config)
+        first = {name for one in context.config.pools for name in one.slots[: one.first_workers]}
         for slot, pool, handler in context.config.worker_slots():
-            self._add(slot, pool, handler, SlotState.SUPERVISED)
+            self._add(
+                slot, pool, handler, SlotState.SUPERVISED if slot in first else SlotState.SPARE
+            )
         self._told_loading = self.loading_pools
 
     def __iter__(self) -> Iterator[WorkerSlot]:
@@ -99,7 +108,8 @@ class WorkerSupervisor:
         if config.on is not None and any(map(config.preloads, config.pools)):
             self._context.log(why_not_preloaded(config, config.pools[0]), "warning")
         for slot in self:
-            slot.start()
+            if slot.state is SlotState.SUPERVISED:
+                slot.start()
 
     def reload(self, config: Config) -> None:
         """Apply a new configuration: the limits immediately, then the workers one after another."""
@@ -115,6 +125,11 @@ class WorkerSupervisor:
         self.reconfigure_balancer()
         self.forget_errors()
         self.rolling_restart.reload(is_new_config=True)
+
+    def scale(self) -> None:
+        """Apply the numbers of workers and the ranges of the latest configuration."""
+        self.reconfigure_balancer()  # first: it starts every spare slot of a pool without a range
+        self.rolling_restart.scale()
 
     def reload_code(self) -> None:
         """Replace the workers by new ones, which import their handlers again."""
@@ -135,6 +150,16 @@ class WorkerSupervisor:
 
     def find(self, name: str) -> WorkerSlot | None:
         return self._slots.get(name)
+
+    def is_spare(self, name: str) -> bool:
+        """Return True if this slot of a pool with a range has no worker until one is needed."""
+        slot = self._slots.get(name)
+        return name in self.spare_on_engine if slot is None else slot.state is SlotState.SPARE
+
+    def is_starting_on_demand(self, name: str) -> bool:
+        """Return True if this slot's worker starts because it is needed, not after a failure."""
+        slot = self._slots.get(name)
+        return name in self.starting_on_engine if slot is None else slot.is_starting_on_demand
 
     def _add(self, name: str, pool: str, handler: str, state: SlotState) -> WorkerSlot:
         """Create the slot of a worker that the configuration lists. It has no process yet."""
@@ -252,6 +277,22 @@ class WorkerSupervisor:
             case "replace":
                 slot.replace_busy(process, message["request"])
 
+    def on_start_asked(self, name: str) -> None:
+        """Handle the balancer's request to start a worker in a spare slot."""
+        slot = self._slots.get(name)
+        if slot is not None and not self.is_stopping and slot.start_on_demand():
+            self.scaling_log.record(slot.pool, +1, self._count_workers(slot.pool))
+
+    def on_stop_asked(self, name: str) -> None:
+        """Handle the balancer's request to stop an idle worker."""
+        slot = self._slots.get(name)
+        if slot is not None and not self.is_stopping and slot.stop_for_idleness():
+            self.scaling_log.record(slot.pool, -1, self._count_workers(slot.pool))
+
+    def _count_workers(self, pool: str) -> int:
+        states = [slot.state for slot in self._slots.values() if slot.pool == pool]
+        return states.count(SlotState.SUPERVISED)
+
     # --- events of the slots ----------------------------------------------------------------------
 
     def on_boot_error(self, slot: WorkerSlot, process: WorkerProcess, report: Report) -> None:
@@ -280,6 +321,10 @@ class WorkerSupervisor:
         """Return True if a worker that was added is started again after its start has failed."""
         return self._context.config.restart and (slot.pool, slot.handler) in self._trusted
 
+    def awaits_start(self, pool: str) -> bool:
+        """Return True if requests may be waiting for a worker of this pool that is not ready."""
+        return any(slot.is_awaited for slot in self._slots.values() if slot.pool == pool)
+
     def on_failing(self, slot: WorkerSlot, error: str) -> None:
         """Handle a worker that cannot start. End the cluster if that is true of all workers of a
         pool that has never had a ready one. A pool that a reload has added only stops that
@@ -287,7 +332,10 @@ class WorkerSupervisor:
         if slot.pool not in self._starting_pools:
             return
         self._failing.add(slot.name)
-        if all(other.name in self._failing for other in self if other.pool == slot.pool):
+        started = [
+            one for one in self if one.pool == slot.pool and one.state is not SlotState.SPARE
+        ]
+        if all(other.name in self._failing for other in started):
             self._context.console.release()
             self._context.fail(f"no worker of pool '{slot.pool}' could start: {error}", POOL_FAILED)
 

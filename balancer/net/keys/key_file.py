@@ -1,4 +1,12 @@
-"""Read and create the key file (``--key``): each line has a format version and a secret key."""
+"""Read and create the key file (``--key``): each line has a format version and a secret key.
+
+A line is ``curve1 SECRET``, with a Curve25519 secret key as 40 characters of Z85. Empty lines and
+lines that begin with ``#`` are ignored.
+
+A second line serves to change the key. Clients move to the new key when it is added; their open
+calls and streams keep the old connection. The balancer's connections to workers move when the old
+key is removed. A worker closes its other connections with the old key after 2 s.
+"""
 
 import os
 import re

@@ -1,5 +1,10 @@
 """Accept encrypted clients, limit their handshakes, and disconnect them when their key is removed
-or the balancer is frozen."""
+or the balancer is frozen.
+
+A client with a removed key can still send requests. It is disconnected when none is open, and after
+REMOVED_KEY_GRACE_S at the latest. At most HANDSHAKES_MAX handshakes are open, or half of the
+connections if that is less. The balancer's limits for each client hold behind the gateway.
+"""
 
 import socket
 from collections.abc import Callable, Iterator, Sequence

@@ -6,11 +6,14 @@ The arguments are the worker's options as JSON, and the command that starts it.
 import json
 import signal
 import sys
+from contextlib import closing
+from functools import partial
 from types import SimpleNamespace
 
 from balancer.net.keys.key_file import KeyFile, KeyFileError
 from balancer.net.listener import CannotBind, Listener
 from balancer.remote.supervisor.connections import PeerConnections
+from balancer.remote.supervisor.json_log import JsonLog, run_worker
 from balancer.remote.supervisor.supervisor import (
     LaunchedSupervisor,
     Supervisor,
@@ -22,19 +25,33 @@ from balancer.worker.exit_codes import EXIT_BAD_ARGUMENTS, EXIT_BOOT_ERROR
 
 
 def main() -> int:
-    """Serve until a signal, or until the first start of the worker fails. Return the exit code."""
+    """Run the worker, and end as it does. Return the exit code."""
     options = SimpleNamespace(**json.loads(sys.argv[1]))
+    if options.log_format == "json":
+        with closing(JsonLog(options)) as json_log:
+            has_key = options.key is not None
+            code = _supervise(options, json_log) if has_key else run_worker(sys.argv[2:], json_log)
+    else:
+        code = _supervise(options, None)
+    if code < 0:
+        end_by_signal(-code)
+    return code
+
+
+def _supervise(options: SimpleNamespace, json_log: JsonLog | None) -> int:
+    """Serve until a signal, or until the first start of the worker fails. Return the exit code."""
+    write = log if json_log is None else json_log.write
     try:
         keys, listener = KeyFile(options.key), Listener(options.bind)
     except (KeyFileError, CannotBind) as error:
         if options.launcher_fd is None:
-            log(f"error: {error}")
+            write(f"error: {error}", "error")
         else:
             report = {"event": "boot_error", "error": str(error), "traceback": str(error)}
             send_report(options.launcher_fd, report)
         return EXIT_BOOT_ERROR if isinstance(error, CannotBind) else EXIT_BAD_ARGUMENTS
     kind = Supervisor if options.launcher_fd is None else LaunchedSupervisor
-    supervisor = kind(options, sys.argv[2:], listener.address)
+    supervisor = kind(options, sys.argv[2:], listener.address, json_log)
     loop = supervisor.loop
     supervisor.attach()
     supervisor.start()
@@ -45,16 +62,14 @@ def main() -> int:
         loop,
         listener,
         lambda: supervisor.paths(keys.secrets()),
-        log,
+        partial(write, level="warning"),
         on_kill_order,
         has_lanes=options.concurrency > 1,
     )
-    keys.watch(loop.after, log)
+    keys.watch(loop.after, write)
     while supervisor.exit_code is None:
         loop.turn()
     connections.finish()
-    if supervisor.exit_code < 0:
-        end_by_signal(-supervisor.exit_code)
     return supervisor.exit_code
 
 

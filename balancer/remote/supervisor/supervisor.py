@@ -1,4 +1,17 @@
-"""Supervise a remote worker's process: kill it if it hangs or freezes, and restart it."""
+"""Supervise a remote worker's process: kill it if it hangs or freezes, and restart it.
+
+The balancer orders the kill when it would kill a local worker. If the pool has no other worker,
+requests wait for the restart, for up to ``startup_timeout``.
+
+A balancer that has ended or is cut off gives no order, and neither do releases without kill orders.
+So the supervisor also has limits of its own:
+
+- 1 s after the deadline of the request, or after the time of a web application. After the first
+  part of an application's response, the limit is at least 30 s.
+- ``try_timeout`` plus ``hang_kill_after`` plus 1 s, if that is earlier. This applies without
+  ``overtime``, or if the call has its own ``try_timeout``.
+- The limit of a task. The attempt ends as ``died``, or with ``probe = true`` as ``timeout``.
+"""
 
 import json
 import math
@@ -20,6 +33,7 @@ from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 from balancer.process.worker_reports import Report, read_reports
 from balancer.process.working_directory import WorkingDirectory
+from balancer.remote.supervisor.json_log import JsonLog
 from balancer.text.app_names import without_arguments
 from balancer.worker.exit_codes import EXIT_BOOT_ERROR
 from balancer.worker.supervisor_files import SharedRequest, has_sockets, socket_path
@@ -41,10 +55,15 @@ class KeyedWorker:
     file."""
 
     def __init__(
-        self, loop: Loop, command: Sequence[str], project: str, on_report: Callable[[Report], None]
+        self,
+        loop: Loop,
+        command: Sequence[str],
+        project: str,
+        on_report: Callable[[Report], None],
+        on_output: Callable[[str], None] | None,
     ) -> None:
-        """Start the worker in the directory ``project``, on the supervisor's terminal. Raise
-        NoProcess or OSError on failure."""
+        """Start the worker in the directory ``project``. Without ``on_output`` it prints on the
+        supervisor's terminal. Raise NoProcess or OSError on failure."""
         tempfile.tempdir = None  # choose again: the directory of the last start may be gone
         is_short = len(os.fsencode(tempfile.gettempdir())) <= _TEMPORARY_PATH_BYTES_MAX
         self.directory = tempfile.mkdtemp(prefix="worker-", dir=None if is_short else "/tmp")
@@ -62,7 +81,7 @@ class KeyedWorker:
             self.process = Process(
                 [*command, f"--private-dir={self.directory}"],
                 loop.selector,
-                None,
+                on_output,
                 directory=project,
             )
         except NoProcess:
@@ -102,10 +121,18 @@ class Supervisor:
     """Keep one worker process running, with backoff. ``exit_code`` is set after a stop, or if the
     first process never became ready."""
 
-    def __init__(self, options: SimpleNamespace, command: Sequence[str], address: str) -> None:
+    def __init__(
+        self,
+        options: SimpleNamespace,
+        command: Sequence[str],
+        address: str,
+        json_log: JsonLog | None,
+    ) -> None:
         """Prepare to run ``command`` for the worker with these options, at the tcp ``address``."""
         self.exit_code: int | None = None
         self.loop = Loop()
+        self._log = log if json_log is None else json_log.write
+        self._on_output = None if json_log is None else json_log.write_output
         self._options = options
         self._command = command
         self._name = options.name or without_arguments(options.handler)
@@ -123,16 +150,18 @@ class Supervisor:
         self.loop.on_signal(signal.SIGABRT, self._abort)
         if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores it
             self.loop.on_signal(signal.SIGHUP, self._stop)
-        log(f"worker {self._name} listens on {self._address}")
+        self._log(f"worker {self._name} listens on {self._address}")
 
     def start(self) -> None:
         if self._is_stopping:
             return
         if self._project.follow():
-            log(f"{self._project.path} was replaced: new processes start there")
+            self._log(f"{self._project.path} was replaced: new processes start there")
         project = self._project.current_path
         try:
-            self._worker = KeyedWorker(self.loop, self._command, project, self._on_report)
+            self._worker = KeyedWorker(
+                self.loop, self._command, project, self._on_report, self._on_output
+            )
         except (NoProcess, OSError) as error:
             self._restart_or_end(EXIT_BOOT_ERROR, f"cannot start: {error}", None)
         else:
@@ -152,7 +181,8 @@ class Supervisor:
         need them, so this waits until a new one does."""
         if not worker.is_unreachable and not has_sockets(worker.directory):
             worker.is_unreachable = True
-            log(f"worker {self._name} has lost its sockets in {worker.directory}: restarting it")
+            what = f"has lost its sockets in {worker.directory}"
+            self._log(f"worker {self._name} {what}: restarting it", "warning")
             worker.process.signal(self._options.stop_signal)
 
     def on_kill_order(self, token: bytes) -> None:
@@ -166,7 +196,7 @@ class Supervisor:
             self.exit_code = 0
         else:
             self._worker.process.signal(signal.SIGTERM)
-            log(f"worker {self._name} stops")
+            self._log(f"worker {self._name} stops")
 
     def _interrupt(self) -> None:
         """Handle Ctrl-C: stop the worker, or kill it at the second one."""
@@ -183,7 +213,7 @@ class Supervisor:
         match report:
             case {"event": "ready"}:
                 self._was_ready = True
-                log(f"worker {self._name} is ready on {self._address}")
+                self._log(f"worker {self._name} is ready on {self._address}")
             case {"traceback": text}:
                 self._worker.on_failed_start(text)
             case {"error": text}:
@@ -194,10 +224,10 @@ class Supervisor:
             return
         worker.frozen_checks = worker.frozen_checks + 1 if worker.process.is_frozen else 0
         if worker.frozen_checks == FROZEN_CHECKS_MAX:
-            log(f"worker {self._name} is frozen: killing it")
+            self._log(f"worker {self._name} is frozen: killing it", "warning")
             worker.process.kill_group()
         if not worker.is_aborted and (why := self._why_to_abort(worker)):
-            log(f"worker {self._name} {why}; its stack:")
+            self._log(f"worker {self._name} {why}; its stack:", "warning")
             worker.abort()
         self.loop.after(CHECK_INTERVAL_S, lambda: self._watch(worker))
 
@@ -220,7 +250,7 @@ class Supervisor:
         if self._is_stopping:
             self.exit_code = 0
         elif not self._was_ready:
-            log(text)
+            self._log(text, "error")
             self.exit_code = code if code > 0 else EXIT_BOOT_ERROR
         else:
             now = monotonic()
@@ -230,7 +260,8 @@ class Supervisor:
                 held_request=worker is not None and worker.held_request,
             )
             if self._policy.must_log:
-                log(f"{text}; restarting {describe_delay(delay_s)}{self._policy.log_note}")
+                next_step = f"restarting {describe_delay(delay_s)}{self._policy.log_note}"
+                self._log(f"{text}; {next_step}", "warning")
             self.loop.after(delay_s, self.start)
 
 
@@ -268,7 +299,8 @@ class LaunchedSupervisor(Supervisor):
         self.exit_code = code
 
 
-def log(text: str) -> None:
+def log(text: str, level: str = "info") -> None:
+    """Write a line of a log in text, which shows no level."""
     with suppress(OSError):  # the terminal or the pipe may be closed
         sys.stderr.write(f"{text}\n")
         sys.stderr.flush()

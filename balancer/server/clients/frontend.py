@@ -68,9 +68,13 @@ class Frontend:
         *,
         connections_max: int = sys.maxsize,
         on_full: Callable[[int], None] = lambda _: None,
+        log_refusal: Callable[[str], None] = lambda _: None,
+        request_name: Callable[[int], str] = lambda _: "",
     ) -> None:
         """Prepare to accept clients; ``bind`` starts that. A client's greeting is answered with
-        ``cluster_run_id``. ``ClientConnections`` explains the other arguments."""
+        ``cluster_run_id``. ``log_refusal`` gets a line about a client that was disconnected. An
+        error has its ``request_name``. ``ClientConnections`` explains the other arguments."""
+        self._request_name = request_name
         self.limits = limits
         """The limits in effect. A reload replaces them."""
         self.open_requests: dict[RequestId, ClientRequest] = {}
@@ -93,7 +97,7 @@ class Frontend:
 
         self.recent = RecentRequests(self.open_requests)
         self._control = ControlMessages(cluster_run_id, self.open_requests)
-        self._refusal_log = RefusalLog()
+        self._refusal_log = RefusalLog(log_refusal)
         self._returning = ReturningClients(
             after,
             have_open=lambda: {request.connection.id for request in self.open_requests.values()},
@@ -235,7 +239,7 @@ class Frontend:
         """End a request with an error reply."""
         connection, envelope, header, _ = self.open_requests.pop(action.request)
         id = header.id
-        body = reply_encoding.encode_refusal(action, id)
+        body = reply_encoding.encode_refusal(action, id, self._name_for(action.request, header))
         if connection.is_write_blocked and not connection.has_room_for(body):
             body = reply_encoding.encode_unread(
                 "", action.attempts, id, may_have_run=action.may_have_run
@@ -256,8 +260,9 @@ class Frontend:
             action = self._answers.popleft()
             connection, envelope, header, _ = self.open_requests.pop(action.request)
             slot = action.worker.slot
+            name = "" if action.reply.status < 300 else self._name_for(action.request, header)
             body = reply_encoding.encode_answer(
-                action.reply, slot, action.attempts, action.tried, header.id, action.sticky
+                action.reply, slot, action.attempts, action.tried, header.id, action.sticky, name
             )
             if connection.queue_reply(envelope, body):  # as in _queue_reply
                 to_flush[connection] = None
@@ -268,6 +273,11 @@ class Frontend:
             self._queue_reply(connection, envelope, body, ends_at)
         if to_flush:
             self.connections.flush()
+
+    def _name_for(self, request: RequestId, header: client_request.Header) -> str:
+        """Return the id for an error reply. A later message of a stream gets none, because the log
+        knows a stream by its first."""
+        return "" if header.hello and not header.begins_stream else self._request_name(request)
 
     def _queue_reply(
         self, connection: ClientConnection, envelope: bytes, body: bytes, ends_at: float = 0.0

@@ -1,6 +1,6 @@
 """Log why the balancer has disconnected a client."""
 
-import sys
+from collections.abc import Callable
 from time import monotonic
 
 from balancer.net.log_throttle import LogThrottle
@@ -11,11 +11,11 @@ from balancer.wire.encoding import WireError
 class RefusalLog:
     """Logs why clients were disconnected: a wrong kind of socket, or a frame that is too large.
 
-    The launcher copies stderr into the log. Each cause gets one line a minute, because the write
-    may block.
+    Each cause gets one line a minute, because anyone who reaches the port can cause it.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, write: Callable[[str], None]) -> None:
+        self._write = write
         self._throttle = LogThrottle()
 
     def log(self, error: WireError, max_body_bytes: int) -> None:
@@ -30,4 +30,4 @@ class RefusalLog:
             cause = str(error)
             text = f"a client was refused: {cause}"
         if self._throttle.allows(cause, monotonic()):
-            print(text, file=sys.stderr, flush=True)
+            self._write(text)

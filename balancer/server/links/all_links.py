@@ -9,6 +9,7 @@ from functools import partial
 import zmq
 
 from balancer.core.events import (
+    AskIdle,
     Cancel,
     CloseStream,
     Event,
@@ -29,6 +30,7 @@ from balancer.server.links.unix_stream_link import StreamLink
 from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
+from balancer.wire.trace_context import Trace
 
 NO_DESCRIPTORS_PAUSE_S = 0.5
 """Shorter than ``revive_grace``, because descriptors may run out while all workers are being
@@ -56,6 +58,7 @@ class Links:
         """``is_open`` tells whether the client of a request still waits."""
         self._is_request_open = is_open
         self.try_timeout_s = math.inf
+        self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         self.open: dict[WorkerId, Link] = {}
         self.endpoints = Endpoints(self.dial, self._is_linked, selector, emit, after)
         self._pools_keeping_empty: set[str] = set()
@@ -132,10 +135,12 @@ class Links:
 
     # --- tasks ------------------------------------------------------------------------------------
 
-    def forward(self, action: Forward, name: str, payload: Blob, route: str | None) -> None:
+    def forward(
+        self, action: Forward, name: str, payload: Blob, route: str | None, trace: Trace | None
+    ) -> None:
         """Send a client's request to the chosen worker, under the request id ``name``."""
         link = self.open.get(action.worker) or self._link_of_lane(action.worker)
-        if link is None or not link.send_request(name, action, payload, route):
+        if link is None or not link.send_request(name, action, payload, route, trace):
             self._report_undelivered(action.worker, link)
         else:
             link.attempt = action
@@ -146,10 +151,11 @@ class Links:
         names: Sequence[str],
         payloads: Sequence[Blob],
         routes: Sequence[str | None],
+        traces: Sequence[Trace | None],
     ) -> None:
         """Send several requests to one worker in one message."""
         link = self.open.get(action.worker)
-        if link is None or not link.send_batch(names, action.tries, payloads, routes):
+        if link is None or not link.send_batch(names, action.tries, payloads, routes, traces):
             self._report_undelivered(action.worker, link)
 
     def ask_next(self, action: Forward, name: str) -> None:
@@ -163,6 +169,14 @@ class Links:
         link = self.open.get(action.worker) or self._link_of_lane(action.worker)
         if link is None or not link.close_stream(action):
             self._report_undelivered(action.worker, link)
+
+    def ask_idle(self, action: AskIdle) -> None:
+        """Ask an idle worker for its background work. IdleAnswered follows, or WorkerLost."""
+        link = self.open.get(action.worker)
+        if link is None or not link.ask_idle():
+            self._report_undelivered(action.worker, link)
+        else:
+            self.needs_check[link] = None  # as a link with lanes needs after each send
 
     def cancel(self, action: Cancel) -> None:
         """Tell a worker to cancel the request in one of its lanes."""
@@ -210,6 +224,7 @@ class Links:
             self._after(NO_DESCRIPTORS_PAUSE_S, lambda: self.dial(target))
             return
         link.is_open = self._is_request_open
+        link.trace_for_ping = self.trace_for_ping
         self.open[link.worker] = link
         monitor, *replies = link.filenos()
         for descriptor in replies:

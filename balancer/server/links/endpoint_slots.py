@@ -2,7 +2,7 @@
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.core.events import SlotAdded, SlotRetired, WorkerId
+from balancer.core.events import SlotAdded, SlotRetired, StartWorker, StopWorker, WorkerId
 from balancer.server.transport import Transport
 
 
@@ -28,6 +28,13 @@ class EndpointSlots:
         self._restarting: dict[str, WorkerId] = {}
         """By slot: the worker that its supervisor restarts, until the next one is ready."""
         self._restart_timeout_s = 0.0
+        self.on_demand: set[str] = set()
+        """The slots for which the core has asked an engine, until their worker is ready."""
+        self._stopped: set[str] = set()
+        """The slots whose idle worker was stopped, until a configuration has no address for them.
+        One that the launcher has sent before it knew of the stop still has the address."""
+        transport.add_action_listener(StartWorker, self._on_start)
+        transport.add_action_listener(StopWorker, self._on_stop)
 
     def follow(self, config: Config) -> None:
         """Apply a configuration: connect to new addresses, and let the workers at removed ones
@@ -42,12 +49,14 @@ class EndpointSlots:
         # refused.
         for pool in config.pools:
             for slot, address in zip(pool.slots, pool.endpoints, strict=False):
-                self.addresses[slot] = address
+                if not address:
+                    self._stopped.discard(slot)
+                self.addresses[slot] = "" if slot in self._stopped else address
                 self._pools[slot] = pool
                 if slot not in before:
                     is_ours = pool.handler is not None
                     self._transport.emit(SlotAdded(slot, pool.name, is_ours=is_ours))
-                if address:
+                if self.addresses[slot]:
                     endpoints.add(slot, address, pool.probe)
         self._changing_pools = {
             pool.name for pool in config.pools if pool.slot_numbers is not None and not pool.handler
@@ -57,7 +66,21 @@ class EndpointSlots:
             if address and not self.addresses.get(slot):
                 endpoints.remove(slot)
             if slot not in self.addresses:
+                self._stopped.discard(slot)
+                self.on_demand.discard(slot)
                 self._transport.emit(SlotRetired(slot))
+
+    def _on_start(self, action: StartWorker) -> None:
+        if action.slot in self.addresses:
+            self.on_demand.add(action.slot)
+
+    def _on_stop(self, action: StopWorker) -> None:
+        """Do not connect again to an idle worker that the core is about to release."""
+        slot = action.worker.slot
+        if self.addresses.get(slot):
+            self.addresses[slot] = ""
+            self._stopped.add(slot)
+            self._transport.links.endpoints.remove(slot)
 
     def address_of(self, worker: WorkerId) -> str:
         """Return the address at which this worker is connected and ready, or an empty text."""
@@ -72,6 +95,7 @@ class EndpointSlots:
         if link is not None and worker.slot in self.addresses:
             self._ready[worker] = link.target.configured_address
             self._restarting.pop(worker.slot, None)
+            self.on_demand.discard(worker.slot)
             self._update_placeholders()
 
     def await_restart(self, worker: WorkerId) -> None:

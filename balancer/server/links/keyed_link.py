@@ -12,6 +12,7 @@ from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
+from balancer.wire.trace_context import Trace
 from balancer.wire.worker_messages import KEY_REMOVED_REPLY
 
 KEY_CHECK_S = 0.25
@@ -55,10 +56,15 @@ class KeyedLink(Link):
         self._settings = settings
 
     def send_request(
-        self, name: str, attempt: Forward, payload: Blob, route: str | None = None
+        self,
+        name: str,
+        attempt: Forward,
+        payload: Blob,
+        route: str | None = None,
+        trace: Trace | None = None,
     ) -> bool:
         self._check_key()
-        return super().send_request(name, attempt, payload, route)
+        return super().send_request(name, attempt, payload, route, trace)
 
     def send_batch(
         self,
@@ -66,9 +72,10 @@ class KeyedLink(Link):
         attempts: Sequence[Forward],
         payloads: Sequence[Blob],
         routes: Sequence[str | None] = (),
+        traces: Sequence[Trace | None] = (),
     ) -> bool:
         self._check_key()
-        return super().send_batch(names, attempts, payloads, routes)
+        return super().send_batch(names, attempts, payloads, routes, traces)
 
     def _check_key(self) -> None:
         if not self._settings.has(self.target.secret):

@@ -32,6 +32,7 @@ from balancer.server.links.worker_socket import Target
 from balancer.wire import lane_messages, worker_messages
 from balancer.wire.encoding import Blob
 from balancer.wire.lane_messages import PROCESS, lane_frame, lane_of
+from balancer.wire.trace_context import Trace
 from balancer.wire.worker_reply import decode_pong
 
 PULSE_INTERVAL_S = 0.5
@@ -73,7 +74,12 @@ class LaneLink(Link):
     # --- to the worker ----------------------------------------------------------------------------
 
     def send_request(
-        self, name: str, attempt: Forward, payload: Blob, route: str | None = None
+        self,
+        name: str,
+        attempt: Forward,
+        payload: Blob,
+        route: str | None = None,
+        trace: Trace | None = None,
     ) -> bool:
         """Send a request. A failure is reported by ``read``, with the other lanes of the link."""
         if self._key is not None and not self._key.has(self.target.secret):
@@ -81,7 +87,8 @@ class LaneLink(Link):
             self._events.append(ReplyArrived(attempt.worker, _NOT_BEGUN))
         else:
             self._attempts[attempt.worker.lane] = attempt
-            self._send_in(attempt.worker, self._encode_request(name, attempt, payload, route))
+            frames = self._encode_request(name, attempt, payload, route, trace)
+            self._send_in(attempt.worker, frames)
         return True
 
     def ask_next(self, name: str, attempt: Forward) -> bool:
@@ -179,6 +186,8 @@ class LaneLink(Link):
         return WorkerReady(self.worker, task_timeouts_s=ready.task_timeouts_s, lanes=lanes)
 
     def _on_notice(self, frames: list[Part]) -> Event | None:
+        if self._is_asking_idle and len(frames) == 1:  # a notice has two frames
+            return self._on_idle_answer(frames)
         notice = lane_messages.decode_notice(frames)
         if notice.op == "blocked":
             self._blocker = notice.lane

@@ -33,8 +33,10 @@ from balancer.server.links.worker_socket import Target
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
 from balancer.wire.encoding import Blob
+from balancer.wire.trace_context import Trace
 from balancer.wire.worker_reply import (
     decode_batch_reply,
+    decode_idle_answer,
     decode_pong,
     decode_took_s,
     decode_worker_reply,
@@ -63,6 +65,7 @@ class Link:
         """The latest single request that the worker got."""
         self.is_open: Callable[[RequestId], bool] = lambda request: True
         """Tells whether the client of a request still waits."""
+        self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         self._has_asked = False
         """The worker has asked about its request, so it has read it."""
         self._is_ours = target.is_ours
@@ -72,6 +75,8 @@ class Link:
         self._is_new = False
         """The handshake has succeeded, but WorkerConnected was not emitted yet."""
         self._is_pinging = False
+        """The worker has a ping of either kind to answer."""
+        self._is_asking_idle = False
         self._expected_replies = 0
         """Number of requests that the worker has not answered yet. It is above 1 only for a
         batch."""
@@ -93,14 +98,19 @@ class Link:
         return [self._monitor.fileno(), int(self._socket.fileno())]
 
     def send_request(
-        self, name: str, attempt: Forward, payload: Blob, route: str | None = None
+        self,
+        name: str,
+        attempt: Forward,
+        payload: Blob,
+        route: str | None = None,
+        trace: Trace | None = None,
     ) -> bool:
         """Send one request to the worker, under the id ``name``. Return False if it was certainly
         not delivered."""
-        return self.send(self._encode_request(name, attempt, payload, route))
+        return self.send(self._encode_request(name, attempt, payload, route, trace))
 
     def _encode_request(
-        self, name: str, attempt: Forward, payload: Blob, route: str | None
+        self, name: str, attempt: Forward, payload: Blob, route: str | None, trace: Trace | None
     ) -> list[Any]:
         return worker_messages.encode_task(
             name,
@@ -112,6 +122,7 @@ class Link:
             route,
             attempt.declined,
             self.keeps_empty,
+            trace,
         )
 
     def send_batch(
@@ -120,11 +131,12 @@ class Link:
         attempts: Sequence[Forward],
         payloads: Sequence[Blob],
         routes: Sequence[str | None] = (),
+        traces: Sequence[Trace | None] = (),
     ) -> bool:
-        """Send several requests in one message. ``routes`` is empty if none has a route. Return
-        False if the message was certainly not delivered."""
+        """Send several requests in one message. ``routes`` and ``traces`` are empty if none has
+        one. Return False if the message was certainly not delivered."""
         has_declined = any(map(_DECLINED, attempts))
-        if self._is_ours and not routes and not has_declined:
+        if self._is_ours and not (routes or has_declined or traces):
             # The usual case, without Python code for each request.
             flags = KEEPS_EMPTY if self.keeps_empty else 0
             frames = [pack_tasks(names, map(_NUMBERS, attempts), flags), *payloads]
@@ -135,7 +147,7 @@ class Link:
             ]
             declined = [*map(_DECLINED, attempts)] if has_declined else []
             frames = worker_messages.encode_batch(
-                headers, payloads, routes, declined, self.keeps_empty
+                headers, payloads, routes, declined, self.keeps_empty, traces
             )
         return self.send(frames, len(payloads))
 
@@ -151,6 +163,20 @@ class Link:
     def close_stream(self, action: CloseStream) -> bool:
         """Tell the worker to end its stream. Return False if that was certainly not delivered."""
         return self.send(worker_messages.encode_close(action.remaining_s))
+
+    def ask_idle(self) -> bool:
+        """Ask the worker for its background work, without a time limit. Return False if that was
+        certainly not delivered."""
+        if not self.send(worker_messages.IDLE_QUESTION):
+            return False
+        self._is_pinging = True
+        self._is_asking_idle = True
+        return True
+
+    def _on_idle_answer(self, frames: Sequence[Part]) -> Event:
+        self._is_pinging = False
+        self._is_asking_idle = False
+        return decode_idle_answer(self.worker, frames)
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
         """Send the worker a message that holds this number of requests. Return False if it was
@@ -204,6 +230,8 @@ class Link:
             if expected > 1 and len(frames) == 2:
                 return None
         if self._is_pinging:
+            if self._is_asking_idle:
+                return self._on_idle_answer(frames)
             self._is_pinging = False
             if len(frames[-1]):
                 return decode_pong(self.worker, frames)
@@ -258,7 +286,7 @@ class Link:
             if not target.must_ping:
                 yield WorkerReady(self.worker)
             else:
-                self._is_pinging = self.send(worker_messages.PING)
+                self._is_pinging = self.send(worker_messages.encode_ping(self.trace_for_ping()))
                 if not self._is_pinging:
                     self._lose(LossCause.CLOSED)
         if self.loss_cause is not None:

@@ -17,6 +17,7 @@ from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.wire.binary_task import BEGINS_STREAM, KEEPS_EMPTY, pack_message
 from balancer.wire.encoding import LARGE_BYTES, Blob
+from balancer.wire.trace_context import Trace
 from balancer.wire.unix_stream_frames import frame_of
 
 STREAMED_BYTES_MAX = LARGE_BYTES - 4096
@@ -54,18 +55,24 @@ class StreamLink(Link):
         return self._stream is not None and size_bytes < STREAMED_BYTES_MAX
 
     def send_request(
-        self, name: str, attempt: Forward, payload: Blob, route: str | None = None
+        self,
+        name: str,
+        attempt: Forward,
+        payload: Blob,
+        route: str | None = None,
+        trace: Trace | None = None,
     ) -> bool:
         stream = self._stream
         if (
             stream is None
             or attempt.declined
+            or trace is not None
             or not isinstance(payload, bytes)
             or len(payload) >= STREAMED_BYTES_MAX
             or self._expected_replies
             or self.loss_cause is not None
         ):
-            return super().send_request(name, attempt, payload, route)
+            return super().send_request(name, attempt, payload, route, trace)
         self._is_streaming = True
         flags = int(attempt.wants_time) if type(payload) is bytes else BEGINS_STREAM
         if self.keeps_empty:

@@ -1,4 +1,8 @@
-"""The log messages about workers that take several requests at once, and the advice to use them."""
+"""The log messages about workers that take several requests at once, and the advice to use them.
+
+The log tells of a death for the first request only, and says how many more it hit. Those get a line
+if they fail for good and are no streams. ``trace`` and the access log have them all.
+"""
 
 from dataclasses import replace
 

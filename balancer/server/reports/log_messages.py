@@ -232,6 +232,10 @@ def full(connections: int) -> LogMessage:
     return LogMessage("warning", text, {"event": "full"})
 
 
+def client_refused(text: str) -> LogMessage:
+    return LogMessage("warning", text, {})
+
+
 def suppressed(number: int, *, is_logged: bool) -> LogMessage:
     """Report how many messages the rate limit has dropped, for the log and for event subscribers
     separately."""

@@ -26,6 +26,7 @@ from balancer.core.events import (
     Forward,
     ForwardBatch,
     Hedge,
+    IdleAnswered,
     Readmitted,
     Reason,
     Refuse,
@@ -37,6 +38,7 @@ from balancer.core.events import (
     RequestsArrived,
     RequestUnreadable,
     SlotAdded,
+    SlotSpare,
     Spoilt,
     StreamArrived,
     StreamKept,
@@ -52,6 +54,7 @@ from balancer.core.pools.worker_states import State
 from balancer.net.log_throttle import LogThrottle
 from balancer.server.reports import concurrency_messages, log_messages
 from balancer.server.reports.app_statuses import AppReply, shown_status, with_app_status
+from balancer.server.reports.background_work import BackgroundWork
 from balancer.server.reports.log_messages import (
     UNLOGGED_REFUSALS,
     LogMessage,
@@ -105,6 +108,7 @@ class Monitoring:
         self._streams = StreamRequests(find_worker)
         self._open_streams = self._streams.by_worker
         self._activities = Activities(self._open_streams, self.names)
+        self._background_work = BackgroundWork()
         self._uncounted: list[Answered] = []
         self._counters = Counters()
         self._traces = TraceHistory(request_name, method_and_path)
@@ -127,6 +131,8 @@ class Monitoring:
         if self._method_and_path is not None:
             actions = [with_app_status(one) if type(one) is Answer else one for one in actions]
         messages = self._record_lanes(now, event, actions) if self._has_lanes else []
+        if type(event) is IdleAnswered:
+            messages += self._background_work.messages(event)
         if self._open_streams or type(event) is ChunkArrived or type(event) is ChunkAsked:
             actions = self._streams.join(now, event, actions)
         uncounted = self._uncounted
@@ -160,7 +166,7 @@ class Monitoring:
         match event:
             case RequestUnreadable():
                 self._counters.requests += 1
-            case SlotAdded(slot, pool):
+            case SlotAdded(slot, pool) | SlotSpare(slot, pool):
                 self._counters.add(slot, pool)
             case WorkerReady() if event.lanes > 1:
                 self._has_lanes = True

@@ -31,6 +31,8 @@ class Activities:
         activity: WorkerActivity = {"state": member.state.value}
         if member.state is State.LAST_RESORT:
             activity["state"] = "busy"
+        if member.state is State.ASKED:
+            activity["state"] = "idle"
         if member.state is State.EJECTED and member.alarm is not None:
             activity["back_in_s"] = round(member.alarm.when - now, 1)
         if member.held is not None:
@@ -69,9 +71,10 @@ class Activities:
         return holder.held.started_at
 
     def pools_held_by_streams(self, dispatcher: Dispatcher, now: float) -> Iterator[Pool]:
-        """Yield the pools in which requests wait because long streams take up all workers."""
+        """Yield the pools in which requests wait because long streams take up all workers. A pool
+        that can still grow, or does so, needs no advice."""
         for pool in dispatcher.pools:
-            if not pool.idle and dispatcher.queue.count_in(pool):
+            if not pool.idle and not pool.spares and dispatcher.queue.count_in(pool):
                 holders = pool.at_work()
                 if holders and all(self._has_long_stream(one, now) for one in holders):
                     yield pool

@@ -36,7 +36,7 @@ NONE = "none"
 """The pool of a request that was sent to no worker, and the reason of a successful answer."""
 STATES = (
     *("starting", "connecting", "idle", "busy", "overdue", "ejected", "draining", "drained"),
-    *("down", "failed"),
+    *("stopping", "down", "failed"),
 )
 OUTCOMES = ("answer", *(why.value for why in Why))
 CAUSES = ("signal", "exit", "hung", "unresponsive", "startup", "by_hand", "recycled")
@@ -111,6 +111,17 @@ def workers(status: Status) -> Iterator[Reading]:
     for pool in pools:
         for state in STATES:
             yield (pool, state), found[pool, state]
+
+
+def of_each_pool(field: str) -> Reader:
+    """Return a function that reads one number of each pool from a status."""
+
+    def read(status: Status) -> Iterator[Reading]:
+        for pool in status["pools"]:
+            if pool["name"] and field in pool:
+                yield (pool["name"],), pool[field]
+
+    return read
 
 
 def of_each_worker(field: str) -> Reader:
@@ -267,6 +278,31 @@ METRICS = (
         total_of("retry_budget", "allowed"),
     ),
     gauge("failover_workers", "workers in each state", workers, ("pool", "state")),
+    gauge("failover_pool_workers", "workers of the pool now", of_each_pool("workers"), ("pool",)),
+    gauge(
+        "failover_pool_workers_min",
+        "lower bound of `workers`",
+        of_each_pool("workers_min"),
+        ("pool",),
+    ),
+    gauge(
+        "failover_pool_workers_max",
+        "upper bound of `workers`",
+        of_each_pool("workers_max"),
+        ("pool",),
+    ),
+    counter(
+        "failover_workers_started_on_demand_total",
+        "workers by which a pool with a range has grown",
+        of_each_pool("started_on_demand"),
+        ("pool",),
+    ),
+    counter(
+        "failover_workers_stopped_idle_total",
+        "workers that stopped after `scale_down_after`",
+        of_each_pool("stopped_idle"),
+        ("pool",),
+    ),
     gauge(
         "failover_worker_requests_running",
         "requests that this worker holds; only for workers with `concurrency`",

@@ -21,11 +21,12 @@ _WORKER = (
     *("name", "pool", "pid", "incarnation", "state", "why", "endpoint", "restarts"),
     *("served", "empty", "timeout", "died", "garbled", "undelivered", "busy_ms"),
     *("request", "request_age_ms", "p50_ms", "p99_ms", "last_death", "last_death_age_s"),
-    *("own_memory_bytes", "shared_memory_bytes", "running", "concurrency"),
+    *("own_memory_bytes", "shared_memory_bytes", "running", "concurrency", "is_scaling"),
 )
 _POOL = (
     *("name", "workers", "latency", "queue_time", "tries", "errors", "p50_ms", "p99_ms"),
-    *("routes", "weight", "policy", "overflow"),
+    *("routes", "weight", "policy", "overflow", "died"),
+    *("workers_min", "workers_max", "spare", "started_on_demand", "stopped_idle"),
 )
 _QUEUE = ("length", "bytes", "limit", "limit_bytes")
 _TOTALS = (

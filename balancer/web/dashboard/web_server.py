@@ -14,6 +14,7 @@ from starlette.types import ASGIApp
 from balancer.control.channel import Message
 from balancer.control.readiness import IN_ROTATION, why_not_ready
 from balancer.web.access import Access
+from balancer.web.address import is_local
 from balancer.web.connection_limits import HttpServer, LimitedProtocol
 from balancer.web.dashboard.event_stream import LiveState, TooManyViewers
 from balancer.web.dashboard.metrics import StatusCollector
@@ -24,6 +25,8 @@ from balancer.web.server_process import Commands
 _PAGE = Path(__file__).parent / "page"
 _METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 _NOT_FOUND = "Not Found. The dashboard has /, /healthz, /readyz, /metrics and /status.json.\n"
+_ONLY_METRICS = "only /metrics, /healthz and /readyz are served"
+_PAGE_NEEDS = "beyond loopback, the page needs --tls-cert, --tls-key and --token"
 _TYPES = {
     ".html": "text/html",
     ".css": "text/css",
@@ -38,12 +41,20 @@ class Application:
     def __init__(self, state: LiveState, token: str | None) -> None:
         self._state = state
         self._collector = StatusCollector(lambda: state.history.status)
+        metrics_and_probes = [
+            Route("/metrics", self._metrics),
+            Route("/healthz", self._healthz),
+            Route("/readyz", self._readyz),
+        ]
+        self.asgi_without_page: ASGIApp = Router(
+            metrics_and_probes,
+            redirect_slashes=False,
+            default=PlainTextResponse(f"{_ONLY_METRICS}: {_PAGE_NEEDS}\n", 403),
+        )
         self.asgi: ASGIApp = Router(
             [
                 *_page_routes(),
-                Route("/metrics", self._metrics),
-                Route("/healthz", self._healthz),
-                Route("/readyz", self._readyz),
+                *metrics_and_probes,
                 Route("/status.json", self._status),
                 Route("/stream", self._stream),
                 Route("/worker/{name}.json", self._worker),
@@ -66,7 +77,9 @@ class Application:
         if trouble := why_not_ready(status):
             return PlainTextResponse(f"{trouble}\n", 503)
         ready = sum(worker["state"] in IN_ROTATION for worker in status["workers"])
-        return PlainTextResponse(f"{ready} in rotation\n")
+        return PlainTextResponse(
+            f"{ready} in rotation\n" if ready else "starts a worker on demand\n"
+        )
 
     async def _status(self, _: Request) -> Response:
         status = self._state.history.status
@@ -115,8 +128,16 @@ async def serve(
     """Serve until the process is killed or a task fails; the launcher then starts a new process."""
     token = configuration["token"]
     state = LiveState(configuration["name"], is_admin=bool(token))
-    app = guarded(Application(state, token).asgi, access, probes=("/healthz", "/readyz"))
-    server = HttpServer(app, LimitedProtocol)
+    application = Application(state, token)
+    if is_local(listener) or (access.certificate and access.tokens):
+        app = application.asgi
+    else:  # --allow-plain-http. A proxy can make any client look local, so none gets the page.
+        app = application.asgi_without_page
+        warnings = access.log
+        warnings.warn(_ONLY_METRICS, _PAGE_NEEDS)
+        if not configuration["hosts"]:
+            access.hosts = None  # a container is reached under any name
+    server = HttpServer(guarded(app, access, probes=("/healthz", "/readyz")), LimitedProtocol)
     async with asyncio.TaskGroup() as group:
         group.create_task(state.watcher.run())
         group.create_task(server.serve_at(listener, access))

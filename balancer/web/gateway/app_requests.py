@@ -14,7 +14,7 @@ from balancer.web.access import WarningLog
 from balancer.web.gateway import health
 from balancer.web.gateway.cluster_paths import TIMEOUT_MIN_S, ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest, GatewayStream
-from balancer.web.gateway.http_request import RawHeaders, read_caller_id, read_headers
+from balancer.web.gateway.http_request import RawHeaders, read_caller, read_headers
 from balancer.web.gateway.http_response import Refusal, to_response
 from balancer.web.gateway.request_body import check_size, log_if_too_large, read_upload
 from balancer.web.gateway.shared_files import RequestFiles, SharedFiles
@@ -31,7 +31,7 @@ SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}
 """A request with one of these may run twice (RFC 9110, 9.2.2)."""
 NO_WEBSOCKETS = "WebSockets are not supported: serve them with uvicorn"
-APP_FAILED = PlainTextResponse("Internal Server Error", 500)
+APP_FAILED = "Internal Server Error"
 """The text of the exception is only in the log, because it may tell secrets."""
 ALL_BUSY = (
     "no worker was free, and each open stream holds one or one of its lanes: "
@@ -138,7 +138,7 @@ class AppRequests:
         once = scope["method"] not in self._repeatable
         exclusive = self._paths.keeps_slow_workers and scope["method"] not in SAFE_METHODS
         packed = GatewayRequest(encode_payload(request), timeout_s, once, exclusive=exclusive)
-        packed.extra = read_caller_id(headers)
+        packed.extra = read_caller(headers, with_trace=self._paths.passes_traces)
         request.pop("body", None)  # the packed request has a copy
         stream = self._clients.stream(packed, scope["delivered_bytes"])
         try:
@@ -189,7 +189,7 @@ class AppRequests:
         """Return the response for an error of the cluster, with advice for HTTP."""
         log_if_too_large(self._log, reply.status, self._paths.max_body_bytes)
         if reply.reason == "handler_error":
-            return APP_FAILED
+            return PlainTextResponse(APP_FAILED, 500, {"x-request-id": reply.request})
         if reply.reason == "exhausted" and reply.may_have_run and method not in self._repeatable:
             error = f"its worker died or timed out, and a {method} runs at most once"
             reply = replace(reply, error=f"{error}; --retry-post lets POST and PATCH run again")

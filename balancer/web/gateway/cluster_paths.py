@@ -47,6 +47,7 @@ class ClusterPaths:
         self.deadline_s: float = cluster["deadline_s"]
         self.deadline_max_s: float = cluster["deadline_max_s"]
         self.keeps_slow_workers: bool = cluster.get("keeps_slow_workers", False)
+        self.passes_traces: bool = cluster.get("otel", False)
         self.stream_idle_s: float = cluster["stream_idle_s"]
         self.client_limit: int = cluster["client_limit"]
         self.max_body_bytes: int = cluster["max_body_bytes"]

@@ -13,7 +13,7 @@ from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.http_request import (
     RawHeaders,
-    read_caller_id,
+    read_caller,
     read_headers,
     read_options,
     read_payload,
@@ -75,7 +75,7 @@ class FunctionRequests:
             body_max=paths.max_body_bytes, total_max=paths.queue_limit_bytes
         ) as share:
             packed = _pack(await read_payload(receive, headers, share), path[1:] or None, options)
-            packed.extra = read_caller_id(headers)
+            packed.extra = read_caller(headers, with_trace=self._paths.passes_traces)
             format = accepted_format(headers.get(b"accept", b""))
             if format is None:
                 return await self._clients.send(packed)

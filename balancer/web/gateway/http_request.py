@@ -16,6 +16,7 @@ from balancer.web.gateway.http_response import USE_AN_APP, Refusal
 from balancer.web.gateway.request_body import BodyShare, read_body
 from balancer.web.gateway.upload import only_file
 from balancer.wire.request_names import CALLER_ID_CHARACTERS_MAX
+from balancer.wire.trace_context import parent_in
 
 BINARY = "application/octet-stream"
 FORM = "multipart/form-data"
@@ -25,7 +26,7 @@ _JSON_TYPES = re.compile(r"|.*json.*|text/plain|application/x-www-form-urlencode
 _QUALITY = re.compile(rb";\s*q\s*=\s*([01](?:\.\d*)?|\.\d+)")
 UNPACK_STEP_BYTES = 1 << 20
 _CODING_HEADERS = (b"content-encoding", b"transfer-encoding")
-_LIST_HEADERS = (b"accept", *_CODING_HEADERS)
+_LIST_HEADERS = (b"accept", b"tracestate", *_CODING_HEADERS)
 _NO_COMPRESSION = ("", "identity", "chunked", "utf-8", "utf8")
 """The parser has already joined the chunks. Some clients name their character set as a coding."""
 
@@ -91,10 +92,13 @@ def read_options(headers: RawHeaders, *, default_timeout_s: float, max_s: float)
     }
 
 
-def read_caller_id(headers: RawHeaders) -> dict[str, str] | None:
-    """Return the field that passes the request's X-Request-Id on to the cluster, if it has one."""
+def read_caller(headers: RawHeaders, *, with_trace: bool) -> dict[str, str] | None:
+    """Return the fields that pass the caller's X-Request-Id and trace on to the cluster, if any."""
     caller_id = _text(headers, "X-Request-Id") if b"x-request-id" in headers else None
-    return {"caller_id": caller_id[:CALLER_ID_CHARACTERS_MAX]} if caller_id else None
+    fields = {"caller_id": caller_id[:CALLER_ID_CHARACTERS_MAX]} if caller_id else {}
+    if with_trace:
+        fields |= parent_in({name: _text(headers, name) for name in ("traceparent", "tracestate")})
+    return fields or None
 
 
 def _text(headers: RawHeaders, name: str) -> str | None:

@@ -107,6 +107,8 @@ def _json_problem(part: object, is_key: bool) -> str:
 def reply_headers(reply: Reply) -> dict[str, str]:
     """Return the HTTP response headers that carry the metadata of the cluster's reply."""
     headers = {"X-Attempts": str(reply.attempts)}
+    if reply.request:
+        headers["x-request-id"] = reply.request
     if reply.worker:
         headers["X-Worker"] = reply.worker
     if reply.sticky:
@@ -120,11 +122,12 @@ def reply_headers(reply: Reply) -> dict[str, str]:
 
 
 def with_request_id(send: Send, request_id: bytes) -> Send:
-    """Wrap ``send`` so that the response has the header X-Request-Id."""
+    """Wrap ``send`` so that the response repeats the caller's id in X-Request-Id."""
 
     async def send_with_id(message: Message) -> None:
         if message["type"] == "http.response.start":
-            message["headers"] = [*message["headers"], (b"x-request-id", request_id)]
+            others = [one for one in message["headers"] if one[0] != b"x-request-id"]
+            message["headers"] = [*others, (b"x-request-id", request_id)]
         await send(message)
 
     return send_with_id
@@ -137,6 +140,8 @@ def error_fields(reply: Reply) -> dict[str, object]:
         "reason": reply.reason,
         "may_have_run": reply.may_have_run,
     }
+    if reply.request:
+        fields["request"] = reply.request
     if reply.tried:
         fields["tried"] = [{"worker": t.worker, "why": t.why, "ms": t.ms} for t in reply.tried]
     if reply.retry_after_ms is not None:

@@ -1,4 +1,9 @@
-"""Describe the paths of the cluster as an OpenAPI document."""
+"""Describe the paths of the cluster as an OpenAPI document.
+
+It has the built-in types, unions, ``Literal``, ``bytes``, dataclasses, ``TypedDict`` and pydantic
+models. Any other type allows any value. Like the overview at ``/``, it lists the parameters of a
+function that has several, and shows how to send the token.
+"""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -93,6 +98,7 @@ _ERROR_SCHEMA = {
     "properties": {
         "error": {"type": "string", "description": "What went wrong, for people."},
         "reason": {"type": "string", "description": "One word for programs."},
+        "request": {"type": "string", "description": "The request's id in the cluster's log."},
         "may_have_run": {
             "type": "boolean",
             "description": "False if no handler can have done the work.",

@@ -3,6 +3,10 @@
 The files have no names, so nothing is left when a process is killed. One thread makes all their
 calls that may wait. A slow disk therefore holds up no small request, and a file is closed only
 after its last read or write.
+
+The files are in ``TMPDIR``, else in ``/tmp``, and if that is read-only, in the runtime directory.
+They hold the bodies of requests above 64 KiB, which each worker reads from the start, and the
+responses or chunks of local workers above 256 KiB. ``unsent_bodies.py`` moves others here.
 """
 
 import asyncio

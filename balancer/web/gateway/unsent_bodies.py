@@ -2,6 +2,9 @@
 
 If there are too many, the oldest move to temporary files. So slow clients read from the disk, and
 the responses of fast clients never reach it.
+
+If the disk has no room, up to FULL_DISK_MEMORY_BYTES_MAX more wait in memory. Beyond that,
+downloads are ended, and the log says so.
 """
 
 import asyncio

@@ -1,4 +1,8 @@
-"""Let uploads that travel in messages wait for each other, so that they do not fill the queue."""
+"""Let uploads that travel in messages wait for each other, so that they do not fill the queue.
+
+Bodies travel in messages with ``endpoints`` or ``--on``. ``max_body`` then holds for body and
+headers together. An upload waits in its file, at most until its deadline.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator

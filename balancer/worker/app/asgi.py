@@ -3,10 +3,13 @@
 Each request is a task. The loop reads the lane when its descriptor is readable, and never waits in
 it. The lane is free when the response has ended. What follows then, such as a background task, runs
 beside later requests. With ``--concurrency``, ``lanes/apps.py`` takes the place of ``AsgiLane``.
+
+A task that the import or the factory starts runs on this loop, too. If one of them fails because no
+loop is running, the worker starts again and imports inside the loop. Work in the lifespan avoids
+that second start.
 """
 
 import asyncio
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from contextvars import copy_context
@@ -18,6 +21,7 @@ from balancer.worker.app.exchange import SILENCE_S, Exchange
 from balancer.worker.app.lane import Lane
 from balancer.worker.app.lifespan import AsgiApp, Lifespan
 from balancer.worker.async_handlers import process_loop
+from balancer.worker.error_log import log_error
 from balancer.worker.handler import current_request
 from balancer.worker.request_loop import Listen, WorkerSetup
 from balancer.worker.sockets.polls import DescriptorSet
@@ -56,7 +60,7 @@ async def _end_background_tasks(calls: set[asyncio.Task[None]], stop_grace_s: fl
         await asyncio.wait(calls, timeout=stop_grace_s * TASKS_SHARE_OF_GRACE)
     if left := [call for call in calls if not call.done()]:
         fix = "raise --stop-grace to let them finish"
-        print(f"background tasks are cancelled ({len(left)}): {fix}", file=sys.stderr)
+        log_error(f"background tasks are cancelled ({len(left)}): {fix}", level="warning")
         for call in left:
             call.cancel()
         await asyncio.wait(left, timeout=stop_grace_s * CLEANUP_SHARE_OF_GRACE)

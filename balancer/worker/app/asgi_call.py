@@ -10,6 +10,7 @@ from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange
 from balancer.worker.app.lifespan import AsgiApp, Message
 from balancer.worker.app.request_body import body_bytes_of, open_body
 from balancer.worker.handler import own_request
+from balancer.worker.traced_calls import span_of
 
 ONE_MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 """A request's body up to this size is one message. Some applications read only the first."""
@@ -43,15 +44,16 @@ class AsgiCall:
         """Run the application to its end."""
         exchange = self._exchange
         own_request.set(exchange.current)
-        try:
-            with open_body(exchange.request) as self._body:
-                await app(scope_of(exchange.request, state), self._receive, self._send)
-            if not (exchange.response.is_complete or exchange.client_has_left):
-                raise RuntimeError("the application returned without completing its response")
-        except BaseException as error:
-            is_expected = exchange.is_ended or self.is_cancelled
-            if not (is_expected and isinstance(error, asyncio.CancelledError)):
-                exchange.fail(error)
+        with span_of(exchange):
+            try:
+                with open_body(exchange.request) as self._body:
+                    await app(scope_of(exchange.request, state), self._receive, self._send)
+                if not (exchange.response.is_complete or exchange.client_has_left):
+                    raise RuntimeError("the application returned without completing its response")
+            except BaseException as error:
+                is_expected = exchange.is_ended or self.is_cancelled
+                if not (is_expected and isinstance(error, asyncio.CancelledError)):
+                    exchange.fail(error)
         if not exchange.is_ended:
             self._end()
 

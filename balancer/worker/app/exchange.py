@@ -10,16 +10,23 @@ Worker and balancer take turns. With its turn, the worker sends the first of the
 - After a silence, an empty chunk. Before the response, a question whether the client still waits.
 
 The application's thread does this as it writes. If it is busy while parts wait, the ticker does.
+
+No part waits more than about 20 ms for a later one, unless native code holds the GIL. The head of
+server-sent events waits for half a second at most. The application waits while it is
+CHUNK_BYTES_MAX ahead of the chunks that are under way.
+
+Parts that nobody reads are dropped, up to DROPPED_BYTES_MAX or the time of a request. The
+application then gets a BrokenPipeError, and the log says so. Until then, a HEAD for an endless WSGI
+stream holds its worker, and an ASGI call counts as a background task. A client that leaves after
+the complete body of a WSGI response has no effect.
 """
 
-import sys
 from contextlib import AbstractContextManager
 from math import inf
 from time import monotonic
 from typing import Protocol
 
 from balancer.errors.handler import Decline, Retry
-from balancer.text.printable_text import printable_block
 from balancer.text.units import format_size_bytes
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
@@ -28,7 +35,8 @@ from balancer.wire.worker_messages import CHUNK_HEADER, encode_bytes, encode_val
 from balancer.worker.app.response import AppResponse
 from balancer.worker.app.response_file import ResponseFile, whole_body
 from balancer.worker.app.ticker import TICK_S
-from balancer.worker.exception_text import describe, format_traceback
+from balancer.worker.error_log import log_error
+from balancer.worker.exception_text import describe
 from balancer.worker.handler import Current
 from balancer.worker.replies import current_for, reply_to_error, reply_to_too_large
 
@@ -83,12 +91,12 @@ class Exchange:
     """The application needs the worker no longer."""
     is_over = False
     """The last reply has been sent, or nobody is left to get it."""
+    error_reply: list[bytes] | None = None
 
     _has_turn = True
     _has_part = False
     _has_told_end = False
     _is_refused = False
-    _error_reply: list[bytes] | None = None
     _chunk_file: ResponseFile | None = None
     _held_until = inf
     _look_at = 0.0
@@ -102,13 +110,13 @@ class Exchange:
         self.tells_end_of_body = False
         """True if the client is to be released before the application has ended."""
         self._lane = lane
-        self._task = task
+        self.task = task
         self._may_stream = task.stream is not None
         self._turn_changed_at = self._began_at = now
 
     def current(self) -> Current:
         """Return the result of ``current()``. Each chunk has its own deadline."""
-        return current_for(self._task, self._began_at)
+        return current_for(self.task, self._began_at)
 
     # --- the application --------------------------------------------------------------------------
 
@@ -133,7 +141,7 @@ class Exchange:
 
     def _drop(self, part: bytes, now: float) -> None:
         """Count a part that nobody reads. Without a limit, an endless body would never end."""
-        limit_s = self._task.remaining_s or inf
+        limit_s = self.task.remaining_s or inf
         self._drop_until = min(self._drop_until, now + limit_s)
         self._dropped_bytes += len(part)
         if now > self._drop_until or self._dropped_bytes > DROPPED_BYTES_MAX:
@@ -141,7 +149,8 @@ class Exchange:
             limit = f"for {limit_s:.0f} s" if is_late else format_size_bytes(DROPPED_BYTES_MAX)
             problem = f"the application has written {limit} to a client that reads no more"
             if not self._is_refused:
-                print(f"request {self._task.id!r} is stopped: {problem}", file=sys.stderr)
+                text = f"request {self.task.id!r} is stopped: {problem}"
+                log_error(text, request=self.task.id, level="warning")
             self._is_refused = True
             raise NoReader(problem)
 
@@ -157,13 +166,12 @@ class Exchange:
         """Log an exception of the application. It ends a response that is not complete."""
         if isinstance(error, NoReader):
             return
-        if self.is_ended or self.response.is_complete or self._error_reply is not None:
-            trace = printable_block(format_traceback(error))
-            print(f"request {self._task.id!r} failed after its response: {trace}", file=sys.stderr)
+        if self.is_ended or self.response.is_complete or self.error_reply is not None:
+            log_error(f"request {self.task.id!r} failed after its response", error, self.task.id)
             return
         if self.is_stream and isinstance(error, Decline | Retry):
             error = RuntimeError(f"{describe(error)} (raised after the first chunk)")
-        self._error_reply = reply_to_error(self._task, error)
+        self.error_reply = reply_to_error(self.task, error)
 
     def end(self) -> None:
         """Note that the application needs the worker no longer, and send what can be sent."""
@@ -241,7 +249,7 @@ class Exchange:
         if task.stream == worker_messages.CLOSE:
             self._leave()
         elif task.stream == worker_messages.NEXT:
-            self._task, self._began_at = self._task._replace(remaining_s=task.remaining_s), now
+            self.task, self._began_at = self.task._replace(remaining_s=task.remaining_s), now
         return True
 
     def _leave(self) -> None:
@@ -257,21 +265,21 @@ class Exchange:
         if self.is_stream:
             if self.response.unsent_bytes:
                 return None
-            return self._error_reply or worker_messages.END_REPLY
-        if self._error_reply is not None:
-            return self._error_reply
+            return self.error_reply or worker_messages.END_REPLY
+        if self.error_reply is not None:
+            return self.error_reply
         if self._fits():
             return encode_value(self._with_head(self._whole_body()))
         if self._may_stream:
             return None
-        return reply_to_too_large(self._task, self.response.unsent_bytes, self._lane.max_body_bytes)
+        return reply_to_too_large(self.task, self.response.unsent_bytes, self._lane.max_body_bytes)
 
     def _next_chunk(self) -> list[bytes] | None:
         if self.client_has_left or not self._may_stream:
             return None
         if not self.is_stream:
             is_held = self.response.is_complete and monotonic() < self._held_until and self._fits()
-            has_begun = self.is_ended or (self._has_part and self._error_reply is None)
+            has_begun = self.is_ended or (self._has_part and self.error_reply is None)
             return self._chunk() if has_begun and not is_held else None
         if self.response.unsent_bytes:
             return self._chunk()

@@ -12,9 +12,11 @@ from balancer.worker import fork_guard, streams
 from balancer.worker.app.exchange import Exchange
 from balancer.worker.app.http_tasks import open_exchange
 from balancer.worker.app.ticker import Ticker
+from balancer.worker.background_work import background_work
 from balancer.worker.handler import current_request
 from balancer.worker.handler_calls import last_reply
 from balancer.worker.request_loop import WorkerSetup
+from balancer.worker.traced_calls import record_lost
 
 if TYPE_CHECKING:
     from balancer.worker.sockets.inbox import Inbox
@@ -68,8 +70,12 @@ class Lane:
 
     def _exchange_of(self, task: Task) -> Exchange | None:
         """Return the exchange that a task begins. Answer the task if it begins none."""
-        if task.is_ping:
-            opened: Exchange | list[bytes] = worker_messages.PONG_ALONE
+        opened: Exchange | list[bytes]
+        if task.asks_idle:
+            opened = worker_messages.encode_idle_answer(background_work())
+        elif task.is_ping:
+            record_lost(task)
+            opened = worker_messages.PONG_ALONE
         elif task.stream not in (None, BEGIN):
             opened = streams.answer_without_stream(task)
         else:

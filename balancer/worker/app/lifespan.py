@@ -1,12 +1,10 @@
 """Run the startup and the shutdown of an ASGI application."""
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from balancer.text.printable_text import printable_block
-from balancer.worker.exception_text import format_traceback
+from balancer.worker.error_log import log_error
 
 Message = Mapping[str, Any]
 AsgiApp = Callable[..., Awaitable[None]]
@@ -17,6 +15,7 @@ class Lifespan:
 
     def __init__(self, app: AsgiApp) -> None:
         self.state: dict[str, Any] = {}
+        self._event = "startup"
         self._events = asyncio.Queue[Message]()
         self._results = asyncio.Queue[Message]()
         self._task = asyncio.create_task(self._run(app))
@@ -25,6 +24,7 @@ class Lifespan:
         """Run the "startup" or the "shutdown". Raise RuntimeError if that fails."""
         if self._task.done():
             return
+        self._event = event
         self._events.put_nowait({"type": f"lifespan.{event}"})
         result = await self._results.get()
         if result["type"].endswith(".failed"):
@@ -49,8 +49,10 @@ class Lifespan:
         except Exception as error:
             # An application without a lifespan raises at once. ``announce`` raises a reported
             # failure. After any other exception, the specification has the server go on.
-            if has_lifespan and self._results.empty():
-                trace = printable_block(format_traceback(error))
-                print(f"the application's lifespan raised: {trace}", file=sys.stderr)
+            is_reported = not self._results.empty()
+            # The exception of a failed shutdown ends the process, and is logged then.
+            if has_lifespan and not (is_reported and self._event == "shutdown"):
+                what = "the application's lifespan raised"
+                log_error(what, error, is_printed_elsewhere=is_reported)
         finally:
             self._results.put_nowait({"type": "ended"})

@@ -25,6 +25,7 @@ from balancer.worker.handler import current_request
 from balancer.worker.request_loop import Listen
 from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
 from balancer.worker.sockets.polls import poll_for_main_thread
+from balancer.worker.traced_calls import span_of
 
 
 def serve(app: WSGIApplication, listen: Listen) -> None:
@@ -50,13 +51,14 @@ class WsgiCall:
         """Run the application to its end, and send its response."""
         exchange = self._exchange
         current_request.make_current = exchange.current
-        try:
-            with open_body(exchange.request) as body:
-                environ = environ_of(exchange.request, body)
-                environ["wsgi.multithread"] = self._is_in_thread
-                self._respond(app(environ, self._start_response))
-        except BaseException as error:
-            exchange.fail(error)
+        with span_of(exchange):
+            try:
+                with open_body(exchange.request) as body:
+                    environ = environ_of(exchange.request, body)
+                    environ["wsgi.multithread"] = self._is_in_thread
+                    self._respond(app(environ, self._start_response))
+            except BaseException as error:
+                exchange.fail(error)
         current_request.make_current = None
         with exchange.lock:
             exchange.end()

@@ -75,7 +75,7 @@ class Watchdog:
         who += " has" if is_only_task else " and others have"
         problem = f"blocked the event loop for {LOOKS_MAX * TICK_S:g} s"
         fix = "all requests of this worker wait: move this call to asyncio.to_thread"
-        log_stack(f"{who} {problem}, so {fix}", stack_of(frame))
+        log_stack(f"{who} {problem}, so {fix}", stack_of(frame), lane.task.id if lane else None)
 
 
 def _context_of(task: "asyncio.Task[object]", frame: FrameType | None) -> Context | None:

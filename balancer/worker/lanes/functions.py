@@ -12,14 +12,13 @@ from balancer.wire import worker_messages
 from balancer.wire.binary_task import BEGIN, Task
 from balancer.worker import streams
 from balancer.worker.decoding import TaskRefused, request_of
-from balancer.worker.exception_text import format_traceback
 from balancer.worker.handler import Handler, current_request
 from balancer.worker.handler_calls import answer_task, task_timeouts_s
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.router import ListenWithLanes, Router
 from balancer.worker.lanes.tasks import Tasks
 from balancer.worker.lanes.threads import Threads
-from balancer.worker.replies import encode_reply, log_problem, reply_to_error
+from balancer.worker.replies import encode_reply, log_failure, reply_to_error
 
 
 async def serve(handler: Handler, listen: ListenWithLanes) -> None:
@@ -66,6 +65,17 @@ class AsyncCall:
     async def run(self) -> None:
         """Call the handler and send its replies. Any exception is an answer."""
         lane = self._lane
+        if current_request.spans is None:
+            reply = await self._reply()
+        else:
+            span = current_request.spans.start(lane.task)
+            with span:
+                reply = await self._reply()
+            span.end(reply)
+        lane.finish(reply)
+
+    async def _reply(self) -> list[bytes] | None:
+        lane = self._lane
         try:
             reply = await self._last_reply()
         except TaskRefused as refused:
@@ -77,7 +87,7 @@ class AsyncCall:
                 reply = streams.reply_to_late_error(lane.task, error)
             else:
                 reply = reply_to_error(lane.task, error)
-        lane.finish(reply)
+        return reply
 
     async def _last_reply(self) -> list[bytes] | None:
         task = self._lane.task
@@ -124,4 +134,4 @@ class AsyncCall:
         try:
             await chunks.aclose()
         except Exception as error:
-            log_problem(self._lane.task, format_traceback(error))
+            log_failure(self._lane.task, error=error)

@@ -2,6 +2,9 @@
 
 A lane is an envelope: each peer, and each lane of a balancer, has one request at a time. The event
 loop does all I/O, so it also shows by its answers to the balancer's pulses that it is not blocked.
+
+After a restart of the balancer, the requests of the earlier one keep their lanes until they end or
+their time is over.
 """
 
 import asyncio
@@ -18,6 +21,7 @@ from balancer.wire.binary_task import BEGIN, Task
 from balancer.wire.encoding import Blob, WireError
 from balancer.wire.lane_messages import PROCESS, Notice
 from balancer.worker import streams
+from balancer.worker.background_work import background_work
 from balancer.worker.handler import current_request
 from balancer.worker.lanes.blocked_loop import TICK_S, Watchdog
 from balancer.worker.lanes.lane import Address, Lane
@@ -25,6 +29,7 @@ from balancer.worker.lanes.sockets import LaneSockets
 from balancer.worker.recycling import RecycleLimits
 from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
 from balancer.worker.stop_signal import StopSignal
+from balancer.worker.traced_calls import record_lost
 
 MESSAGES_PER_TURN = 64
 """After so many messages the tasks get their turn."""
@@ -160,7 +165,10 @@ class Router:
                 self.send(address, worker_messages.encode_error(400, str(error)))
 
     def _on_task(self, address: Address, lane: Lane | None, task: Task) -> None:
-        if task.is_ping:
+        if task.asks_idle:
+            self.send(address, worker_messages.encode_idle_answer(background_work()))
+        elif task.is_ping:
+            record_lost(task)
             self._on_ping(address)
         elif task.stream not in (None, BEGIN):
             if lane is None:

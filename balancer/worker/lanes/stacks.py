@@ -1,12 +1,10 @@
 """Log where one request of a worker with lanes is, while the worker goes on."""
 
-import sys
-from contextlib import suppress
 from traceback import extract_stack
 from types import FrameType
 
-from balancer.text.printable_text import printable_block
 from balancer.worker.async_handlers import FRAMES_PRINTED_MAX
+from balancer.worker.error_log import log_error
 
 
 def stack_of(frame: FrameType | None) -> list[str]:
@@ -18,7 +16,6 @@ def stack_of(frame: FrameType | None) -> list[str]:
     return lines
 
 
-def log_stack(what: str, stack: list[str]) -> None:
-    text = printable_block("\n".join([f"{what} (most recent call first):", *stack]))
-    with suppress(Exception):  # user code may have closed stderr
-        print(text, file=sys.stderr, flush=True)
+def log_stack(what: str, stack: list[str], request: str | None) -> None:
+    text = "\n".join([f"{what} (most recent call first):", *stack])
+    log_error(text, request=request, level="warning")

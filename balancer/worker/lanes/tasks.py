@@ -30,7 +30,8 @@ class Tasks:
 
     def _cancel(self, lane: Lane, task: asyncio.Task[None], is_late: bool) -> None:
         if is_late:
-            log_stack(f"request {lane.task.id!r} is cancelled here", where_task_waits(task))
+            request = lane.task.id
+            log_stack(f"request {request!r} is cancelled here", where_task_waits(task), request)
         lane.has_work_left = partial(self._thread_jobs.works_for, lane)
         # A task that is cancelled before its first step would run none of its code.
         self._loop.call_soon(task.cancel)

@@ -7,7 +7,6 @@ import asyncio
 import os
 import sys
 import threading
-import traceback
 from collections.abc import Callable
 from contextvars import copy_context
 from functools import partial
@@ -15,6 +14,7 @@ from queue import SimpleQueue
 from time import monotonic
 
 from balancer.wire import worker_messages
+from balancer.worker.error_log import log_error
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.stacks import log_stack, stack_of
 
@@ -28,6 +28,7 @@ class LaneThread(threading.Thread):
     def __init__(self, on_idle: Callable[["LaneThread"], None]) -> None:
         super().__init__(name="lane", daemon=True)
         self.jobs = SimpleQueue[Callable[[], None]]()
+        self.has_job = False
         self._on_idle = on_idle
 
     def run(self) -> None:
@@ -37,11 +38,12 @@ class LaneThread(threading.Thread):
         try:
             while True:
                 self.jobs.get()()
+                self.has_job = False
                 self._on_idle(self)
         except SystemExit as error:  # only in a child that the handler has forked
             os._exit(error.code if isinstance(error.code, int) else int(error.code is not None))
-        except BaseException:  # its lane would never be answered
-            traceback.print_exc()
+        except BaseException as error:  # its lane would never be answered
+            log_error("the thread of a lane raised", error)
             os._exit(1)
 
 
@@ -63,6 +65,7 @@ class Threads:
         lane.leave_loop()
         lane.on_cancel = partial(_log_if_late, lane, thread)
         lane.enter()
+        thread.has_job = True
         thread.jobs.put(partial(copy_context().run, work, lane))
 
     async def wait_until_idle(self, timeout_s: float) -> None:
@@ -81,4 +84,4 @@ def _log_if_late(lane: Lane, thread: LaneThread, is_late: bool) -> None:
     """Log where a thread is. Among the stacks of all threads at a kill, it is hard to find."""
     frame = sys._current_frames().get(thread.ident or 0) if is_late else None
     if frame is not None:  # a greenlet has none
-        log_stack(f"request {lane.task.id!r} takes too long here", stack_of(frame))
+        log_stack(f"request {lane.task.id!r} takes too long here", stack_of(frame), lane.task.id)

@@ -2,6 +2,9 @@
 
 A handler is a callable that takes one request or its items, a class with such instances, a class
 with a method ``batch`` that takes a list of requests, or a class with a method for each route.
+
+A method that requires several parameters serves a route if it has ``@task``, or if no other kind of
+method serves one. Otherwise it counts as a helper, and the log says so.
 """
 
 import importlib
@@ -9,6 +12,7 @@ import sys
 from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import TYPE_CHECKING, Any
 
+from balancer.text.similar_names import intended_name
 from balancer.worker.task import limits_of, unpack_option_of
 
 if TYPE_CHECKING:
@@ -168,10 +172,8 @@ def _attribute(module: ModuleType, path: str, spec: str) -> Any:
 
 
 def _similar(name: str, names: list[str]) -> str:
-    import difflib  # Needed only after a failure.
-
-    close = difflib.get_close_matches(name, names, n=1)
-    return f", did you mean {close[0]!r}?" if close else ""
+    intended = intended_name(name, [one for one in names if not one.startswith("__")])
+    return f", did you mean {intended!r}?" if intended else ""
 
 
 def _choices(owner: object, module: ModuleType) -> str:

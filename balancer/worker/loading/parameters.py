@@ -2,6 +2,14 @@
 
 ``inspect`` is slow to import, so a worker loads this module only if a function has more than the
 plain parameter for its request.
+
+A function that requires several parameters, or a keyword-only one, gets the items of its request. A
+list fills them by position, and a map by name. None stands for no arguments, and any other value is
+the first argument.
+
+A function that can be called with one argument gets the whole request, unless it has
+``unpack=True``. If it has further parameters, the log says so at the start. ``unpack=False`` ends
+that, and so does the name ``request`` or ``payload`` for the first one.
 """
 
 import inspect

@@ -1,5 +1,20 @@
 """Measure workers with --concurrency beside uvicorn and gunicorn. It needs Linux, wrk and the
-extra ``bench``. uvicorn uses uvloop if that is installed, unless UVICORN_LOOP=asyncio is set."""
+extra ``bench``. uvicorn uses uvloop if that is installed, unless UVICORN_LOOP=asyncio is set.
+
+Each server has the same number of workers, and the clients share the cores with them. This project
+runs with --concurrency, and gunicorn with as many --threads.
+
+Rates: the servers take turns. The figures are medians, with the range of the rounds' ratios. wrk
+sends the HTTP requests. For the calls, threads share one Client.
+
+Kills: threads send both kinds of requests in turn, and wait for the end of each. Each HTTP request
+has a connection of its own. If no worker has loaded the code, a kill is left out.
+
+Streams: the figures are for all processes of a server, with a concurrency of 1,020. Memory is the
+growth of their anonymous Pss, without the kernel's socket buffers. 20 streams are opened before,
+and count only for the CPU. A stream takes one descriptor, in the gateway. The gateway uses a third
+of its limit for connections, so 1,000 streams need a hard limit above 3,000.
+"""
 
 import argparse
 import os

@@ -14,7 +14,7 @@ import h11
 from tests.support.http import HttpClient
 from tests.web_apps.generated.program import CONTENT, Program
 
-OF_THE_SERVER = {b"date", b"server", b"connection", b"transfer-encoding"}
+OF_THE_SERVER = {b"date", b"server", b"connection", b"transfer-encoding", b"x-request-id"}
 UPLOAD_CHUNK_BYTES = 50_000
 
 

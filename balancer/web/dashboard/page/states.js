@@ -9,6 +9,7 @@ export const STATES = {
   ejected: { tone: "amber", sign: "▲" },
   draining: { tone: "grey", sign: "◒" },
   drained: { tone: "grey", sign: "○" },
+  stopping: { tone: "grey", sign: "◒" },
   down: { tone: "red", sign: "✕" },
   failed: { tone: "red", sign: "■" },
 };

@@ -18,9 +18,7 @@ const unannounced = new Map();
 
 export function drawWorkers(status, heardAt, onOpen) {
   receivedAt = heardAt;
-  const byPool = Map.groupBy
-    ? Map.groupBy(status.workers, (worker) => worker.pool)
-    : grouped(status.workers);
+  const byPool = grouped(status);
   for (const [name, part] of pools) {
     if (!byPool.has(name)) {
       part.section.remove();
@@ -47,14 +45,20 @@ export function tickWorkers() {
   for (const tile of tiles.values()) drawAge(tile);
 }
 
-function grouped(workers) {
-  const byPool = new Map();
-  for (const worker of workers) {
+// Return the workers by pool. A pool with a range is there even while it has no worker.
+function grouped(status) {
+  const byPool = new Map(status.pools.map((pool) => [pool.name, []]));
+  for (const worker of status.workers) {
     if (!byPool.has(worker.pool)) byPool.set(worker.pool, []);
     byPool.get(worker.pool).push(worker);
   }
+  for (const pool of status.pools) {
+    if (!hasRange(pool) && byPool.get(pool.name).length === 0) byPool.delete(pool.name);
+  }
   return byPool;
 }
+
+const hasRange = (facts) => facts?.workers_min !== facts?.workers_max;
 
 function poolNamed(name) {
   if (!pools.has(name)) {
@@ -73,7 +77,11 @@ function drawPool(part, workers, facts, onOpen) {
   const serving = workers.filter(isInRotation).length;
   const busy = workers.filter((worker) => worker.state === "busy").length;
   const words = [`${serving} of ${facts?.workers ?? workers.length} in rotation`, `${busy} busy`];
-  if (facts) words.push(...answersOf(facts), ...failuresIn(facts.tries, workers));
+  if (hasRange(facts)) {
+    if (workers.length === 0) words.splice(0, words.length, "starts a worker on demand");
+    words.unshift(`${facts.workers} of ${facts.workers_min}..${facts.workers_max} workers`);
+  }
+  if (facts) words.push(...answersOf(facts), ...failuresIn(facts, workers));
   setText(part.summary, words.join(" · "));
   workers.forEach((worker, place) => {
     const tile = tileOf(worker, onOpen);
@@ -94,9 +102,11 @@ function answersOf(facts) {
   return words;
 }
 
-function failuresIn(tries, workers) {
-  // `tries` has every request of a batch, but a worker dies only once.
-  const failures = { ...tries, died: workers.reduce((sum, worker) => sum + worker.died, 0) };
+function failuresIn(facts, workers) {
+  // `tries` has every request of a batch, but a worker dies only once. With a range, the deaths
+  // include those in slots that are spare now.
+  const died = hasRange(facts) ? facts.died : workers.reduce((sum, one) => sum + one.died, 0);
+  const failures = { ...facts.tries, died };
   return ["timeout", "died", "garbled"]
     .filter((end) => failures[end])
     .map((end) => `${count(failures[end])} ${end}`);

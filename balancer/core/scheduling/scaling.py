@@ -1,0 +1,222 @@
+"""Start and stop the workers of a pool with a range.
+
+The rule: a request that waits for busy workers gets a new one, and a worker that has been idle for
+``scale_down_after`` stops.
+
+Only the worker knows whether it has background work. So it is asked before it is stopped, and gets
+no request until it has answered.
+
+- No more workers start than requests wait for them. Hedging starts none.
+- With lanes, the workers up to the lower bound share the requests. Each further one gets what finds
+  those before it full.
+- The queue has extra room for what the missing workers would hold.
+- A slot is free when its last process has ended.
+- A worker that dies is restarted, and then stops if it is idle. One that cannot start is retried
+  for ``scale_down_after``.
+- A worker whose event loop is blocked cannot say whether it is idle. Without lanes, it is killed
+  only if a request waits for it after ``try_timeout``.
+"""
+
+from collections.abc import Iterator
+
+from balancer.core.core_state import CoreState
+from balancer.core.events import (
+    AskIdle,
+    IdleAnswered,
+    IdleDue,
+    IdleUnanswered,
+    StartWorker,
+    StopWorker,
+    Why,
+)
+from balancer.core.outcomes.workers import Workers
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.spare_slots import Spare, by_number
+from balancer.core.pools.worker_states import IN_ROTATION, Signal, State
+from balancer.core.requests.queue import Queue
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.scheduling.overflow import may_overflow
+from balancer.core.scheduling.scheduler import Scheduler
+
+ASK_AGAIN_MIN_S = 0.1
+"""A worker that had to stay is not asked sooner, however short ``scale_down_after`` is."""
+_COMING = {State.DOWN, State.CONNECTING}
+
+
+class Scaling:
+    """Keeps the number of workers of each pool within its range, and as the requests need it."""
+
+    def __init__(
+        self, core: CoreState, queue: Queue, scheduler: Scheduler, workers: Workers
+    ) -> None:
+        self._core = core
+        self._queue = queue
+        self._scheduler = scheduler
+        self._workers = workers
+
+    def follow(self, now: float) -> None:
+        """Start the workers that are needed after an event, and time those that may not be."""
+        for pool in self._core.pools.order:
+            if pool.spares:
+                self._grow(pool)
+            if pool.idle_alarm is None and _has_surplus(pool):
+                self._set_idle_timer(pool, now)
+
+    # --- more workers -----------------------------------------------------------------------------
+
+    def _grow(self, pool: Pool) -> None:
+        """Start workers until the pool has its lower bound, and each request that waits has a
+        place in a worker that is about to come."""
+        bounds = pool.settings.range
+        is_too_small = bounds is None or len(pool.members) < bounds.least
+        if not (is_too_small or self._queue.places):
+            return
+        free = sorted([one for one in pool.spares if pool.spares[one] is Spare.FREE], key=by_number)
+        while free and (bounds is None or len(pool.members) < bounds.least):
+            self._start(pool, free.pop(0))
+        if bounds is None or not free:
+            return
+        coming = [one for one in pool.members.values() if one.state in _COMING]
+        places = len(coming) * bounds.concurrency
+        for request in self._waiting_for(pool):
+            if places:
+                places -= 1
+            elif usable := [one for one in free if one not in request.placement.excluded]:
+                free.remove(usable[0])
+                self._start(pool, usable[0])
+                places = bounds.concurrency - 1
+                if not free:
+                    return
+
+    def _waiting_for(self, pool: Pool) -> Iterator[Request]:
+        """Yield the waiting requests that a new worker of this pool would take. Those that wait
+        for the worker of the same session key need only one."""
+        keys: set[bytes] = set()
+        for request in self._queue.all_in(pool):
+            affinity = request.placement.affinity
+            if not _needs_new_worker(request, pool):
+                continue
+            if affinity is None or not affinity.may_wait or request.runs.attempts:
+                yield request
+            elif affinity.key_hash not in keys:
+                keys.add(affinity.key_hash)
+                yield request
+        for full in self._core.pools.order:
+            if not full.spares:
+                for request in self._overflowing(full, pool):
+                    if _needs_new_worker(request, pool):
+                        yield request
+
+    def _overflowing(self, full: Pool, pool: Pool) -> Iterator[Request]:
+        """Yield the requests that wait for ``full``, and that a worker of ``pool`` would take."""
+        if full.overflow is pool:
+            for request in self._queue.all_in(full):
+                if may_overflow(request, pool) and not _has_idle_for(request, full):
+                    yield request
+
+    def _start(self, pool: Pool, slot: str) -> None:
+        self._core.pools.add(slot, pool.name)
+        self._core.actions.append(StartWorker(slot))
+
+    # --- fewer workers ----------------------------------------------------------------------------
+
+    def _set_idle_timer(self, pool: Pool, now: float) -> None:
+        """Set the pool's timer for when the first of its workers can have been idle long enough."""
+        since = min([one.idle_since for one in _idle_workers(pool)], default=now)
+        due_at = max(now, min(since, now) + self._core.limits.scale_down_after_s)
+        pool.idle_alarm = self._core.timers.set(due_at, IdleDue(pool.name))
+
+    def reconfigure(self) -> None:
+        """Have the timers set again, because ``scale_down_after`` may have changed."""
+        for pool in self._core.pools.order:
+            self._core.timers.cancel(pool.idle_alarm)
+            pool.idle_alarm = None
+
+    def on_idle_due(self, event: IdleDue, now: float) -> None:
+        """Ask the workers that have been idle long enough, the highest number first."""
+        pool = self._core.pools.named(event.pool)
+        pool.idle_alarm = None
+        for member in sorted(_idle_workers(pool), key=_number_of, reverse=True):
+            if member.idle_since + self._core.limits.scale_down_after_s > now:
+                continue
+            if self._is_awaited(member):
+                self._keep(member, now)
+            elif _has_surplus(pool) and pool in self._core.pools.order:
+                self._core.pools.move(member, Signal.ASKED)
+                self._await_answer(member, now)
+                self._core.actions.append(AskIdle(member.worker))
+
+    def on_idle_answered(self, event: IdleAnswered, now: float) -> None:
+        """Stop the worker, unless it has background work or has become necessary meanwhile."""
+        member = self._core.pools.find(event.worker)
+        if member is None or member.state is not State.ASKED:
+            return
+        self._core.timers.cancel(member.alarm)
+        member.alarm = None
+        pool = member.pool
+        bounds = pool.settings.range
+        is_needed = bounds is None or pool.serving < bounds.least or self._is_awaited(member)
+        if is_needed or event.background_work:
+            self._keep(member, now)
+            self._core.pools.move(member, Signal.READY)
+            self._scheduler.reschedule_all(now)
+        else:
+            self._core.actions.append(StopWorker(member.worker))
+            self._workers.on_slot_spare(member.slot, pool, Spare.STOPPING, now)
+
+    def on_idle_unanswered(self, event: IdleUnanswered, now: float) -> None:
+        """Kill a worker that does not answer, but only if a request waits for it, and no other
+        worker starts. Background work may block its event loop for long."""
+        member = self._core.pools.find(event.worker)
+        if member is None or member.state is not State.ASKED:
+            return
+        if self._is_awaited(member) and Spare.STARTING not in member.pool.spares.values():
+            self._workers.kill(member, Why.DIED, now, is_unneeded=False)
+            self._scheduler.must_reschedule = True
+        else:
+            self._await_answer(member, now)
+
+    def _await_answer(self, member: Member, now: float) -> None:
+        due_at = now + self._core.limits.first_ping_timeout_s
+        member.alarm = self._core.timers.set(due_at, IdleUnanswered(member.worker))
+
+    def _keep(self, member: Member, now: float) -> None:
+        member.idle_since = now + max(0.0, ASK_AGAIN_MIN_S - self._core.limits.scale_down_after_s)
+
+    def _is_awaited(self, member: Member) -> bool:
+        """Return True if a waiting request may go to this worker."""
+        return self._queue.first_for(member) is not None or any(
+            member.slot not in request.placement.excluded
+            for full in self._core.pools.order
+            for request in self._overflowing(full, member.pool)
+        )
+
+
+def _needs_new_worker(request: Request, pool: Pool) -> bool:
+    """Return True if a request waits only because the pool has no free worker for it."""
+    if _has_idle_for(request, pool):
+        return False
+    placement = request.placement
+    waits_for_key = placement.affinity is not None and placement.affinity.awaited_slot is not None
+    if not (waits_for_key or request.waits.is_deferred or placement.needs_own_process):
+        return True
+    usable = [one for one in pool.members.values() if one.slot not in placement.excluded]
+    return not any(one.state in IN_ROTATION for one in usable)
+
+
+def _has_idle_for(request: Request, pool: Pool) -> bool:
+    return any(slot not in request.placement.excluded for slot in pool.idle)
+
+
+def _has_surplus(pool: Pool) -> bool:
+    bounds = pool.settings.range
+    return bounds is not None and pool.serving > bounds.least
+
+
+def _idle_workers(pool: Pool) -> list[Member]:
+    """Return the workers without any request. One with lanes is in ``idle`` while it has room."""
+    return [member for member in pool.idle.values() if not member.load]
+
+
+def _number_of(member: Member) -> tuple[int, str]:
+    return by_number(member.slot)

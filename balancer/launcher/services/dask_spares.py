@@ -1,0 +1,94 @@
+"""Keep track of the spare slots of pools on Dask, and tell the balancer of each change."""
+
+from collections.abc import Iterable
+
+from balancer.config.pools import PoolConfig
+from balancer.launcher.context import LauncherContext
+from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+
+
+class DaskSpares:
+    """The slots on Dask that get a worker only on demand.
+
+    A slot that becomes spare is not free until the Dask process reports that its last process has
+    ended. Only a free slot starts a worker.
+    """
+
+    def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor) -> None:
+        self._context = context
+        self._supervisor = supervisor
+        self.names = supervisor.spare_on_engine
+        self.starting = supervisor.starting_on_engine
+        """The slots that were spare, until their worker is in use or has failed."""
+        self._free: set[str] = set()
+        self._pools: dict[str, PoolConfig] = {}
+        """By slot, spare or not."""
+
+    def follow_config(self) -> None:
+        """Apply the latest numbers of workers. A new slot of a range is spare, unless it is one of
+        those with which the cluster starts."""
+        pools = self._context.config.pools
+        for pool in pools:
+            if pool.workers_min is not None:
+                first = 0 if self._pools else pool.first_workers
+                self.names.update(pool.slots[first:] - self._pools.keys())
+        self._pools = {slot: pool for pool in pools for slot in pool.slots}
+        self.names.intersection_update(self._pools)
+        self.starting.intersection_update(self._pools)
+        self._free &= self.names
+
+    def tell_balancer(self) -> None:
+        """Name the spare slots to a balancer that has just got a configuration."""
+        for slot in self._pools:
+            if slot in self.names:
+                self._tell(slot)
+
+    def start(self, slot: str) -> bool:
+        """Let a free slot have a worker. Return False if it is not free."""
+        is_free = slot in self._free
+        if is_free:
+            self._free.remove(slot)
+            self.names.remove(slot)
+            self.starting.add(slot)
+        self._tell(slot)
+        return is_free
+
+    def stop(self, slot: str) -> bool:
+        """Make a slot spare. Return False if it is spare already, or is no longer configured."""
+        if slot in self.names or slot not in self._pools:
+            return False
+        self.names.add(slot)
+        self.starting.discard(slot)
+        self._tell(slot)
+        return True
+
+    def is_above_lower_bound(self, slot: str) -> bool:
+        """Return True if the slot's pool may have one worker less."""
+        pool = self._pools.get(slot)
+        return pool is not None and self._number_now(pool) > pool.count.least
+
+    def on_free(self, slots: Iterable[str]) -> None:
+        """Record that these spare slots have no process."""
+        for slot in slots:
+            if slot in self.names and slot not in self._free:
+                self._free.add(slot)
+                self._tell(slot)
+
+    def record(self, slot: str, step: int) -> None:
+        """Count a start on demand (+1) or a stop for idleness (-1) for the log."""
+        pool = self._pools[slot]
+        if pool.workers_min is not None:
+            self._supervisor.scaling_log.record(pool.name, step, self._number_now(pool))
+
+    def _tell(self, slot: str) -> None:
+        pool = self._pools.get(slot)
+        if pool is None:
+            return
+        send = self._context.send_to_balancer
+        if slot in self.names:
+            send({"op": "spare", "slot": slot, "pool": pool.name, "is_free": slot in self._free})
+        else:
+            send({"op": "add", "slot": slot, "pool": pool.name})
+
+    def _number_now(self, pool: PoolConfig) -> int:
+        return len(set(pool.slots) - self.names)

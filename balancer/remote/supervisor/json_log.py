@@ -1,0 +1,63 @@
+"""Write the log of ``failover-cluster worker --log-format json``, as a cluster's launcher does.
+
+Only another process sees all that a worker prints, such as the stack of a crash. So with this
+option a worker without a key has a parent, too, but one that restarts nothing.
+"""
+
+import signal
+from collections.abc import Sequence
+from types import SimpleNamespace
+
+from balancer.launcher.log import Console
+from balancer.process.child_process import NoProcess, Process
+from balancer.process.event_loop import Loop
+from balancer.process.worker_reports import Report, read_reports
+from balancer.text.app_names import without_arguments
+from balancer.worker.exit_codes import EXIT_BOOT_ERROR
+
+CLOSE_TIMEOUT_S = 1.0
+
+
+class JsonLog:
+    """The log of one worker and its supervisor, on stderr."""
+
+    def __init__(self, options: SimpleNamespace) -> None:
+        self.name: str = options.name or without_arguments(options.handler)
+        self._console = Console("json")
+        self._console.release()
+
+    def write(self, text: str, level: str = "info") -> None:
+        self._console.write(self.name, text, level, worker=self.name)
+
+    def write_output(self, line: str) -> None:
+        self._console.write_output(self.name, line, worker=self.name)
+
+    def close(self) -> None:
+        self._console.close(CLOSE_TIMEOUT_S)
+
+
+def run_worker(command: Sequence[str], log: JsonLog) -> int:
+    """Run a worker without a key, and pass signals on to it. Return its exit code, which is
+    negative for a signal."""
+
+    def on_report(report: Report | None) -> None:
+        match report:
+            case {"event": "ready", "endpoint": address}:
+                log.write(f"worker {log.name} is ready on {address}")
+            case {"traceback": text} | {"error": text}:
+                log.write(f"cannot start:\n{text}", "error")
+
+    loop = Loop()
+    loop.on_signal(signal.SIGTERM, lambda: process.signal(signal.SIGTERM))
+    loop.on_signal(signal.SIGINT, lambda: process.signal(signal.SIGTERM))
+    loop.on_signal(signal.SIGABRT, lambda: process.abort())
+    try:
+        process = Process(command, loop.selector, log.write_output)
+    except NoProcess as error:
+        log.write(f"cannot start: {error}", "error")
+        return EXIT_BOOT_ERROR
+    reports = read_reports(process.connection, loop.selector, on_report)
+    loop.on_exit(process, reports.finish)
+    while process.exit_code is None:
+        loop.turn()
+    return process.exit_code

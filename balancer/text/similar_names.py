@@ -1,0 +1,29 @@
+"""Find the name that a user has misspelt or abbreviated, for "did you mean" in messages."""
+
+from collections.abc import Collection
+
+SIMILARITY_MIN = 0.8
+"""difflib's ratio from which a word counts as misspelt. Its default, 0.6, pairs unrelated words."""
+ABBREVIATION_CHARACTERS_MIN = 3
+TYPO_CHARACTERS_MIN = 4
+
+
+def intended_name(word: str, names: Collection[str]) -> str | None:
+    """Return the name that the word misspells, or the only one that begins with it, or None."""
+    import difflib  # Needed only after a mistake.
+
+    misspelt = difflib.get_close_matches(word, names, n=1, cutoff=SIMILARITY_MIN)
+    misspelt += [name for name in names if _is_typo(word, name)]
+    if misspelt:
+        return misspelt[0]
+    longer = [name for name in names if name.startswith(word)]
+    return longer[0] if len(longer) == 1 and len(word) >= ABBREVIATION_CHARACTERS_MIN else None
+
+
+def _is_typo(word: str, name: str) -> bool:
+    """Return True if one letter is wrong or two are swapped. In a short word, that lowers the ratio
+    below SIMILARITY_MIN."""
+    if len(word) != len(name) or len(word) < TYPO_CHARACTERS_MIN:
+        return False
+    pairs = [(typed, right) for typed, right in zip(word, name, strict=True) if typed != right]
+    return len(pairs) == 1 or (len(pairs) == 2 and pairs[0] == pairs[1][::-1])

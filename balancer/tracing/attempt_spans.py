@@ -1,0 +1,136 @@
+"""The spans that a worker records: its own attempts, and those that other workers have lost.
+
+A worker that dies exports nothing. The balancer therefore passes each attempt that ended without a
+reply on to another worker (``server/reports/lost_attempts.py``).
+"""
+
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from contextvars import Token
+from typing import Any
+
+from opentelemetry import context
+from opentelemetry.context import Context
+from opentelemetry.trace import Span, SpanKind, StatusCode, set_span_in_context
+
+from balancer.core.events import Outcome
+from balancer.tracing.tracer import PROPAGATOR, TRACER, span_name
+from balancer.wire.binary_task import Task
+from balancer.wire.trace_context import LostAttempt, lost_attempts_in, parent_in
+from balancer.wire.worker_reply import decode_worker_reply
+
+_OUTCOMES = {Outcome.NOTHING: "empty", Outcome.DONE: "answer"}
+"""The outcomes that ``trace`` and ``tried`` call by another word."""
+
+
+class AttemptSpans:
+    """Starts the spans of one worker."""
+
+    def __init__(self, worker: str) -> None:
+        self._worker = worker
+        self._open: dict[tuple[str, int], Span] = {}
+        """By the id of the request and the number of the attempt."""
+
+    def start(self, task: Task, http_method: str | None = None) -> "AttemptSpan":
+        """Start the span of an attempt, as a child of its caller's span if there is one."""
+        parent = PROPAGATOR.extract(parent_in(task.trace), Context())
+        name = span_name("attempt", http_method or task.route)
+        attributes = _attributes(task.id, task.attempt, self._worker)
+        span = TRACER.start_span(name, parent, SpanKind.SERVER, attributes)
+        self._open[task.id, task.attempt] = span
+        return AttemptSpan(span, set_span_in_context(span, parent), lambda: self._on_ended(task))
+
+    def _on_ended(self, task: Task) -> None:
+        self._open.pop((task.id, task.attempt), None)
+        # Not earlier: if this worker dies first, the balancer passes them on again.
+        self.record_lost(task)
+
+    def record_lost(self, task: Task) -> None:
+        """Record the lost attempts that have come with a request or a ping."""
+        for lost in lost_attempts_in(task.trace):
+            _record_lost(lost)
+
+    def record_exception(self, task: Task, kind: str, message: str, stack: str) -> None:
+        """Add an exception of the handler to the span of its attempt."""
+        with suppress(KeyError):
+            span = self._open[task.id, task.attempt]
+            span.set_attribute("error.type", kind)
+            fields = {"type": kind, "message": message, "stacktrace": stack}
+            span.add_event("exception", {f"exception.{key}": one for key, one in fields.items()})
+
+
+class AttemptSpan:
+    """The span of one attempt. It is current in ``with`` blocks: one, or one for each chunk."""
+
+    _token: Token[Context]
+    _has_failed_response = False
+
+    def __init__(self, span: Span, inside: Context, on_ended: Callable[[], None]) -> None:
+        self._span = span
+        self._inside = inside
+        self._on_ended: Callable[[], None] | None = on_ended
+
+    def __enter__(self) -> None:
+        self._token = context.attach(self._inside)
+
+    def __exit__(self, *_: object) -> None:
+        self._inside = context.get_current()  # a generator may yield inside a span of its own
+        context.detach(self._token)
+
+    def as_parent_in(self, headers: Sequence[Any]) -> list[Any]:
+        """Return HTTP headers whose ``traceparent`` names this span. A framework that reads the
+        header itself then puts its spans below the attempt."""
+        fields: dict[str, str] = {}
+        PROPAGATOR.inject(fields, self._inside)
+        if not fields:  # no SDK and no caller's trace
+            return [*headers]
+        others = [pair for pair in headers if pair[0] != b"traceparent"]
+        return [*others, [b"traceparent", fields["traceparent"].encode()]]
+
+    def record_response(self, request: Mapping[str, Any], status: int) -> None:
+        """Add an HTTP request, and the status of its response if that has begun."""
+        self._span.set_attribute("http.request.method", request["method"])
+        self._span.set_attribute("url.path", request["raw_path"].decode(errors="replace"))
+        if status:
+            self._span.set_attribute("http.response.status_code", status)
+        if status >= 500:
+            self._has_failed_response = True
+            self._span.set_status(StatusCode.ERROR)
+
+    def end(self, reply: Sequence[bytes] | None) -> None:
+        """End the span with the worker's last reply, or with None if nobody waits for one."""
+        on_ended, self._on_ended = self._on_ended, None
+        if on_ended is not None:
+            outcome = "cancelled" if reply is None else self._record_reply(reply)
+            self._span.set_attribute("failover.outcome", outcome)
+            self._span.end()
+            on_ended()
+
+    def _record_reply(self, frames: Sequence[bytes]) -> str:
+        """Set the status of the span, and return the outcome of the attempt."""
+        reply = decode_worker_reply(frames, sys.maxsize, is_trusted=True)
+        if self._has_failed_response and reply.status < 400:
+            return "error"
+        if reply.outcome is not Outcome.ANSWER or reply.status < 400:
+            return _OUTCOMES.get(reply.outcome, reply.outcome.value)
+        if reply.status >= 500:
+            self._span.set_status(StatusCode.ERROR, reply.error)
+        return "error"
+
+
+def _record_lost(lost: LostAttempt) -> None:
+    span = TRACER.start_span(
+        span_name("lost attempt", lost.route),
+        PROPAGATOR.extract({"traceparent": lost.traceparent}, Context()),
+        SpanKind.SERVER,
+        _attributes(lost.request, lost.attempt, lost.worker),
+        start_time=lost.began_ns,
+    )
+    span.set_attributes({"failover.outcome": lost.why, "error.type": lost.why})
+    span.set_status(StatusCode.ERROR, f"{lost.worker}: {lost.why}")
+    span.end(lost.ended_ns)
+
+
+def _attributes(request: str, attempt: int, worker: str) -> dict[str, str | int]:
+    return {"failover.request": request, "failover.attempt": attempt, "failover.worker": worker}

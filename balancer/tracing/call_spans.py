@@ -1,0 +1,77 @@
+"""The span of a client's call, map or stream."""
+
+from collections.abc import AsyncGenerator, Generator, Iterator
+from concurrent.futures import Future
+from contextlib import aclosing
+from types import TracebackType
+from typing import Any, TypeVar
+
+from opentelemetry.trace import SpanKind, StatusCode, set_span_in_context
+
+from balancer.errors import ClusterError
+from balancer.tracing.tracer import PROPAGATOR, TRACER, span_name
+from balancer.wire.reply import Reply
+from balancer.wire.trace_context import parent_in
+
+Item = TypeVar("Item")
+
+
+class CallSpan:
+    """A child of the caller's current span. It ends with its ``with`` block.
+
+    It never becomes the current span, because the caller's own code runs between the items of a map
+    or a stream.
+    """
+
+    def __init__(self, what: str, route: str | None) -> None:
+        self._span = TRACER.start_span(span_name(what, route), kind=SpanKind.CLIENT)
+        fields: dict[str, str] = {}
+        PROPAGATOR.inject(fields, set_span_in_context(self._span))
+        self.header_fields = parent_in(fields) or None
+        """What makes the attempts of a request children of this span."""
+
+    def record(self, reply: Reply) -> Reply:
+        """Mark the span as failed if the reply is an error. Return the reply."""
+        if reply.status != 200:
+            self._span.set_status(StatusCode.ERROR, reply.error)
+            self._span.set_attributes({"failover.status": reply.status, "error.type": reply.reason})
+        if reply.request:
+            self._span.set_attribute("failover.request", reply.request)
+        return reply
+
+    def __enter__(self) -> "CallSpan":
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.end(error)
+
+    def end(self, error: BaseException | None = None) -> None:
+        """End the span. A cancellation, or a ``break`` in a loop, is no failure."""
+        if isinstance(error, ClusterError):
+            self.record(error.reply)
+        elif isinstance(error, Exception):
+            self._span.set_status(StatusCode.ERROR)
+            self._span.set_attribute("error.type", type(error).__qualname__)
+        self._span.end()
+
+    def end_with(self, future: Future[Any]) -> None:
+        """End the span when the future is done."""
+        future.add_done_callback(lambda it: self.end(None if it.cancelled() else it.exception()))
+
+    def around(self, items: Iterator[Item]) -> Generator[Item, None, None]:
+        """Yield the items, and end the span when the iteration ends."""
+        with self:
+            yield from items
+
+    async def around_async(self, items: AsyncGenerator[Item, None]) -> AsyncGenerator[Item, None]:
+        """Do the same as ``around`` on an event loop."""
+        with self:
+            async with aclosing(items):
+                async for item in items:
+                    yield item
+                    del item  # it may be large

@@ -1,0 +1,12 @@
+"""Check that the OpenTelemetry API is installed, without importing it."""
+
+from balancer.text.run_and_install_commands import how_to_install
+
+
+def missing_api() -> str:
+    """Return an error text if the package ``opentelemetry-api`` is missing, else an empty text."""
+    from importlib.util import find_spec
+
+    if find_spec("opentelemetry") and find_spec("opentelemetry.trace"):
+        return ""
+    return f"otel needs the package opentelemetry-api: {how_to_install('opentelemetry-api')}"

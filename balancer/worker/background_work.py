@@ -1,0 +1,108 @@
+"""Find the background work of an idle worker, which would be lost if the worker were stopped.
+
+Background work is an unfinished asyncio task or gevent greenlet, or a running thread that is no
+daemon, if it began after the worker was ready. A thread of a pool counts only while it has a job.
+
+This module imports none of those libraries: one that is not loaded has started nothing.
+"""
+
+import sys
+from collections.abc import Iterator
+from types import FrameType
+from typing import Any
+from weakref import WeakSet
+
+from balancer.worker.exception_text import describe
+
+_from_start: WeakSet[Any] = WeakSet()
+"""The tasks and threads of the import, the constructor, the lifespan and the worker itself."""
+_greenlets: WeakSet[Any] = WeakSet()
+"""Those that gevent has started since the worker was ready."""
+
+
+def note_ready() -> None:
+    """Record that the worker is ready. What runs now is no background work."""
+    _from_start.update([*_tasks(), *_threads()])
+    if "gevent" in sys.modules:
+        sys.modules["gevent"].Greenlet.add_spawn_callback(_note_greenlet)
+
+
+def _note_greenlet(greenlet: Any) -> None:
+    # After gevent's patch, the thread that watches the event loop is a greenlet, too.
+    if getattr(greenlet._run, "__module__", None) != "balancer.worker.lanes.blocked_loop":
+        _greenlets.add(greenlet)
+
+
+def background_work() -> str:
+    """Return a text that names one piece of background work, or an empty one if there is none."""
+    try:
+        return next(_all_work(), "")
+    except Exception as error:  # a library has changed its private parts
+        return f"unknown, because the search for it raised {describe(error)}"
+
+
+def _all_work() -> Iterator[str]:
+    for task in _tasks():
+        if task not in _from_start:
+            yield f"task {task.get_name()} ({_name_of(task.get_coro())})"
+    # A thread that gevent has patched is a greenlet, and has its id.
+    greenlets = {id(one): one for one in _greenlets if one}
+    frames = sys._current_frames() | {ident: one.gr_frame for ident, one in greenlets.items()}
+    for thread in _threads():
+        greenlets.pop(thread.ident, None)
+        if _is_working(thread, frames.get(thread.ident)):
+            yield f"thread {thread.name}"
+    for greenlet in greenlets.values():
+        yield f"greenlet {greenlet.name}"
+
+
+def _tasks() -> list[Any]:
+    """Return the unfinished tasks of the worker's event loop, and of loops that threads run."""
+    asyncio = sys.modules.get("asyncio")
+    if asyncio is None:
+        return []
+    loops = {
+        frame.f_locals["self"]
+        for innermost in sys._current_frames().values()
+        for frame in _stack(innermost)
+        if frame.f_code is asyncio.BaseEventLoop.run_forever.__code__
+    }
+    tasks = [task for loop in loops for task in asyncio.all_tasks(loop)]
+    own = sys.modules.get("balancer.worker.async_handlers")
+    return tasks if own is None else [*own.process_loop().tasks(), *tasks]
+
+
+def _threads() -> list[Any]:
+    threading = sys.modules.get("threading")
+    if threading is None:
+        return []
+    return [one for one in threading.enumerate() if one is not threading.main_thread()]
+
+
+def _is_working(thread: Any, innermost: FrameType | None) -> bool:
+    """Return True if the thread is background work. No pool has a public way to tell that."""
+    executors = sys.modules.get("concurrent.futures.thread")
+    if executors is not None and thread in executors._threads_queues:
+        if innermost is None:
+            return True  # a greenlet that is not known, so it may have a job
+        if not executors._threads_queues[thread].empty():
+            return True
+        return any(frame.f_code is executors._WorkItem.run.__code__ for frame in _stack(innermost))
+    match type(thread).__module__, type(thread).__name__:
+        case "balancer.worker.lanes.threads", "LaneThread":
+            return bool(thread.has_job)
+        case "anyio._backends._asyncio", "WorkerThread":  # for FastAPI and Starlette
+            return bool(thread.queue.unfinished_tasks)
+        case _, "_ExecutorManagerThread":  # of ProcessPoolExecutor, or of loky in joblib
+            return bool(thread.pending_work_items)
+    return not thread.daemon and thread not in _from_start
+
+
+def _stack(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+def _name_of(coroutine: object) -> str:
+    return getattr(coroutine, "__qualname__", type(coroutine).__name__)

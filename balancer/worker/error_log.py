@@ -1,0 +1,43 @@
+"""Log the errors of user code: print each one once, and pass it to ``logging``.
+
+The worker prints an error itself, so no configuration of ``logging`` can hide it. Files, Sentry and
+their like get it from the logger ``balancer.worker``.
+"""
+
+import sys
+from contextlib import suppress
+
+from balancer.process.output_records import OutputRecord
+from balancer.text.printable_text import printable_block, printable_line
+from balancer.worker import record_output
+from balancer.worker.exception_text import describe, format_traceback
+
+
+def log_error(
+    what: str,
+    error: BaseException | None = None,
+    request: str | None = None,
+    *,
+    level: str = "error",
+    is_printed_elsewhere: bool = False,
+) -> None:
+    """Log ``what`` went wrong, with the exception and the id of its request. Never raise: user
+    code may have closed stderr or set up a handler that fails, and the reply must still be sent."""
+    if not is_printed_elsewhere:
+        with suppress(Exception):
+            text = what if error is None else f"{what}: {format_traceback(error)}"
+            _print(OutputRecord(printable_block(text), level, request))
+    if "logging" in sys.modules:  # else nothing listens, and the import would only take time
+        with suppress(Exception):
+            from balancer.worker.logging_bridge import pass_to_logging
+
+            text = what if error is None else f"{what}: {printable_line(describe(error))}"
+            pass_to_logging(text, level, error, request)
+
+
+def _print(record: OutputRecord) -> None:
+    if record_output.is_on:
+        record_output.write(record)
+    else:
+        sys.stderr.write(f"{record.text}\n")
+        sys.stderr.flush()

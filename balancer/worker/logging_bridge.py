@@ -1,0 +1,76 @@
+"""Connect a worker to ``logging``, without a change to the user's configuration.
+
+The import of this module wraps ``StreamHandler.emit``, through which ``logging`` prints, whenever
+and however it is configured. A handler of ours on the root logger would make ``basicConfig`` do
+nothing, and ``dictConfig`` would remove it. Only handlers on stdout or stderr are affected:
+
+- They skip the worker's errors, which the worker has printed itself.
+- In a JSON log they write their text as a record, with its level, request and fields.
+"""
+
+import logging
+import os
+import sys
+from contextlib import suppress
+from typing import Any
+
+from balancer.process.output_records import OutputRecord, bounded, json_object_in
+from balancer.text.printable_text import printable_block
+from balancer.worker import record_output
+from balancer.worker.exception_text import format_traceback
+
+LOGGER = "balancer.worker"
+_STANDARD_ATTRIBUTES = {*vars(logging.LogRecord("", 0, "", 0, "", (), None)), "message", "asctime"}
+_LEVELS = logging.CRITICAL, logging.ERROR, logging.WARNING, logging.INFO
+_emit_as_text = logging.StreamHandler.emit
+
+
+def pass_to_logging(
+    text: str, level: str, error: BaseException | None, request: str | None
+) -> None:
+    """Log an error that the worker has printed. The record has the attribute ``request_id``."""
+    logger = logging.getLogger(LOGGER)
+    logger.disabled = False  # by default ``dictConfig`` disables each logger that it does not name
+    number = logging.getLevelNamesMapping()[level.upper()]
+    exc_info = None if error is None else (type(error), error, error.__traceback__)
+    if logger.isEnabledFor(number):
+        record = logger.makeRecord(LOGGER, number, __file__, 0, text, (), exc_info)
+        # Not as ``extra``, which raises if the user's record factory sets these attributes, too.
+        vars(record).update(request_id=request, _is_printed=True)
+        if error is not None:  # a formatter would print a client's text in it unescaped
+            record.exc_text = printable_block(format_traceback(error))
+        logger.handle(record)
+
+
+def _emit(self: "logging.StreamHandler[Any]", record: logging.LogRecord) -> None:
+    if hasattr(record, "_is_printed"):
+        is_standard = self.stream in (sys.stdout, sys.stderr)
+        if is_standard or _writes_to(self.stream, 1) or _writes_to(self.stream, 2):
+            return
+    elif record_output.is_on and _writes_to(self.stream, record_output.STDERR):
+        # After a failure, the plain way prints the text or explains the mistake.
+        with suppress(Exception):
+            record_output.write(_output_record(record, self.format(record)))
+            return
+    _emit_as_text(self, record)
+
+
+def _writes_to(stream: Any, descriptor: int) -> bool:
+    try:
+        return os.path.sameopenfile(stream.fileno(), descriptor)
+    except (AttributeError, OSError, TypeError, ValueError):  # closed, or in memory
+        return False
+
+
+def _output_record(record: logging.LogRecord, text: str) -> OutputRecord:
+    number = next((one for one in _LEVELS if record.levelno >= one), logging.DEBUG)
+    request = None
+    with suppress(RuntimeError):  # outside a request
+        request = record_output.current_id()
+    # The message is only in the text, because the user's formatter may remove secrets from it.
+    extra = {name: one for name, one in vars(record).items() if name not in _STANDARD_ATTRIBUTES}
+    fields = json_object_in(text) or {"logger": record.name, **extra}
+    return OutputRecord(text, logging.getLevelName(number).lower(), request, bounded(fields))
+
+
+logging.StreamHandler.emit = _emit  # type: ignore[assignment,method-assign]

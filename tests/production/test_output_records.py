@@ -1,0 +1,50 @@
+"""What a worker prints becomes valid JSON of limited size and depth."""
+
+import json
+
+import pytest
+
+from balancer.process.output_records import (
+    DEPTH_MAX,
+    MARK,
+    RECORD_BYTES_MAX,
+    OutputRecord,
+    encode_record,
+    read_records,
+)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "{broken",
+        "[1]",
+        '{"a":' * 9000 + "1" + "}" * 9000,
+        json.dumps({"level": "error", "a": "x" * RECORD_BYTES_MAX}),
+        MARK + '{"text": 1, "level": "error", "request": null}',
+    ],
+    ids=["broken", "list", "deep", "long", "marked"],
+)
+def test_a_line_that_is_no_usable_object_stays_text(line):
+    assert [*read_records(line)] == [OutputRecord(line)]
+
+
+@pytest.mark.parametrize(
+    ("fields", "level"),
+    [({"levelname": "WARN"}, "warning"), ({"severity": "debug"}, "debug"), ({"level": []}, "info")],
+)
+def test_a_printed_object_keeps_its_level_and_fields(fields, level):
+    line = json.dumps(fields)
+    assert [*read_records(line)] == [OutputRecord(line, level, None, fields)]
+
+
+def test_fields_are_valid_json_of_limited_depth():
+    (record,) = read_records('{"a": NaN, "b": 1e999, "c": ' + "[" * 50 + "]" * 50 + "}")
+    assert json.dumps(record.fields, allow_nan=False).count("[") == DEPTH_MAX - 1
+
+
+def test_a_large_record_is_shortened_and_keeps_its_level_and_request():
+    line = encode_record(OutputRecord("\0" * 10**6, "error", "r1", {"a": "x" * 10**6}))
+    assert len(line) <= RECORD_BYTES_MAX
+    (record,) = read_records(line.decode().rstrip("\n"))
+    assert record[1:] == ("error", "r1", None)

@@ -1,0 +1,25 @@
+"""A few dozen cycles of growing and shrinking; ``python -m tests.scaling.cycles`` plays 1,000."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.scaling.cycles import KINDS, run
+
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="some builds of Python lack it"),
+]
+
+ROUNDS = 6
+
+
+def test_late_requests_and_kills_lose_nothing_and_leave_nothing(tmp_path: Path) -> None:
+    report = run(tmp_path, ROUNDS * len(KINDS), seed=1)
+    assert report.problems == []
+    counts = report.counts
+    assert counts["workers started"] > counts["cycles"] == ROUNDS * len(KINDS)
+    assert counts["requests sent while close() ran"] >= ROUNDS
+    for step in ("starting", "working", "leaving"):
+        assert counts[f"workers killed while {step}"] == ROUNDS

@@ -1,0 +1,32 @@
+"""The balancer's connection to a worker on an engine that it has stopped for idleness."""
+
+from unittest.mock import Mock, call
+
+from balancer.config.cluster import Config
+from balancer.config.pools import PoolConfig
+from balancer.core.events import SlotAdded, StopWorker, WorkerId
+from balancer.server.links.endpoint_slots import EndpointSlots
+
+OLD = "tcp://127.0.0.1:6001"
+NEW = "tcp://127.0.0.1:6002"
+
+
+def config_with(address: str) -> Config:
+    pool = PoolConfig(name="a", handler="jobs:work", workers=1, workers_min=0, endpoints=(address,))
+    return Config(pools=(pool,))
+
+
+def test_a_configuration_from_before_the_stop_does_not_connect_it_again():
+    listeners = {}
+    transport = Mock(add_action_listener=listeners.__setitem__)
+    slots = EndpointSlots(transport)
+    slots.follow(config_with(OLD))
+    listeners[StopWorker](StopWorker(WorkerId("a-1", 1)))
+    for address in (OLD, "", NEW):
+        slots.follow(config_with(address))
+    assert transport.links.endpoints.mock_calls == [
+        call.add("a-1", OLD, False),
+        call.remove("a-1"),
+        call.add("a-1", NEW, False),
+    ]
+    assert transport.emit.mock_calls == [call(SlotAdded("a-1", "a", is_ours=True))]

@@ -1,0 +1,106 @@
+"""Traces fit into every header, invalid ones are ignored, and a missing package is named."""
+
+import subprocess
+import sys
+
+import pytest
+
+from balancer.core.events import Forward, Reason, Refuse, TryFailed, Why, WorkerId
+from balancer.server.clients.open_requests import ClientRequest
+from balancer.server.reports.lost_attempts import WAITING_MAX, LostAttempts
+from balancer.wire.client_request import Header, decode_request, encode_request
+from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
+from balancer.wire.trace_context import lost_attempts_in
+from balancer.wire.worker_messages import decode_batch, decode_task, encode_batch, encode_task
+from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S
+
+PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+LONGEST = {"traceparent": PARENT, "tracestate": "a" * 512}
+LONGEST_ROUTE = "\N{SNAKE}" * ROUTE_CHARACTERS_MAX
+LONGEST_ID = "x" * 150
+WORKER = WorkerId("jobs-1", 1)
+
+
+@pytest.mark.parametrize(
+    ("fields", "kept"),
+    [
+        (LONGEST, LONGEST),
+        ({"traceparent": f"{PARENT}-of-a-later-version"}, {"traceparent": PARENT}),
+        ({"traceparent": PARENT, "tracestate": "a" * 513}, {"traceparent": PARENT}),
+        ({"traceparent": PARENT, "tracestate": 1}, {"traceparent": PARENT}),
+        ({"traceparent": f"{PARENT}0", "tracestate": "a=b"}, {}),
+        ({"traceparent": [PARENT]}, {}),
+    ],
+)
+def test_what_is_invalid_is_ignored(fields, kept):
+    header, _ = decode_request([b"", *encode_request(1, **fields)])
+    assert header.parent == kept
+
+
+@pytest.mark.parametrize("lost", [1, [1], [[]], [[1] * 8], {"a": 1}])
+def test_a_worker_ignores_invalid_lost_attempts(lost):
+    assert lost_attempts_in({"lost": lost}) == []
+
+
+def after_deaths(count, route):
+    """Return the state after so many requests were lost and refused, and a new request."""
+    traced = ClientRequest(None, b"", Header(parent=LONGEST), b"\x01")
+    requests = {}
+    lost = LostAttempts(requests, lambda number: f"{number:0150}", lambda worker: worker)
+    for number in range(count):
+        requests[number] = traced
+        lost.trace_for(number, route, has_room=False)
+        ends = [TryFailed(WORKER, number, 1, Why.DIED, 1.0), Refuse(number, Reason.EXHAUSTED)]
+        lost.record(0.0, None, ends)
+        del requests[number]
+    requests[count] = traced
+    return lost, count
+
+
+@pytest.mark.parametrize("route", [None, LONGEST_ROUTE], ids=["no route", "longest route"])
+def test_many_lost_attempts_are_spread_over_the_following_requests(route):
+    lost, request = after_deaths(100, route)
+    recorded = []
+    while "lost" in (trace := lost.trace_for(request, route)):
+        task = decode_task(encode_task(LONGEST_ID, 1, 1.0, 1.0, b"\x01", route=route, trace=trace))
+        recorded += [int(one.request) for one in lost_attempts_in(task.trace)]
+    assert sorted(recorded) == [*range(100)]
+
+
+def test_only_the_latest_lost_attempts_wait():
+    lost, _ = after_deaths(WAITING_MAX + 5, None)
+    traces = iter(lost.trace_for_ping, None)
+    numbers = [int(one.request) for trace in traces for one in trace["lost"]]
+    assert sorted(numbers) == [*range(5, WAITING_MAX + 5)]
+
+
+@pytest.mark.parametrize(("route", "has_traces"), [("short", True), (LONGEST_ROUTE, False)])
+def test_a_batch_is_delivered_even_if_its_traces_do_not_fit(route, has_traces):
+    lost, request = after_deaths(100, route)
+    batch = [Forward(WORKER, request, 1, 1.0, 1.0) for _ in range(64)]
+    traces = lost.traces_for(batch, [route] * 64)
+    headers = [(LONGEST_ID, 1, 1.0, 1.0)] * 64
+    tasks = decode_batch(encode_batch(headers, [b"\x01"] * 64, [route] * 64, traces=traces))
+    assert [bool(task.trace) for task in tasks] == [has_traces] * 64
+
+
+def run_without_opentelemetry(code):
+    program = f"import sys; sys.modules['opentelemetry'] = None\n{code}"
+    command = [sys.executable, "-c", program]
+    return subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=PATIENCE_S)
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "import balancer; balancer.Client(otel=True)",
+        "from balancer.cli.main import main; sys.exit(main(['--otel']))",
+        "from balancer.worker.__main__ import main; sys.argv += 'a:b', '--check', '--otel'; main()",
+    ],
+    ids=["client", "cluster", "worker"],
+)
+def test_a_missing_package_is_named(code):
+    done = run_without_opentelemetry(code)
+    assert done.returncode
+    assert "install opentelemetry-api" in done.stderr.splitlines()[-1]
