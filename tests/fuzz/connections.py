@@ -26,7 +26,7 @@ from tests.keys.files import write_keys
 from tests.support.cluster import Cluster
 from tests.support.ports import free_address
 from tests.support.processes import process_tree, running
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S, sample_until, wait_until
 
 GROWTH_MIB_MAX = 8
 """For each process. Allocators keep some freed memory."""
@@ -113,9 +113,8 @@ def run(folder, count, seed=0):
         finally:
             is_over.set()
         outcomes, took_s = good_client.result(), time.monotonic() - began_at
-        with suppress(AssertionError):
-            wait_until(lambda: not changes(before, usage(roots)))
-        after, logs = usage(roots), f"{cluster.log()}\n{log.read_text()}"
+        after = sample_until(lambda: usage(roots), lambda now: not changes(before, now))
+        logs = f"{cluster.log()}\n{log.read_text()}"
     # Requests come from peers with the key, so the limit for refused peers does not apply to them.
     logs = re.sub(r".* request \S+ answered .*\n", "", logs)
     print(f"{count:,} connections of {len(KINDS)} kinds to each of 2 ports in {took_s:.0f} s")

@@ -10,7 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -30,7 +30,7 @@ from tests.chaos.processes import (
 from tests.scaling.cycle_jobs import DIRECTORY_VARIABLE, LEDGER, SPRUNG
 from tests.support.cluster import Cluster
 from tests.support.processes import process_tree
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S, sample_until, wait_until
 
 WORKERS_MAX = 3
 SCALE_DOWN_AFTER_S = 0.02
@@ -254,9 +254,7 @@ class Holdings:
 
 
 def _check_holdings(cluster: Cluster, new: Holdings, warm: Holdings, report: Report) -> None:
-    with suppress(AssertionError):  # the lines below say what is left
-        wait_until(lambda: not any(Holdings.of(cluster).beyond(new)))
-    last = Holdings.of(cluster)
+    last = sample_until(lambda: Holdings.of(cluster), lambda now: not any(now.beyond(new)))
     report.problems += last.beyond(new)
     for name in last.descriptors:
         kibs = ", ".join(str(one.resident_bytes[name] // 1024) for one in (new, warm, last))

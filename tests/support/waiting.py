@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -44,6 +45,22 @@ def wait_until(
         else:
             step()
     return found
+
+
+def sample_until(measure: Callable[[], T], is_settled: Callable[[T], bool]) -> T:
+    """Return the first sample that is settled, or the last one within ``PATIENCE_S``.
+
+    Judge this sample, not a later one. Even an idle process opens a file for a moment.
+    """
+    samples = []
+
+    def has_settled() -> bool:
+        samples.append(measure())
+        return is_settled(samples[-1])
+
+    with suppress(AssertionError):
+        wait_until(has_settled)
+    return samples[-1]
 
 
 async def wait_until_async(condition: Callable[[], T], *, what: str = "") -> T:
