@@ -76,8 +76,10 @@ def test_the_service_of_a_worker_finishes_its_request_at_a_stop(tmp_path):
     (tmp_path / "cluster.toml").write_text(f'[[pool]]\nname = "far"\nendpoints = ["{address}"]')
     unit = settings_of(unit_in(tmp_path, "worker", "jobs:hold", "--bind", address, "--key", key))
     options = ("--config", "cluster.toml", "--key", key.name, *LONG_TIMEOUTS)
+    command, log = shlex.split(unit["ExecStart"]), tmp_path / "worker.log"
     with (
-        running(shlex.split(unit["ExecStart"]), cwd=unit["WorkingDirectory"], env={}) as service,
+        log.open("w") as file,
+        running(command, cwd=unit["WorkingDirectory"], env={}, stderr=file) as service,
         Cluster(*options, cwd=tmp_path) as cluster,
         Client(cluster.address, key=key, timeout=NEVER_S) as client,
     ):
@@ -85,6 +87,7 @@ def test_the_service_of_a_worker_finishes_its_request_at_a_stop(tmp_path):
         held = client.submit("")
         wait_until((tmp_path / "held").exists)
         service.terminate()
+        wait_until(lambda: " stops" in log.read_text())
         (tmp_path / "release").touch()
         assert held.result(PATIENCE_S) == "done"
         assert service.wait(PATIENCE_S) == 0
