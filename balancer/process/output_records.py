@@ -7,6 +7,7 @@ the pipe with all that the worker prints, so the order is kept, and the reader t
 import json
 import math
 from collections.abc import Iterator
+from enum import Enum
 from typing import Any, NamedTuple
 
 from balancer.text.printable_text import excerpt
@@ -20,6 +21,7 @@ TEXT_CHARACTERS_MAX = 10_000
 """A character takes at most six bytes in JSON, so a record without fields always fits."""
 REQUEST_CHARACTERS_MAX = 200
 DEPTH_MAX = 8
+_MODULES_OF_VALUES = {"datetime", "decimal", "ipaddress", "pathlib", "uuid"}
 _LEVEL_KEYS = ("level", "levelname", "severity")
 _LEVELS = {name: name for name in ("debug", "info", "warning", "error", "critical")}
 _LEVELS |= {"warn": "warning", "exception": "error", "fatal": "critical"}
@@ -73,15 +75,26 @@ def json_object_in(text: str) -> dict[str, Any] | None:
 
 
 def bounded(value: Any, depth: int = DEPTH_MAX) -> Any:
-    """Return a value as valid JSON of limited depth. What JSON lacks becomes its ``str``."""
+    """Return a value as valid JSON of limited depth. What JSON lacks becomes text."""
     if isinstance(value, dict):
         return {str(key): bounded(one, depth - 1) for key, one in value.items()} if depth else "…"
     if isinstance(value, list | tuple):
         return [bounded(one, depth - 1) for one in value] if depth else "…"
     is_number = isinstance(value, int) or (isinstance(value, float) and math.isfinite(value))
-    return value if value is None or is_number else str(value)
+    return value if value is None or is_number else _as_text(value)
+
+
+def _as_text(value: object) -> str:
+    """Return a standard value as its ``str``, and any other object as the name of its class. The
+    ``str`` of Django's request shows the query string, and that of a queryset runs a query."""
+    kind = type(value)
+    is_value = kind.__module__.partition(".")[0] in _MODULES_OF_VALUES
+    return str(value) if is_value or isinstance(value, str | float | Enum) else f"<{kind.__name__}>"
 
 
 def _level_in(fields: dict[str, Any]) -> str:
+    match fields:
+        case {"record": {"level": {"name": name}}}:  # loguru with serialize=True
+            fields = {"level": name}
     names = (str(fields.get(key)).lower() for key in _LEVEL_KEYS)
     return next((_LEVELS[name] for name in names if name in _LEVELS), "info")

@@ -108,7 +108,8 @@ class CurrentRequest:
 # and threads that the handler starts for it ask about the same request.
 current_request = CurrentRequest()
 own_request = ContextVar[Callable[[], Current] | None]("own_request", default=None)
-"""Set in each lane, and in the tasks of an ASGI application, which outlive their requests."""
+"""Set in each lane, while a failure is logged, and in the tasks of an ASGI application, which
+outlive their requests."""
 
 
 def current() -> Current:

@@ -13,7 +13,6 @@ from balancer.wire.encoding import Blob
 from balancer.worker import fork_guard, streams, traced_calls
 from balancer.worker.background_work import background_work
 from balancer.worker.decoding import TaskRefused, request_of
-from balancer.worker.error_log import log_error
 from balancer.worker.exception_text import format_traceback
 from balancer.worker.handler import Current, Decline, Handler, Retry, current_request
 from balancer.worker.replies import (
@@ -21,6 +20,7 @@ from balancer.worker.replies import (
     _let_child_exit,
     current_for,
     encode_reply,
+    log_in_request,
     reply_to_error,
 )
 
@@ -232,7 +232,7 @@ def _log_batch_error(batch: list[Task], error: BaseException) -> set[str]:
         return set()
     first = batch[0]
     what = f"request {first.id!r} and {len(batch) - 1} more in its batch failed"
-    log_error(f"{what} (try {first.attempt}), retrying each request alone", error, first.id)
+    log_in_request(first, f"{what} (try {first.attempt}), retrying each request alone", error)
     return {format_traceback(error)}
 
 

@@ -68,7 +68,11 @@ def _output_record(record: logging.LogRecord, text: str) -> OutputRecord:
     with suppress(RuntimeError):  # outside a request
         request = record_output.current_id()
     # The message is only in the text, because the user's formatter may remove secrets from it.
-    extra = {name: one for name, one in vars(record).items() if name not in _STANDARD_ATTRIBUTES}
+    extra = {
+        name: value
+        for name, value in vars(record).items()
+        if name not in _STANDARD_ATTRIBUTES and not name.startswith("_")
+    }
     fields = json_object_in(text) or {"logger": record.name, **extra}
     return OutputRecord(text, logging.getLevelName(number).lower(), request, bounded(fields))
 

@@ -1,6 +1,7 @@
 """Turn the result or the exception of a handler into a reply."""
 
 import math
+import time
 from types import CoroutineType, GeneratorType
 from typing import Any
 
@@ -19,7 +20,15 @@ from balancer.worker.exception_text import (
     format_traceback,
     message_of,
 )
-from balancer.worker.handler import BadRequest, Current, Decline, Handler, Retry, current_request
+from balancer.worker.handler import (
+    BadRequest,
+    Current,
+    Decline,
+    Handler,
+    Retry,
+    current_request,
+    own_request,
+)
 
 
 def current_for(task: Task, began_at: float) -> Current:
@@ -110,12 +119,23 @@ def log_failure(
 ) -> None:
     """Log that a request has failed, with a line of text, an exception, or both."""
     what = f"request {task.id!r} failed (try {task.attempt})"
-    log_error(
-        f"{what}: {printable_line(problem)}" if problem else what, error, task.id, level=level
-    )
+    log_in_request(task, f"{what}: {printable_line(problem)}" if problem else what, error, level)
     if current_request.spans is not None and error is not None:
         details = type(error).__qualname__, message_of(error), format_traceback(error)
         current_request.spans.record_exception(task, *details)
+
+
+def log_in_request(
+    task: Task, what: str, error: BaseException | None, level: str = "error"
+) -> None:
+    """Log an error of a call that has ended. ``current()`` still gives its request, with no time
+    left, because the user's filters and Sentry's hooks may ask for it."""
+    ended = current_for(task, 0.0)._replace(deadline=time.monotonic())
+    token = own_request.set(lambda: ended)
+    try:
+        log_error(what, error, task.id, level=level)
+    finally:
+        own_request.reset(token)
 
 
 def pack_result(task: Task, result: Any) -> list[bytes]:

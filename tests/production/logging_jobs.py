@@ -4,6 +4,9 @@ import json
 import os
 import sys
 import threading
+from decimal import Decimal
+
+from balancer import current
 
 CONFIGURATION = os.environ.get("LOGGING")
 if CONFIGURATION is not None:
@@ -21,6 +24,20 @@ def configure():
     }
     root = {"level": "INFO", "handlers": [*handlers]}
     logging.config.dictConfig({"version": 1, "handlers": handlers, "root": root})
+
+
+def log_ids_to_file():
+    def add_id(record):
+        record.id = current().id
+        return True
+
+    logging.basicConfig(filename="own.log", format="id=%(id)s")
+    logging.root.handlers[0].addFilter(add_id)
+
+
+class Login:
+    def __str__(self):
+        return "the password"
 
 
 def fail_inside(text):
@@ -42,6 +59,13 @@ def job(request):
             thread.join()
         case "configure":
             configure()
+        case "log ids":
+            log_ids_to_file()
+        case "log objects":
+            extra = {"logins": [Login()], "price": Decimal("1.50"), "_private": 1}
+            logging.getLogger("shop").warning("objects", extra=extra)
+        case "unpackable":
+            return Login()
         case "crash":
             os.abort()
     return {"has_logging": "logging" in sys.modules}

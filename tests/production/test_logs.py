@@ -145,6 +145,26 @@ def test_a_later_configuration_hides_no_error_and_gets_each(project):
     assert (project / "own.log").read_text().count("in fail_inside") == 1
 
 
+@pytest.mark.parametrize("options", [[], ["--req-rep-only"], ["--concurrency=2"]])
+def test_a_filter_can_ask_for_the_request_of_an_error(project, options):
+    with (
+        cluster_of(project, *options, logging="imported") as cluster,
+        plain_client(cluster.address) as client,
+    ):
+        client.ask("log ids")
+        ids = [client.ask(job)["request"] for job in ({"fail": "boom"}, "unpackable")]
+    lines = (project / "own.log").read_text().splitlines()
+    assert [line.removeprefix("id=") for line in lines if line.startswith("id=")] == ids
+
+
+def test_an_object_in_extra_is_shown_by_its_class(project):
+    with cluster_of(project, *JSON, logging="basic") as cluster:
+        with plain_client(cluster.address) as client:
+            client.ask("log objects")
+        (record,) = outputs(cluster.log, "objects")
+    assert record["fields"] == {"logger": "shop", "logins": ["<Login>"], "price": "1.50"}
+
+
 def test_a_worker_does_not_import_logging_for_a_handler_that_does_not(project):
     with cluster_of(project, *JSON) as cluster, plain_client(cluster.address) as client:
         client.ask({"fail": "boom"})

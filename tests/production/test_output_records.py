@@ -48,3 +48,8 @@ def test_a_large_record_is_shortened_and_keeps_its_level_and_request():
     assert len(line) <= RECORD_BYTES_MAX
     (record,) = read_records(line.decode().rstrip("\n"))
     assert record[1:] == ("error", "r1", None)
+
+
+def test_a_record_of_loguru_keeps_its_level():
+    (record,) = read_records('{"text": "…", "record": {"level": {"name": "ERROR", "no": 40}}}')
+    assert record.level == "error"
