@@ -307,7 +307,7 @@ def test_a_log_that_nobody_reads_stops_neither_requests_nor_restarts(here, gate)
         cluster.wait_for_workers(2)
         with asker(cluster.address) as client:
             chatty = client.ask("flood").body
-            wait_until(lambda: cluster.unread_log_bytes() > 60_000)
+            wait_until(cluster.is_log_pipe_full)
             other = next(w for w in cluster.look()["workers"] if w["pid"] != chatty)
             cluster.kill(other["name"])
             wait_until(lambda: cluster.worker(other["name"])["restarts"] == 1)

@@ -1,13 +1,12 @@
 """A real cluster for a test: started through run_cluster.py, watched from outside, stopped."""
 
 import contextlib
-import fcntl
 import io
 import os
+import select
 import signal
 import subprocess
 import sys
-import termios
 import time
 from collections.abc import Sequence
 from itertools import count
@@ -121,10 +120,13 @@ class Cluster:
             pass
         return "\n".join(self._log_lines)
 
-    def unread_log_bytes(self) -> int:
-        """How much of its log lies in the pipe; what a pipe can hold is 64 KiB."""
-        size = fcntl.ioctl(self._log_pipe, termios.FIONREAD, bytes(4))
-        return int.from_bytes(size, sys.byteorder)
+    def is_log_pipe_full(self) -> bool:
+        """Return True if the pipe of the log has no free page. A count of bytes cannot tell that,
+        because its pages may be partly filled."""
+        with open(f"/proc/self/fd/{self._log_pipe}", "wb") as write_end:
+            poll = select.poll()
+            poll.register(write_end, select.POLLOUT)
+            return not poll.poll(0)
 
     def wait_for_log(self, text: str) -> str:
         """Wait for a line that holds the text, and return the line."""
