@@ -18,6 +18,8 @@ def why_not_ready(status: Mapping[str, Any]) -> str:
         return "the cluster is stopping"
     if starting := status["cluster"].get("starting_pools"):  # older versions do not report them
         return f"no worker has been ready yet in: {', '.join(starting)}"
+    if not status["totals"]:
+        return "the balancer does not answer"
     can_serve = any(worker["state"] in IN_ROTATION for worker in status["workers"])
     return "" if can_serve or _has_pool_on_demand(status) else "0 in rotation"
 
@@ -35,4 +37,4 @@ def _has_pool_on_demand(status: Mapping[str, Any]) -> bool:
             pools.add(worker["pool"])
         elif worker["state"] in _NOT_UP:
             broken.add(worker["pool"])
-    return bool(status["totals"] and pools - broken)  # no totals: the balancer does not answer
+    return bool(pools - broken)

@@ -29,6 +29,8 @@ _COLUMNS = (
 _MEMORY = {"own_memory_bytes", "shared_memory_bytes"}
 _OPTIONAL = {"endpoint", "running", *_MEMORY}
 """The columns that are left out if no worker has a value. An older cluster reports no memory."""
+_NOT_COUNTED = dict.fromkeys(("served", "empty", "timeout", "died", "garbled", "busy_ms"))
+"""Replaces the zeros that the status has while the balancer does not answer."""
 _TEXTS = {"name", "state", "endpoint", "why"}
 _DURATIONS_MS = {"busy_ms", "request_age_ms"}
 """The fields that are durations: a worker's total busy time, and the age of its request."""
@@ -41,9 +43,10 @@ def render(status: Mapping[str, Any]) -> str:
     """Format a cluster's status as the text that the command ``status`` prints."""
     pools = pool_lines(status["pools"])
     unusable = [template for template in status.get("templates", ()) if template["why"]]
+    unknown = {} if status["totals"] else _NOT_COUNTED
     blocks = (
         _cluster_lines(status["cluster"]),
-        _worker_lines(status["workers"]),
+        _worker_lines([worker | unknown for worker in status["workers"]]),
         [_range_line(pool) for pool in status["pools"] if range_text(pool)],
         pools,
         [f"{one['pool']} is not preloaded: {printable_line(one['why'])}" for one in unusable],

@@ -196,7 +196,7 @@ def test_a_bucket_counts_the_durations_up_to_its_limit() -> None:
 
 
 def test_every_state_and_every_ending_of_a_worker_is_counted() -> None:
-    states = {*State, "starting", "stopping", "drained", "failed"}
+    states = {*State, "starting", "stopping", "drained", "failed", "unknown"}
     states -= {State.LAST_RESORT, State.ASKED}  # reported as busy and as idle
     states -= {State.CANCELLED}  # only a lane has it
     found = status("metrics", *(worker(f"a-{state}", state) for state in states))

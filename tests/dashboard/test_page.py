@@ -241,6 +241,21 @@ def test_the_page_reports_a_cluster_that_does_not_answer_and_recovers_with_it(
     page.wait_for_text("#cluster-state", "running")
 
 
+def test_without_the_balancer_no_counter_of_a_worker_is_shown(
+    page: Browser, cluster: FakeCluster
+) -> None:
+    before = deepcopy(cluster.status)
+    unknown = [one | {"state": "unknown", "served": 0} for one in before["workers"]]
+    cluster.change(lambda status: status.update(workers=unknown, pools=[], totals={}))
+    try:
+        page.wait_for_text(tile("slow-1"), "unknown")
+        assert "\N{EN DASH} served" in page.text(tile("slow-1"))
+        assert "in rotation" not in page.text('[aria-label="Pool quick"]')
+    finally:
+        cluster.change(lambda status: status.update(before))
+    page.wait_for_text("#cluster-state", "running")
+
+
 def test_a_long_name_is_shown_whole_and_a_death_with_a_batch_counts_once(
     page: Browser, cluster: FakeCluster
 ):

@@ -45,7 +45,7 @@ def test_a_pool_that_starts_workers_on_demand_is_ready(workers, spare, is_ready)
 
 def test_a_start_on_demand_is_not_enough_without_a_balancer():
     found = status_with_range(STARTS_ON_DEMAND, spare=0) | {"pools": [], "totals": {}}
-    assert why_not_ready(found) == "0 in rotation"
+    assert why_not_ready(found) == "the balancer does not answer"
 
 
 @pytest.mark.parametrize(

@@ -256,6 +256,9 @@ def test_without_the_balancer_there_are_no_figures_but_workers() -> None:
     screen = shown(model)
     assert "no figures: the balancer does not answer" in screen
     assert "balancer down" in screen
+    assert "of 5 in rotation" not in screen
+    assert "served ·" in screen
+    assert "failures ·" in screen
     assert "slow-1  busy" in screen
 
 

@@ -104,6 +104,7 @@ _HELP_STATES = (
     ("ejected", "out of rotation for a while after repeated failures"),
     ("draining drained", "taken out of rotation by an operator"),
     ("down failed", "no process; failed: not restarted, see u"),
+    ("unknown", "the balancer does not answer"),
 )
 _HELP_WIDTH = 22
 

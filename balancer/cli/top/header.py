@@ -60,6 +60,8 @@ def processes(model: Model, width: int) -> list[Text]:
     is_well = all(one["state"] in IN_ROTATION or one.get("is_scaling") for one in workers)
     is_at_rest = not workers and not why_not_ready(model.status)
     rotation = "start on demand" if is_at_rest else f"{working} of {len(workers)} in rotation"
+    if not model.status["totals"]:
+        rotation = str(len(workers))
     balancer = "down" if cluster["balancer_pid"] is None else str(cluster["balancer_pid"])
     parts = [
         pair("workers", rotation, "" if is_well else WARNING),

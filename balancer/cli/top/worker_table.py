@@ -32,6 +32,7 @@ STYLES = {
     "stopping": "blue",
     "overdue": "magenta",
     "ejected": "magenta",
+    "unknown": "magenta",
     "draining": "yellow",
     "drained": "yellow",
     "down": "bold red",
@@ -220,9 +221,10 @@ def details(model: Model, width: int) -> list[Text]:
     worker = model.workers[model.selected_place]
     why = reason(worker) or "in rotation"
     is_trouble = worker["why"] and not worker.get("is_scaling")
+    is_counted = bool(model.status and model.status["totals"])
     return [
         *flow(_process(worker), width)[:1],
-        *flow(_figures(worker), width)[:2],
+        *flow(_figures(worker, is_counted), width)[:2],
         Text(" " * MARGIN).append(why, WARNING if is_trouble else QUIET),
     ]
 
@@ -242,10 +244,11 @@ def _process(worker: Worker) -> Iterator[Text]:
     yield pair("endpoint", escaped(worker["endpoint"] or "none"))
 
 
-def _figures(worker: Worker) -> Iterator[Text]:
-    yield pair("served", count(worker["served"]))
+def _figures(worker: Worker, is_counted: bool) -> Iterator[Text]:
+    yield pair("served", count(worker["served"]) if is_counted else NOTHING)
     failures = [f"{count(worker[kind])} {kind}" for kind in FAILURES if worker[kind]]
-    yield pair("failures", ", ".join(failures) or "none", WARNING if failures else "")
+    none = "none" if is_counted else NOTHING
+    yield pair("failures", ", ".join(failures) or none, WARNING if failures else "")
     yield pair("p50", latency(worker["p50_ms"]))
     yield pair("p99", latency(worker["p99_ms"]))
     if _has_memory(worker):

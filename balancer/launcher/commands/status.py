@@ -24,13 +24,7 @@ _WHY_SCALING = {
     "stopping": "is not needed for now",
 }
 """The states in which a pool with a range grows or shrinks, and their reasons."""
-_NO_FIGURES: Figures = {
-    "workers": {},
-    "pools": [],
-    "queue": {"length": 0, "bytes": 0},
-    "totals": {},
-    "draining": False,
-}
+_UNKNOWN: WorkerFigures = {"state": "unknown", "why": "the balancer does not answer"}
 
 
 def assemble(
@@ -43,7 +37,7 @@ def assemble(
 ) -> dict[str, Any]:
     """Return the reply to the command ``status``. ``counted`` has the balancer's counters, and is
     None if the balancer does not answer."""
-    counted = counted or _NO_FIGURES
+    counted = counted or _without_balancer(config, supervisor)
     workers = counted["workers"]
     now = time.monotonic()
     ping_s = balancer.ping_s
@@ -78,6 +72,27 @@ def assemble(
         },
         "totals": counted["totals"],
         "restarts": {**supervisor.restarts, "balancer": balancer.restarts},
+    }
+
+
+def _without_balancer(config: Config, supervisor: WorkerSupervisor) -> Figures:
+    """Return what stands in for the balancer's figures. Only the balancer knows the state of an
+    endpoint, or of a process that has been in rotation and is meant to stay there."""
+    names = [
+        slot.name
+        for slot in supervisor
+        if slot.state is SlotState.SUPERVISED
+        and (process := slot.processes.current)
+        and process.link.was_ever_in_rotation
+    ]
+    for pool in config.pools:
+        names += (name for name, at in zip(pool.slots, pool.endpoints, strict=False) if at)
+    return {
+        "workers": dict.fromkeys(names, _UNKNOWN),
+        "pools": [],
+        "queue": {"length": 0, "bytes": 0},
+        "totals": {},
+        "draining": False,
     }
 
 

@@ -36,7 +36,7 @@ NONE = "none"
 """The pool of a request that was sent to no worker, and the reason of a successful answer."""
 STATES = (
     *("starting", "connecting", "idle", "busy", "overdue", "ejected", "draining", "drained"),
-    *("stopping", "down", "failed"),
+    *("stopping", "down", "failed", "unknown"),
 )
 OUTCOMES = ("answer", *(why.value for why in Why))
 CAUSES = ("signal", "exit", "hung", "unresponsive", "startup", "by_hand", "recycled")

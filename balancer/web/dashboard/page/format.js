@@ -7,7 +7,10 @@ const compact = new Intl.NumberFormat("en", { notation: "compact", maximumFracti
 
 export const NOTHING = "–";
 
-export const count = (number) => (number < 1e6 ? whole.format(number) : compact.format(number));
+export function count(number) {
+  if (number === null) return NOTHING;
+  return number < 1e6 ? whole.format(number) : compact.format(number);
+}
 
 export function rate(perSecond) {
   return perSecond < 10 ? tenths.format(perSecond) : whole.format(perSecond);

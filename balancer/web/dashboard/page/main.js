@@ -44,7 +44,9 @@ function connect() {
 
 function drawState(state) {
   lastState = state;
-  drawTrouble(troubleOf(state));
+  const trouble = troubleOf(state);
+  drawTrouble(trouble);
+  if (trouble?.kind === "balancer") state.status.workers.forEach(forgetCounters);
   if (state.status) {
     const rate = state.point ?? charts.last();
     drawCluster(state, rate);
@@ -54,6 +56,12 @@ function drawState(state) {
     setText(byId("cluster-name"), state.name);
   }
   charts.add(state.point, state.now);
+}
+
+// Only the balancer counts. Without it, the status has zeros in these places.
+function forgetCounters(worker) {
+  const counters = ["served", "empty", "timeout", "died", "garbled", "busy_ms"];
+  for (const key of counters) worker[key] = null;
 }
 
 function troubleOf(state) {

@@ -80,8 +80,9 @@ export class WorkerDialog {
     if (worker === null) return;
     const age = (worker.request_age_ms ?? 0) + performance.now() - this.heardAt;
     const bad = (number) => (number ? "amber" : "");
+    const none = worker.state === "unknown" ? NOTHING : "none";
     setPairs(byId("worker-figures"), [
-      ["request", worker.request ? `${worker.request}, ${duration(age)}` : "none"],
+      ["request", worker.request ? `${worker.request}, ${duration(age)}` : none],
       ["running", running(worker) || null],
       ["p50", duration(worker.p50_ms)],
       ["p99", duration(worker.p99_ms)],

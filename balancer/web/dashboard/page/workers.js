@@ -82,7 +82,8 @@ function drawPool(part, workers, facts, onOpen) {
     words.unshift(`${facts.workers} of ${facts.workers_min}..${facts.workers_max} workers`);
   }
   if (facts) words.push(...answersOf(facts), ...failuresIn(facts, workers));
-  setText(part.summary, words.join(" · "));
+  const isKnown = workers.every((worker) => worker.state !== "unknown");
+  setText(part.summary, isKnown ? words.join(" · ") : "");
   workers.forEach((worker, place) => {
     const tile = tileOf(worker, onOpen);
     if (part.list.children[place] !== tile.item) {
