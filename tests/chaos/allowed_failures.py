@@ -4,29 +4,23 @@ A good request of one of our clients has hardly any excuse: whoever dies, anothe
 balancer answers it. What was sent ``once`` may die with its worker; that, and what was sent by a
 client that sends nothing twice, may be lost with its connection.
 
-Any request may end in a 504 or in ``queue_full`` if the balancer was down for more than half of the
-request's time.
+A 504 is excused only by what measurably happened to that request: downtime, and its own lost
+attempts. No fault excuses it by being near.
 """
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from tests.chaos.configuration import REVIVE_GRACE_S, WORKERS
-from tests.chaos.downtime import Downtime
-from tests.chaos.history import Fault, Operation, Outcome
+from tests.chaos.configuration import REVIVE_GRACE_S
+from tests.chaos.history import STRIKES, Fault, Operation, Outcome
+from tests.chaos.lost_time import LostTime
 
 EARLY_MARGIN_S = 0.05
 """So long before its deadline a request may be given up: nothing can be done in what is left."""
-TURNS_MIN = 3
-"""Of so many bad requests and frozen workers at a time, one may have to wait too long."""
-HUNG_MIN = 2
-ALL_WORKERS_S = 3.0
-"""So long it may take until each worker has been asked, where some are busy with hangs."""
 LOSSES_MAX = 3
 """Connections that our client may lose before it gives up a call."""
 STRIKES_MAX = 3
-STRIKES = ("died", "timeout")
 """Of so many workers that it has lost a request is taken for the cause."""
 
 LATE, EXHAUSTED, NO_REPLY = "504 deadline", "503 exhausted", "no reply"
@@ -117,8 +111,7 @@ TAKE_WORKERS_AWAY = {"kill", "kill-forking", "stop", "crash", "hang"}
 class Faults:
     """Which faults an operation may blame."""
 
-    def __init__(self, faults: Iterable[Fault], *, has_overtime: bool = False) -> None:
-        self._has_overtime = has_overtime
+    def __init__(self, faults: Iterable[Fault]) -> None:
         windows = [
             (f.began_at, f.ended_at + EXCUSES[f.kind].margin_s, f.kind)
             for f in faults
@@ -165,12 +158,6 @@ class Faults:
             return bool(cuts) or not _is_given_up_early(operation, outcome)
         if cuts and self._is_excused_by_cuts(operation, outcome, cuts):
             return True
-        if outcome.label == LATE and operation.kind == "hang" and self._has_overtime:
-            return True  # a hang looks like a long job until its time is over
-        if outcome.label == LATE and self._awaits_overdue(operation, outcome):
-            return True
-        if outcome.label == LATE and self._had_to_take_turns(operation, outcome):
-            return True
         is_hurried = operation.kind == "hurried"
         if is_hurried and outcome.label == NO_REPLY and self.held_up(operation, outcome.at):
             return True
@@ -191,16 +178,6 @@ class Faults:
             for kind in kinds
         )
 
-    def _had_to_take_turns(self, operation: Operation, outcome: Outcome) -> bool:
-        """Suspects have few of the workers to themselves, and three may take all of their time.
-        What hung two has waited twice until they were back: its time may end with its third."""
-        hung = sum(why == "timeout" for _, why in outcome.tried)
-        if operation.kind == "hang" and hung >= HUNG_MIN:
-            return True
-        kinds = self._to_blame(operation, outcome.at)
-        rivals = sum(kind in ("crash", "hang", "endless-wait", "stop") for kind in kinds)
-        return operation.kind in ("crash", "hang") and rivals >= TURNS_MIN
-
     def _has_met_one_each_time(self, operation: Operation, outcome: Outcome) -> bool:
         """An innocent one is taken for poison where somebody else took each of its workers, one
         after the other, since it was asked."""
@@ -215,24 +192,8 @@ class Faults:
     def _is_excused_by_cuts(self, operation: Operation, outcome: Outcome, cuts: int) -> bool:
         if outcome.label == LOST and cuts >= LOSSES_MAX:
             return True
-        if outcome.label == LATE:
-            return operation.kind == "hang" or self._began_anew_late(operation, outcome)
         is_time_over = outcome.at >= operation.deadline
         return is_time_over and outcome.label in (LOST, UNREACHABLE)
-
-    def _awaits_overdue(self, operation: Operation, outcome: Outcome) -> bool:
-        """All others have declined it, but for a worker that got it together with a hang. Until its
-        time is over, that one may still answer."""
-        ends = [why for _, why in outcome.tried]
-        is_left = ends.count("timeout") == 1 and ends.count("empty") == len(ends) - 1 >= WORKERS
-        return self._has_overtime and operation.kind == "nobody" and is_left
-
-    def _began_anew_late(self, operation: Operation, outcome: Outcome) -> bool:
-        """It must be declined by all workers, one after the other, and some are busy with hangs: of
-        its time another balancer has had too little for that."""
-        until = self.held_up_until(operation, outcome.at)
-        has_begun = until is not None and outcome.at - until < ALL_WORKERS_S
-        return operation.kind == "nobody" and has_begun
 
     def _to_blame(self, operation: Operation, until: float) -> Sequence[str]:
         return [kind for _, kind in self._windows_to_blame(operation, until)]
@@ -245,13 +206,18 @@ class Faults:
         )
 
 
-def lost_its_time_to_downtime(operation: Operation, outcome: Outcome, downtime: Downtime) -> bool:
-    """Return True if the request ran out of time, and the balancer was down for more than half of
-    that time before the reply."""
-    if outcome.label not in (LATE, QUEUE_FULL) or is_early_504(operation, outcome):
+def is_excused_by_lost_time(operation: Operation, outcome: Outcome, lost: LostTime) -> bool:
+    """A 504 that is not early is excused if downtime, its proxy's included, and its own lost
+    attempts together cover more than half of the request's time. A crash or a hang cannot succeed
+    anyway, so one lost attempt is enough. For ``queue_full`` only the balancer's downtime counts.
+    """
+    if outcome.label == QUEUE_FULL:
+        return lost.seconds(lost.down) > operation.timeout_s / 2
+    if outcome.label != LATE or is_early_504(operation, outcome):
         return False
-    down_s = downtime.seconds_between(operation.invoked_at, min(outcome.at, operation.deadline))
-    return down_s > operation.timeout_s / 2
+    if operation.kind in ("crash", "hang") and lost.attempts:
+        return True
+    return lost.seconds(lost.down, lost.proxy, lost.attempts) > operation.timeout_s / 2
 
 
 def is_early_504(operation: Operation, outcome: Outcome) -> bool:

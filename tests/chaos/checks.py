@@ -5,22 +5,20 @@ It knows nothing of what the cluster says of itself.
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
+from itertools import zip_longest
 
 from tests.chaos.allowed_failures import (
-    LATE,
-    STRIKES,
     STRIKES_MAX,
     TAKE_WORKERS_AWAY,
     Faults,
-    is_early_504,
-    lost_its_time_to_downtime,
+    is_excused_by_lost_time,
 )
 from tests.chaos.configuration import TRY_TIMEOUT_S
 from tests.chaos.downtime import Downtime
-from tests.chaos.history import Fault, History, Operation, Outcome, Run
-from tests.chaos.request_kinds import LONG_MAX_S
+from tests.chaos.history import STRIKES, Fault, History, Operation, Outcome, Run
+from tests.chaos.lost_time import LostTime
 
 REPLY_MARGIN_S = 0.5
 """How long past its deadline a reply may arrive: two busy cores serve everybody."""
@@ -141,27 +139,18 @@ def not_begun_late(history: History) -> Found:
 
 def failed_for_a_reason(history: History) -> Found:
     """A request fails only while something is broken that can be blamed for it."""
-    faults = Faults(history.faults, has_overtime=history.has_overtime)
-    runs = history.runs_of()
-    downtime = Downtime(history)
-    unended = _unended_in_lanes(history)
+    faults, downtime, runs = Faults(history.faults), Downtime(history), history.runs_of()
     for operation, outcome in history.endings():
-        if lost_its_time_to_downtime(operation, outcome, downtime):
+        if faults.excuse(operation, outcome):
             continue
-        if outcome.label == LATE and _began_anew_late(
-            operation, outcome, runs.get(operation.op, ())
-        ):
-            continue
-        has_lost_three = _lost_shared(runs.get(operation.op, ()), unended) > SHARED_DEATHS_MAX
-        if outcome.label == LATE and has_lost_three and not is_early_504(operation, outcome):
-            continue  # such a suspect waits for a worker of its own until its deadline
-        if not faults.excuse(operation, outcome):
+        lost = LostTime(history, downtime, operation, outcome, runs[operation.op])
+        if not is_excused_by_lost_time(operation, outcome, lost):
             during = Counter(faults.during(operation.invoked_at, outcome.at))
-            down_s = downtime.seconds_between(operation.invoked_at, outcome.at)
+            tried = [(*one, ms) for one, ms in zip_longest(outcome.tried, outcome.tried_ms)]
             yield (
                 operation.op,
                 f"{_name(operation)} ended in {outcome.label} after "
-                f"{outcome.at - operation.invoked_at:.1f} s, with {down_s:.1f} s of downtime, "
+                f"{outcome.at - operation.invoked_at:.1f} s, with {lost}, tried {tried}, "
                 f"during {dict(during)}",
             )
 
@@ -175,14 +164,6 @@ def _unended_in_lanes(history: History) -> Counter[str]:
 def _lost_shared(runs: Iterable[Run], unended: Counter[str]) -> int:
     """How many of the executions were lost together with another one."""
     return sum(run.ended_at is None and unended[run.worker] > 1 for run in runs)
-
-
-def _began_anew_late(operation: Operation, outcome: Outcome, runs: Sequence[Run]) -> bool:
-    """Another balancer has sent it to its first worker, and what was left of its time was less than
-    it needs."""
-    begins = [run.started_at for run in runs if run.attempt == 1]
-    needs_s = START_MARGIN_S + (LONG_MAX_S if operation.kind == "long" else 0.0)
-    return len(begins) > 1 and outcome.at - max(begins) < needs_s
 
 
 def poison_is_stopped(history: History) -> Found:

@@ -71,11 +71,9 @@ class Recorder:
         at = time.monotonic()
         body = digest(reply.body) if reply.status == 200 else None
         tried = tuple((attempt.worker, attempt.why) for attempt in reply.tried)
-        self._journal.complete(
-            Outcome(
-                op, at, reply.status, reply.reason, reply.attempts, reply.may_have_run, body, tried
-            )
-        )
+        tried_ms = tuple(attempt.ms for attempt in reply.tried)
+        ending = (reply.status, reply.reason, reply.attempts, reply.may_have_run)
+        self._journal.complete(Outcome(op, at, *ending, body, tried, tried_ms))
 
     def complete_raw(self, op: str, frame: bytes) -> Reply:
         """The same, of a reply as it came."""

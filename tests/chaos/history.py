@@ -16,6 +16,9 @@ from typing import Any
 
 import msgpack
 
+STRIKES = ("died", "timeout")
+"""How a try ends whose worker was lost."""
+
 
 @dataclass(frozen=True, slots=True)
 class Operation:
@@ -52,6 +55,8 @@ class Outcome:
     """Of the body, where there is one."""
     tried: tuple[tuple[str, str], ...] = ()
     """Of each failed try its worker and how it ended, as the reply tells."""
+    tried_ms: tuple[float, ...] = ()
+    """How long each of them took."""
 
     @property
     def label(self) -> str:
@@ -103,11 +108,11 @@ class History:
     runs: dict[str, Run] = field(default_factory=dict)
     faults: list[Fault] = field(default_factory=list)
     outages: list[Outage] = field(default_factory=list)
+    exits: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
+    """By pid, when a worker process was seen to be gone."""
     killed_clients: set[str] = field(default_factory=set)
     has_batches: bool = False
     """Workers were handed several requests at once, so that one may go down with another's."""
-    has_overtime: bool = False
-    """Workers may take longer than ``try_timeout``."""
     concurrency: int = 1
     """How many requests each worker of the cluster may hold."""
 
@@ -182,6 +187,7 @@ def load(paths: Iterable[Path]) -> History:
                     history.operations[fields["op"]] = Operation(**fields)
                 case "complete":
                     tried = tuple((worker, why) for worker, why in fields.pop("tried"))
+                    fields["tried_ms"] = tuple(fields.get("tried_ms", ()))
                     history.outcomes[fields["op"]].append(Outcome(**fields, tried=tried))
                 case "start":
                     history.runs[fields["run"]] = Run(**fields)
@@ -191,6 +197,8 @@ def load(paths: Iterable[Path]) -> History:
                     history.faults.append(Fault(**fields))
                 case "outage":
                     history.outages.append(Outage(**fields))
+                case "exit":
+                    history.exits[fields["pid"]].append(fields["at"])
                 case "client killed":
                     history.killed_clients.add(fields["client"])
     for end in ends:

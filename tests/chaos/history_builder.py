@@ -55,9 +55,10 @@ class HistoryBuilder:
         body: str | None = "x",
         may_have_run: bool = False,
         tried: tuple[tuple[str, str], ...] = (),
+        tried_ms: tuple[float, ...] = (),
     ) -> None:
         body = body if status == 200 else None
-        outcome = Outcome(op, START + at, status, reason, 1, may_have_run, body, tried)
+        outcome = Outcome(op, START + at, status, reason, 1, may_have_run, body, tried, tried_ms)
         self.history.outcomes[op].append(outcome)
 
     def broke(self, kind: str, begin: float, end: float) -> None:
@@ -65,6 +66,9 @@ class HistoryBuilder:
 
     def had_outage(self, begin: float, end: float) -> None:
         self.history.outages.append(Outage(START + begin, START + end))
+
+    def was_gone(self, worker: str, at: float) -> None:
+        self.history.exits[worker].append(START + at)
 
     def client_was_killed(self, shell: str = "sync") -> None:
         self.history.killed_clients.add(shell)

@@ -27,6 +27,7 @@ def test_no_promise_is_broken_under_all_short_faults(tmp_path: Path) -> None:
     assert set(+verdict.injected) == kinds
     outages = ("kill-balancer", "stop-balancer", "kill-launcher", "drain")
     assert len(verdict.history.outages) == sum(verdict.injected[kind] for kind in outages)
+    assert verdict.history.exits
     answered = {one.shell for one, outcome in verdict.history.endings() if outcome.status == 200}
     assert {"sync", "async"} <= answered
 

@@ -358,17 +358,6 @@ def test_a_503_after_only_one_attempt_is_found_unless_the_request_is_once(
     assert history.found() == []
 
 
-def test_a_504_is_excused_only_for_a_bad_request_among_several_other_faults(history) -> None:
-    for op, kind in (("bad", "hang"), ("good", "echo")):
-        history.asked(op, kind=kind)
-        history.replied(op, 504, "deadline", at=10.0, may_have_run=True)
-    history.broke("hang", 0.0, 10.0)  # itself
-    history.broke("hang", 1.0, 9.0)
-    assert history.found() == ["C9", "C9"]
-    history.broke("stop", 2.0, 3.0)
-    assert history.found() == ["C9"]
-
-
 def test_an_excuse_ends_some_time_after_the_fault(history) -> None:
     history.broke("drain", 0.0, 1.0)
     for op, at in (("during", 0.5), ("after", 30.0)):
@@ -488,54 +477,6 @@ def test_a_request_that_is_called_poisonous_too_soon_is_found(history) -> None:
 
 def test_the_checks_are_numbered_c1_to_c10() -> None:
     assert [name.split()[0] for name in CHECKS] == [f"C{number}" for number in range(1, 11)]
-
-
-@pytest.mark.parametrize(("hung", "found"), [(1, ["C9"]), (2, [])])
-def test_a_504_is_excused_for_a_request_that_hung_two_workers(
-    history, hung: int, found: list[str]
-) -> None:
-    history.asked(kind="hang", timeout_s=5.0)
-    for number in range(hung):
-        history.ran(begin=0.1 + number, worker=f"w{number}")
-    tried = tuple((f"w{number}", "timeout") for number in range(hung))
-    history.replied("a", 504, "deadline", at=5.0, may_have_run=True, tried=tried)
-    assert history.found() == found
-
-
-def test_a_504_for_a_request_that_all_decline_is_excused_by_a_late_balancer_restart(
-    history,
-) -> None:
-    for op, kind, at in (("late", "nobody", 0.0), ("in time", "nobody", 100.0), ("a", "echo", 0.0)):
-        history.asked(op, kind=kind, at=at, timeout_s=10.0)
-        history.replied(op, 504, "deadline", at=at + 10.0, may_have_run=True)
-    history.broke("kill-balancer", 7.0, 7.5)
-    history.broke("kill-balancer", 101.0, 101.5)
-    assert history.found() == ["C9", "C9"]  # the one in time, and the one that any worker answers
-
-
-def test_a_504_is_excused_for_a_request_that_ran_again_just_before_its_deadline(history) -> None:
-    for op, again in (("last moment", 9.95), ("in time", 5.0)):
-        history.asked(op, timeout_s=10.0)
-        history.ran(op, begin=0.1, end=None, worker=f"{op} 1")
-        history.ran(op, begin=again, end=None, worker=f"{op} 2")
-        history.replied(op, 504, "deadline", at=10.0, may_have_run=True)
-    assert history.found() == ["C9"]
-
-
-def test_a_504_is_excused_if_one_attempt_is_in_overtime_and_all_other_workers_declined(
-    history,
-) -> None:
-    history.history.has_overtime = True
-    declined = tuple((f"work-{number}", "empty") for number in range(1, 5))
-    for op, kind, tried in (
-        ("waits", "nobody", (("work-1", "timeout"), *declined)),
-        ("nothing to wait for", "nobody", declined),
-        ("not asked", "nobody", (("work-1", "timeout"), declined[0])),
-        ("not declined", "echo", (("work-1", "timeout"), *declined)),
-    ):
-        history.asked(op, kind=kind, timeout_s=10.0)
-        history.replied(op, 504, "deadline", at=10.0, may_have_run=True, tried=tried)
-    assert history.found() == ["C9"] * 3
 
 
 @pytest.mark.parametrize(("at", "found"), [(0.3, ["C9"]), (12.0, [])])

@@ -70,15 +70,14 @@ def test_a_strike_for_the_hang_of_a_neighbour_is_found(history, kind: str, is_fo
     assert ("C10" in history.found()) == is_found
 
 
-@pytest.mark.parametrize(
-    ("losses", "at", "found"), [(2, 10.0, ["C9"]), (3, 10.0, []), (3, 5.0, ["C9"])]
-)
-def test_a_504_is_excused_after_three_shared_losses(history, losses, at, found) -> None:
+@pytest.mark.parametrize(("each_s", "found"), [(1.7, []), (1.6, ["C9"])])
+def test_shared_losses_excuse_a_504_only_by_the_time_they_took(history, each_s, found) -> None:
     history.asked(timeout_s=10.0)
-    history.replied("a", 504, "deadline", at=at, may_have_run=True)
-    for number in range(losses):
-        history.ran(begin=0.1, end=None, worker=f"w{number}", attempt=number + 1)
+    history.replied("a", 504, "deadline", at=10.0, may_have_run=True)
+    for number in range(3):
+        history.ran(begin=2.0 * number, end=None, worker=f"w{number}", attempt=number + 1)
         history.ran("neighbour", end=None, worker=f"w{number}")
+        history.was_gone(f"w{number}", 2.0 * number + each_s)
     assert history.found() == found
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.chaos.history import Fault, Journal, Operation, Outage, Outcome, Run, digest, load
 
 OPERATION = Operation("a", "client-1", "sync", False, "echo", False, 10.0, 1000.0)
-OUTCOME = Outcome("a", 1000.2, 200, digest="x", tried=(("v", "died"),))
+OUTCOME = Outcome("a", 1000.2, 200, digest="x", tried=(("v", "died"),), tried_ms=(12.5,))
 
 
 def test_journals_are_read_back_in_any_order_of_the_files(tmp_path: Path) -> None:
@@ -19,6 +19,7 @@ def test_journals_are_read_back_in_any_order_of_the_files(tmp_path: Path) -> Non
     Journal(runs).append("end", run="w/1", at=1000.15, digest="x", is_empty=False)
     Journal(faults).append("fault", **asdict(Fault("kill", 1.0, 2.0)))
     Journal(faults).append("outage", **asdict(Outage(3.0, 4.0)))
+    Journal(faults).append("exit", pid="v", at=5.0)
     Journal(faults).append("client killed", client="client-2")
     for paths in ([clients, runs, faults], [faults, runs, clients]):
         history = load(paths)
@@ -30,6 +31,7 @@ def test_journals_are_read_back_in_any_order_of_the_files(tmp_path: Path) -> Non
         ]
         assert history.faults == [Fault("kill", 1.0, 2.0)]
         assert history.outages == [Outage(3.0, 4.0)]
+        assert history.exits == {"v": [5.0]}
         assert history.killed_clients == {"client-2"}
 
 

@@ -149,6 +149,7 @@ class World:
             self._by_hand.append(self._start("pyzmq_worker", endpoint, deed))
         self.cluster.start()
         self._reader = asyncio.create_task(self._read_log())
+        self._watcher = asyncio.create_task(self._record_exits())
         self.proxy.__enter__()
         self.client = AsyncClient(self.cluster.address)
         self.recorder = Recorder(str(self.history), "chaos", "async", via_proxy=False)
@@ -166,6 +167,7 @@ class World:
             process.kill()
             process.wait()
         self._reader.cancel()
+        self._watcher.cancel()
         self.cluster.read_log()
         shutil.rmtree(path_of(self.cluster.name), ignore_errors=True)
 
@@ -268,6 +270,16 @@ class World:
     async def _read_log(self) -> None:
         while True:
             self.cluster.read_log()
+            await asyncio.sleep(0.05)
+
+    async def _record_exits(self) -> None:
+        """Write down when each worker is gone. One that lives between two looks is missed."""
+        living: set[int] = set()
+        while True:
+            living.update(self.cluster.workers())
+            for pid in [pid for pid in living if not any(arguments_of(pid))]:
+                living.remove(pid)
+                self.journal.append("exit", pid=str(pid), at=time.monotonic())
             await asyncio.sleep(0.05)
 
 
