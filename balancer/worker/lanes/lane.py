@@ -90,6 +90,13 @@ class Lane:
             self.is_abandoned = True
             self.deliver(None)
 
+    def unread_message(self) -> Task | None:
+        """Return a message that has come after the work had ended, if there is one."""
+        while not self._messages.empty():
+            if (message := self._messages.get_nowait()) is not None:
+                return message
+        return None
+
     def close(self) -> None:
         """Drop the callbacks, which would keep the request in memory until a garbage collection."""
         self.is_finished = True

@@ -216,6 +216,8 @@ class Router:
             self._follow_signals()  # before the reply, which would bring the next request
         if reply is None and lane.is_cancelled:
             reply = worker_messages.END_REPLY
+        if reply is None and (unread := lane.unread_message()) is not None:
+            reply = streams.answer_without_stream(unread)
         if reply is not None:
             self.send(lane.address, reply)
         if self._setup.recycle_limits is not None:
