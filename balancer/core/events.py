@@ -373,6 +373,8 @@ class ChunkArrived:
 
     worker: WorkerId
     reply: WorkerReply
+    is_progress: bool = False
+    """True if a lane has sent more of a response whose length is known."""
 
 
 @record

@@ -11,11 +11,14 @@ reply to a ping:
                              and, with a key, no cancelled request still runs.
     lane 0, to the worker    {"op": "pulse"}, at least twice a second. The event loop sends it back.
     lane 0, from the worker  {"op": "blocked", "lane": 7}: that request blocks the loop.
+    lane 0, from the worker  {"op": "sized", "lane": 7}, before that lane's first chunk: its HTTP
+                             response has a known length, so a replacement of the worker waits.
     lane 0, from the worker  {"op": "closing"} or "spoilt": new requests get {"status": 504}, nil.
     lanes from 1             {"op": "cancel", "why": "late"} or "unneeded". The worker sends one
                              last reply that is no chunk, unless it has sent that already.
 
 The question of a range for background work, {"op": "ping", "idle": true}, uses lane 0, too.
+The balancer ignores an "op" in lane 0 that it does not know.
 """
 
 from collections.abc import Sequence
@@ -27,7 +30,7 @@ from balancer.wire.encoding import Blob, WireError, decode_map
 from balancer.wire.size_limits import LANES_MAX
 
 MESSAGES_MAX = 4 * LANES_MAX
-"""The high-water mark of both sockets. No lane has more than two messages under way."""
+"""The high-water mark of both sockets. No lane has more than three messages under way."""
 IDENTITY = b"failover-cluster lanes"
 """The routing id by which a worker without a key tells in its handshake that it has lanes."""
 GREETING_END = b"lanes"
@@ -42,11 +45,11 @@ CANCEL_UNNEEDED = [msgpack.packb({"op": "cancel", "why": "unneeded"}), b""]
 
 
 class Notice(NamedTuple):
-    """What a worker says in lane 0. ``op`` is "pulse", "blocked", "closing" or "spoilt"."""
+    """What a worker says in lane 0: "pulse", "blocked", "sized", "closing" or "spoilt"."""
 
     op: str
     lane: int = 0
-    """With "blocked": the lane whose request blocks the event loop."""
+    """The lane that "blocked" or "sized" is about."""
 
 
 def lane_frame(lane: int) -> bytes:

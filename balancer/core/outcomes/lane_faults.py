@@ -119,7 +119,7 @@ class LaneFaults:
 
     def on_cancel_ignored(self, event: CancelIgnored, now: float) -> None:
         """Kill the process if that costs no other request its work. Until then, have it replaced.
-        Streams may never end, so they get as long as a request."""
+        Streams may never end, so they get as long as a request, unless their length is known."""
         lane = self._core.pools.find(event.worker)
         assert lane is not None
         held = lane.held
@@ -134,6 +134,7 @@ class LaneFaults:
             return
         if not lanes.is_blocked:
             keeps_streams = now < held.started_at + self._core.limits.deadline_s
+            keeps_streams |= any(one.stalls_at is not None for one in others)
             if not any(keeps_streams or not one.is_streaming for one in others):
                 self._kill(member, now, is_unneeded=event.is_unneeded)
                 return

@@ -5,6 +5,8 @@ then keeps its assignment and is busy until the stream has ended. Each further c
 its own. It has a deadline and a timeout like others, but only this worker can answer it.
 """
 
+from math import inf
+
 from balancer.core.core_state import CoreState
 from balancer.core.events import (
     END_STATUS,
@@ -126,9 +128,11 @@ class Streams:
 
     def _find(self, key: tuple[ClientId, StreamId], now: float) -> HeldStream | None:
         """Return a stream whose client wants more. End it instead if its process has lanes, and
-        has waited long enough to stop."""
+        has waited long enough to stop, unless the stream is on its way to a known end."""
         stream = self._streams.get(key)
-        lanes = stream.member.process.lanes if stream is not None else None
+        if stream is None or stream.member.stalls_at is not None:
+            return stream
+        lanes = stream.member.process.lanes
         if lanes is not None and now >= lanes.streams_end_at:
             self._end(key, now)
             return None
@@ -189,6 +193,7 @@ class Streams:
         else:
             enters_rotation = member.state in (State.OVERDUE, State.LAST_RESORT)
             self._keep_worker(member, held, now)
+            self._note_progress(member, event, now)
             if request is None or stream is None:
                 self._close(member, now)
             else:
@@ -219,6 +224,15 @@ class Streams:
         update_record(member.process, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
         member.pool.learned_timeout.learn_from(held, now)
         self._core.pools.move(member, Signal.YIELDED)
+
+    def _note_progress(self, member: Member, event: ChunkArrived, now: float) -> None:
+        """Only a chunk can show a stall: between two, it may be the client that takes its time."""
+        if event.is_progress:
+            member.stalls_at = inf
+        elif member.stalls_at == inf:
+            member.stalls_at = now + self._core.limits.deadline_s
+        elif member.stalls_at is not None and now >= member.stalls_at:
+            member.stalls_at = None
 
     def _wait_for_client(
         self, key: tuple[ClientId, StreamId], stream: HeldStream, now: float

@@ -51,6 +51,7 @@ class Member:
         "process",
         "route",
         "slot",
+        "stalls_at",
         "state",
         "takes_kill_orders",
         "task_timeouts_s",
@@ -85,6 +86,9 @@ class Member:
         """When the process got ready, or last ended a request."""
         self.is_streaming = False
         """True for a lane that has sent a chunk, until its stream ends."""
+        self.stalls_at: float | None = None
+        """Set while a lane's response has a known length and makes progress, which spares it when
+        streams are ended. An empty chunk at or after this time ends that."""
         self.alarm: Alarm | None = None
         """While connecting: when to stop waiting for the worker. While ejected: when that ends.
         While asked: when to check for its answer."""
@@ -463,6 +467,7 @@ class Pools:
             self.update_room(member)
         elif lane.state is _IDLE:
             lane.is_streaming = False
+            lane.stalls_at = None
             if before is State.CANCELLED:
                 lanes.is_stuck = False
             del lanes.running[lane]

@@ -11,6 +11,7 @@ import zmq
 
 from balancer.core.events import (
     Cancel,
+    ChunkArrived,
     CloseStream,
     Event,
     Forward,
@@ -43,6 +44,8 @@ seconds, so that a pause of the balancer counts as one."""
 _FRAMES_MAX = 5
 """A lane, an empty frame, a header, a value, and one more to detect a message with too many."""
 _NOT_BEGUN = WorkerReply(Outcome.EXPIRED)
+_NO_BYTES = worker_messages.encode_bytes([])
+"""The chunk that keeps a silent response open."""
 
 
 class LaneLink(Link):
@@ -62,6 +65,8 @@ class LaneLink(Link):
         self._awaited: dict[int, WorkerId] = {}
         """The lanes in which it is the worker's turn."""
         self._cancelled: set[int] = set()
+        self._sized: set[int] = set()
+        """The lanes whose latest response has a known length."""
         self._undelivered: list[int] = []
         self._events: list[Event] = []
         """Events that no message has caused."""
@@ -87,6 +92,7 @@ class LaneLink(Link):
             self._events.append(ReplyArrived(attempt.worker, _NOT_BEGUN))
         else:
             self._attempts[attempt.worker.lane] = attempt
+            self._sized.discard(attempt.worker.lane)
             frames = self._encode_request(name, attempt, payload, route, trace)
             self._send_in(attempt.worker, frames)
         return True
@@ -170,11 +176,19 @@ class LaneLink(Link):
         attempt = self._attempts.get(lane.lane)
         if frames[0] != _QUESTION or attempt is None:
             del self._awaited[lane.lane]
-            return self._reply_event(lane, frames)
+            event = self._reply_event(lane, frames)
+            if isinstance(event, ChunkArrived) and self._is_progress(event):
+                return ChunkArrived(lane, event.reply, is_progress=True)
+            return event
         is_open = self.is_open(attempt.request)
         no = worker_messages.encode_close(attempt.remaining_s)
         self._offer(lane_frame(lane.lane), worker_messages.WAIT_MESSAGE if is_open else no)
         return None
+
+    def _is_progress(self, chunk: ChunkArrived) -> bool:
+        """A worker whose key was removed must not be able to keep its link."""
+        is_sized = chunk.worker.lane in self._sized
+        return is_sized and not self._is_key_removed and chunk.reply.value != _NO_BYTES
 
     def _on_pong(self, frames: list[Part]) -> Event | None:
         lanes = lane_messages.lanes_in_pong(frames)
@@ -191,6 +205,8 @@ class LaneLink(Link):
         notice = lane_messages.decode_notice(frames)
         if notice.op == "blocked":
             self._blocker = notice.lane
+        elif notice.op == "sized" and notice.lane in self._attempts:
+            self._sized.add(notice.lane)
         elif notice.op == "pulse":
             was_blocked = (self._pulses_missed or 0) >= PULSES_MISSED_MAX
             self._pulses_missed = None

@@ -30,6 +30,10 @@ class AppResponse:
         self._method = method
         self._unsent: deque[bytes | memoryview] = deque()
 
+    @property
+    def has_known_length(self) -> bool:
+        return self._missing_bytes is not None or self.is_complete
+
     def start(self, status: int, headers: Headers, text: bytes = b"") -> None:
         """Keep the status and the headers. Raise ValueError if HTTP does not allow them."""
         if not 200 <= status <= 999:

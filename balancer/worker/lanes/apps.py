@@ -75,6 +75,7 @@ class AppSockets:
         self._loop = asyncio.get_running_loop()
         self._exchange: Exchange | None = None
         self._is_ticking = False
+        self._has_sent_chunk = False
 
     def open(self) -> Exchange | None:
         """Return the exchange of the lane's request. If that is no HTTP request, answer it."""
@@ -86,6 +87,7 @@ class AppSockets:
             self._lane.finish(opened)
             return None
         self._exchange = opened
+        self._lane.may_be_endless = False
         return opened
 
     @property
@@ -97,6 +99,9 @@ class AppSockets:
 
     def send(self, reply: list[bytes]) -> None:
         self.sent_at = monotonic()
+        if not self._has_sent_chunk and self._exchange is not None and self._exchange.is_stream:
+            self._has_sent_chunk = True
+            self._lane.begin_response(has_known_length=self._exchange.response.has_known_length)
         self._lane.send(reply)
 
     def finish(self, reply: list[bytes] | None) -> None:

@@ -32,6 +32,7 @@ class Owner(Protocol):
     """What a lane needs of its router. Only the thread of the event loop may call these."""
 
     def send(self, address: Address, reply: list[bytes]) -> None: ...
+    def report_length(self, lane: "Lane") -> None: ...
     def finish(self, lane: "Lane", reply: list[bytes] | None) -> None: ...
 
 
@@ -51,6 +52,8 @@ class Lane:
         self.is_cancelled = False
         self.is_abandoned = False
         """True if no further message will come, because the worker stops or has a new balancer."""
+        self.may_be_endless = True
+        """False for an HTTP request, unless its response has begun without a known length."""
         self.on_message: Callable[[], object] = _nothing
         self.on_tick: Callable[[], object] = _nothing
         self.on_cancel: Callable[[bool], object] = _nothing
@@ -140,6 +143,13 @@ class Lane:
         """Send a reply after which the request goes on: a chunk or a question."""
         _exit_if_forked()
         self.in_loop(self._owner.send, self.address, reply)
+
+    def begin_response(self, *, has_known_length: bool) -> None:
+        """Note that the first chunk of an HTTP response follows."""
+        _exit_if_forked()
+        self.may_be_endless = not has_known_length
+        if has_known_length:
+            self.in_loop(self._owner.report_length, self)
 
     def finish(self, reply: list[bytes] | None) -> None:
         """Free the lane, with a last reply if anybody waits for one."""

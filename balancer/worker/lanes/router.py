@@ -233,6 +233,15 @@ class Router:
         if self._balancer is not None:
             self.send(self._balancer, lane_messages.encode_notice(notice))
 
+    def _is_for_balancer(self, lane: Lane) -> bool:
+        balancer = self._balancer
+        return balancer is not None and lane.address.envelope[0] == balancer.envelope[0]
+
+    def report_length(self, lane: Lane) -> None:
+        """Tell the balancer that the lane's response has a known length."""
+        if self._is_for_balancer(lane):
+            self._notify(Notice("sized", lane_messages.lane_of(lane.address.envelope[1])))
+
     def _report_blocker(self, lane: Lane) -> None:
         """Tell the balancer which request blocks the loop. This runs in the watchdog's thread."""
         balancer = self._balancer
@@ -268,7 +277,8 @@ class Router:
 
     def _follow_signals(self) -> None:
         """Close the worker after the stop signal or ``replace_worker``, and end it when it is
-        empty. The stop signal ends streams at once. Otherwise they get ``stop_grace``."""
+        empty. The stop signal ends streams at once. Otherwise they get ``stop_grace``, and
+        the balancer decides about those with a known length."""
         setup = self._setup
         reason = current_request.spoilt_because
         if reason is not None and self._streams_end_at is None:
@@ -283,7 +293,8 @@ class Router:
             self._notify(Notice("closing" if reason is None else "spoilt"))
         if self._streams_end_at is not None and monotonic() >= self._streams_end_at:
             for lane in list(self.lanes.values()):
-                lane.abandon()
+                if setup.stop.is_given or lane.may_be_endless or not self._is_for_balancer(lane):
+                    lane.abandon()
         if self._streams_end_at is not None and not self.lanes and not self._stopped.done():
             self._loop.call_soon(self._stop)
 
