@@ -73,7 +73,7 @@ class Dispatcher:
         workers = Workers(core, requests, scheduler, failover, isolation)
         replies = Replies(core, requests, scheduler, failover, workers, spoilt)
         timeouts = Timeouts(core, requests, scheduler, failover, workers)
-        lane_faults = LaneFaults(core, requests, scheduler, isolation, workers, timeouts)
+        lane_faults = LaneFaults(core, scheduler, workers)
         cancellation = Cancellation(core, requests, scheduler, workers)
         streams = Streams(core, requests, scheduler, attempts, replies)
         self._core = core
@@ -130,10 +130,9 @@ class Dispatcher:
             # About workers with lanes.
             ev.WorkerBlocked: lane_faults.on_blocked,
             ev.WorkerUnblocked: lane_faults.on_unblocked,
-            ev.BlockConfirmed: lane_faults.on_block_confirmed,
             ev.CancelIgnored: lane_faults.on_cancel_ignored,
             ev.WorkerClosing: lane_faults.on_closing,
-            ev.IsolationEnded: isolation.on_ended,
+            ev.ReservationEnded: isolation.on_reservation_ended,
             # About pools with a range.
             ev.SlotSpare: self._on_slot_spare,
             ev.IdleDue: self._scaling.on_idle_due,

@@ -439,21 +439,14 @@ class StickyWaitEnded:
 
 @record
 class TryTimedOut:
-    """Timer: check whether the request that a worker now runs has exceeded its time limit."""
+    """Timer: an instant of the attempt that a worker now runs may have come."""
 
     worker: WorkerId
 
 
 @record
 class HangConfirmed:
-    """Timer: a worker whose attempt has timed out has still not replied, and may be killed."""
-
-    worker: WorkerId
-
-
-@record
-class BlockConfirmed:
-    """Timer: the event loop of a worker has been blocked for a whole ``try_timeout``."""
+    """Timer: a new worker, or one whose event loop is blocked, has still not answered."""
 
     worker: WorkerId
 
@@ -464,13 +457,13 @@ class CancelIgnored:
 
     worker: WorkerId
     is_unneeded: bool
+    streams_end_at: float
+    """Streams may never end, so they keep the process alive only until then."""
 
 
 @record
-class IsolationEnded:
-    """Timer: a suspect has waited long enough for a process of its own."""
-
-    request: RequestId
+class ReservationEnded:
+    """Timer: other requests have waited long enough for the process that suspects have."""
 
 
 @record
@@ -529,9 +522,8 @@ Timer = (
     | StickyWaitEnded
     | TryTimedOut
     | HangConfirmed
-    | BlockConfirmed
     | CancelIgnored
-    | IsolationEnded
+    | ReservationEnded
     | EjectionEnded
     | BatchWaitEnded
     | HedgeDue
@@ -704,6 +696,8 @@ class Cancel:
     requests: tuple[RequestId, ...]
     is_unneeded: bool = False
     task_timeout_s: float | None = None
+    is_blocked: bool = False
+    """True if the event loop is blocked, so that the request need not be slow by itself."""
 
 
 @record

@@ -37,7 +37,10 @@ def misbehave(request):
         case "crash":
             os._exit(1)
         case "block":
-            time.sleep(3600)  # the line that blocks
+            time.sleep(3600)
+        case "block_until_gate":
+            while not is_open(request):
+                time.sleep(0.02)  # the line that blocks
         case "hold_gil":
             re.fullmatch("(a+)+b", "a" * 64)
         case "replace":

@@ -72,17 +72,25 @@ def test_a_thread_that_hangs_has_its_process_replaced_after_the_others(tmp_path,
     assert [(one["pid"], one["attempt"]) for one in results] == [(pid, 1)] * 3
 
 
-def test_a_blocked_loop_is_logged_and_its_other_requests_go_elsewhere(tmp_path):
+def test_a_blocked_loop_is_logged_and_new_requests_go_elsewhere(tmp_path):
     with lane_cluster(tmp_path) as (cluster, calls):
         held = calls.hold("wait", 6)
-        blocker = calls.submit("wait", {"n": "blocker", "do": "block"})
-        cluster.wait_for_log("time.sleep(3600)  # the line that blocks")
-        results = calls.finish(held)
+        blocker = calls.submit("wait", {"n": "blocker", "do": "block_until_gate"})
+        cluster.wait_for_log("time.sleep(0.02)  # the line that blocks")
+        cluster.wait_for_log("gets no requests until the loop runs again")
         blocked_pid = int(dict(calls.noted("begun"))["blocker"])
-        assert blocked_pid not in pids([*results, calls.submit("nap").result(PATIENCE_S)])
-        assert blocker.cancel()
-        os.kill(blocked_pid, signal.SIGKILL)
-    assert sorted(one["attempt"] for one in results) == [1, 1, 1, 2, 2, 2]
+        naps = [calls.submit("nap") for _ in range(10)]
+        assert blocked_pid not in pids([nap.result(PATIENCE_S) for nap in naps])
+        results = calls.finish([*held, blocker])
+    assert [one["attempt"] for one in results] == [1] * 7
+
+
+def test_a_worker_whose_lanes_all_hang_gets_a_replacement(tmp_path):
+    limits = "--try-timeout", "0.5s", "--overtime"
+    with lane_cluster(tmp_path, *limits, workers=1, lanes=2) as (_, calls):
+        held = calls.hold("wait_in_thread", 2)
+        successor = calls.submit("nap").result(PATIENCE_S)["pid"]
+        assert successor not in pids(calls.finish(held))
 
 
 @pytest.mark.parametrize("blocks", ["block", "hold_gil"])

@@ -162,7 +162,9 @@ def test_a_suspect_does_not_wait_for_workers_with_a_long_round_trip() -> None:
     while suspect.runs.attempts < 2:
         held = [(m.slot, m.held) for m in story.core.pools.members() if m.held]
         ended = [
-            s for s, h in held if suspect.id not in h.requests and story.now > h.started_at + 0.0095
+            s
+            for s, h in held
+            if suspect.id not in h.requests and story.now > h.terms.started_at + 0.0095
         ]
         answers = [answer(slot, took_s=0.00001) for slot in ended]
         story.at(story.now + 0.0025, *answers, request(next(numbers)))

@@ -6,7 +6,7 @@ from types import FunctionType, ModuleType
 from balancer.core.core_state import CoreState
 from balancer.core.events import Reconfigured
 from balancer.core.limits import Limits
-from balancer.core.pools.assignment import Assignment
+from balancer.core.time_limits import Terms
 from tests.core.story import POOL, START, Story, answer, request
 
 
@@ -39,6 +39,6 @@ def test_an_attempt_that_runs_during_a_reload_keeps_the_old_limits_until_it_ends
     story = Story("a", deadline_s=10.0)
     story.at(START, request(1), request(2))
     story.at(START, Reconfigured(Limits(deadline_s=20.0), (POOL,)))
-    assert holders_of_limits(story) == [(Assignment, 10.0), (CoreState, 20.0)]
+    assert holders_of_limits(story) == [(Terms, 10.0), (CoreState, 20.0)]
     story.at(START, answer("a"), answer("a"))
     assert holders_of_limits(story) == [(CoreState, 20.0)]

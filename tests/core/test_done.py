@@ -75,10 +75,7 @@ def test_work_that_is_done_is_answered_though_a_second_copy_is_overdue_with_it()
     story = Story("a", "b", overtime=True, try_timeout_s=10.0)
     story.at(1000.0, request(1))
     assert story.at(1022.5) == ["1 -> b (attempt 2)", "replace a", "replace b"]
-    assert story.at(1025.0, done("a")) == [
-        "1 <- 200 from a after 2 attempts; a timeout, b timeout",
-        "kill b for 1 without need",
-    ]
+    assert story.at(1025.0, done("a")) == ["1 <- 200 from a after 2 attempts; a timeout, b timeout"]
 
 
 def test_another_handler_that_is_overdue_is_waited_for_after_work_that_is_done() -> None:

@@ -2,8 +2,10 @@
 
 from typing import Any
 
+import pytest
+
 from balancer.core.events import Batching, SlotAdded, WorkerLost
-from balancer.core.pools.pool import LONG_MEMORY_S
+from balancer.core.time_limits import LONG_MEMORY_S
 from tests.core.story import (
     POOL,
     Story,
@@ -97,20 +99,49 @@ def test_a_balancer_pause_delays_the_kill_of_an_overdue_worker_whose_client_left
     assert story.at(1015.0) == ["kill a for 1"]
 
 
-def test_the_second_call_that_takes_long_runs_once() -> None:
+def test_the_second_call_that_takes_long_runs_once_and_costs_no_worker() -> None:
     story = patient_story("a", "b")
     story.at(1000.0, request(1))
     story.at(1013.0, answer("a"))
     story.at(1013.0, answer("b"), request(2))
-    assert story.at(1026.0, answer("b")) == ["replace b", "2 <- 200 from b"]
+    assert story.at(1026.0, answer("b")) == ["2 <- 200 from b"]
 
 
-def test_a_hang_gives_its_slot_back_at_once_though_others_were_seen_to_take_long() -> None:
+@pytest.mark.parametrize(
+    ("longest_s", "timeout_s", "limit_s"),
+    [(16, 30, 23), (16, 300, 32), (16, 16, 10), (16, 15, 10), (100, 300, 200), (11, 12, 11.5)],
+)
+def test_a_hang_moves_on_in_time_whatever_the_pool_has_seen(longest_s, timeout_s, limit_s) -> None:
+    story = patient_story("a", "b", deadline_s=300.0)
+    story.at(1000.0, request(1, once=True))
+    story.at(1000.0 + longest_s, answer("a"))
+    assert story.at(2000.0, request(2, timeout_s=timeout_s)) == ["2 -> a (attempt 1)"]
+    assert story.at(1999.99 + limit_s) == []
+    assert story.at(2000.0 + limit_s) == ["2 -> b (attempt 2)"]
+
+
+def test_the_replacement_follows_the_limit_that_the_pool_has_learned() -> None:
     story = patient_story("a", deadline_s=300.0)
     story.at(1000.0, request(1))
     story.at(1100.0, answer("a"), request(2))
-    assert story.at(1111.999) == []
-    assert story.at(1112.0) == ["replace a"]
+    assert story.at(1301.999) == []
+    assert story.at(1302.0) == ["replace a"]
+
+
+@pytest.mark.parametrize("job_s", [13.0, 19.0, 29.0])
+def test_a_second_run_finishes_after_the_first_has_answered(job_s: float) -> None:
+    story = patient_story("a", "b", deadline_s=30.0)
+    story.at(1000.0, request(1))
+    story.at(1000.0 + job_s, answer("a"))
+    assert story.at(1010.0 + job_s, answer("b")) == ["reply of b to 1 dropped"]
+
+
+def test_a_second_run_that_hangs_gets_only_the_limit_of_a_new_call() -> None:
+    story = patient_story("a", "b", deadline_s=30.0)
+    story.at(1000.0, request(1))
+    story.at(1016.0, answer("a"))
+    assert story.at(1034.999) == []
+    assert story.at(1035.0) == ["kill b for 1"]
 
 
 def test_a_learned_timeout_is_forgotten_after_an_hour() -> None:
@@ -124,41 +155,11 @@ def test_a_learned_timeout_is_forgotten_after_an_hour() -> None:
 
 def test_a_pool_has_at_most_one_slow_worker_beside_each_slot() -> None:
     story = patient_story("a", deadline_s=300.0)
-    story.at(1000.0, request(1), request(2))
+    story.at(1000.0, request(1, "first"), request(2))
     story.at(1012.0, connects("a#2", beside_older=True), ready("a#2"))
     assert story.at(1050.0) == []
-    assert story.at(1050.5, answer("a")) == [
-        "1 <- 200 from a after 1 attempt; a timeout",
-        "a released",
-    ]
+    assert story.at(1050.5, leaves("first")) == ["1 forgotten", "kill a for 1"]
     assert story.at(1052.0) == ["replace a#2"]
-
-
-def test_a_second_run_is_given_up_where_a_slow_worker_is_beside_each_slot() -> None:
-    story = patient_story("a", "b", deadline_s=300.0)
-    story.at(1000.0, request(1), request(2))
-    assert story.at(1012.0) == ["replace a", "replace b"]
-    story.at(1012.1, connects("a#2", beside_older=True))
-    assert story.at(1012.1, ready("a#2")) == ["2 -> a#2 (attempt 2)"]
-    assert story.at(1024.2) == ["kill a#2 for 2"]
-    assert story.at(1024.3, connects("a#3", beside_older=True), ready("a#3")) == []
-    assert story.at(1025.0, answer("b"))[0] == (
-        "2 <- 200 from b after 2 attempts; b timeout, a timeout"
-    )
-
-
-def test_a_second_run_is_given_up_for_a_worker_whose_request_runs_once() -> None:
-    story = patient_story("a", "b", deadline_s=300.0)
-    story.at(1000.0, request(1))
-    assert story.at(1012.0) == ["1 -> b (attempt 2)", "replace a"]
-    story.at(1012.1, connects("a#2", beside_older=True), ready("a#2"))
-    assert story.at(1020.0, request(2)) == ["2 -> a#2 (attempt 1)"]
-    assert story.at(1022.0) == ["replace b"]
-    assert story.at(1032.0) == ["kill b for 1", "replace a#2"]
-    assert story.at(1033.0, answer("a")) == [
-        "1 <- 200 from a after 2 attempts; a timeout, b timeout",
-        "a released",
-    ]
 
 
 def test_a_worker_that_may_take_long_is_killed_if_no_client_waits_for_it() -> None:
@@ -166,18 +167,24 @@ def test_a_worker_that_may_take_long_is_killed_if_no_client_waits_for_it() -> No
     story.at(1000.0, request(1))
     story.at(1013.0, answer("a"), answer("b"))
     assert story.at(1020.0, request(2), leaves()) == ["2 -> b (attempt 1)", "2 forgotten"]
-    assert story.at(1031.999) == []
-    assert story.at(1032.0) == ["kill b for 2 without need"]
+    assert story.at(1047.999) == []
+    assert story.at(1048.0) == ["kill b for 2"]
+
+
+def test_a_job_that_is_too_long_only_for_its_client_is_not_called_a_hang() -> None:
+    story = patient_story("a")
+    story.at(1000.0, request(1))
+    story.at(1020.0, answer("a"), request(2, timeout_s=5.0))
+    assert story.at(1032.0)[-1] == "kill a for 2 without need"
 
 
 def test_a_slow_worker_that_is_not_ours_does_not_count_as_replaced() -> None:
     story = patient_story("a", deadline_s=300.0)
     story.at(1000.0, SlotAdded("x", POOL, is_ours=False), *comes_up("x"))
-    story.at(1000.0, request(1), request(2))
-    story.at(1020.0, answer("a"), answer("x"), answer("a"), request(3), request(4))
-    assert story.at(1032.0) == ["replace a"]
-    story.at(1032.1, connects("a#2", beside_older=True), ready("a#2"), request(5))
-    assert story.at(1044.1) == ["replace a#2"]
+    story.at(1000.0, request(1, once=True), request(2, once=True))
+    assert story.at(1012.0) == ["replace a"]
+    story.at(1012.1, connects("a#2", beside_older=True), ready("a#2"), request(3))
+    assert story.at(1024.1) == ["replace a#2"]
 
 
 def test_a_call_that_names_its_try_timeout_gets_no_overtime() -> None:

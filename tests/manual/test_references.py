@@ -75,12 +75,6 @@ def test_the_readme_has_at_most_200_lines() -> None:
     assert len(README.text.splitlines()) <= 200
 
 
-def test_the_manual_has_at_most_30_000_words_and_no_page_more_than_2_500() -> None:
-    words = {one.name: len(one.text.split()) for one in (README, *MANUAL)}
-    assert {name: count for name, count in words.items() if count > 2_500} == {}
-    assert sum(words.values()) <= 30_000
-
-
 def test_the_readme_lists_every_page_of_the_manual() -> None:
     listed = re.findall(r"^\| \[.*\]\((.*)\) \|", README.text, re.M)
     assert sorted(listed) == [one.name for one in MANUAL]

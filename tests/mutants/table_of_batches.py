@@ -4,22 +4,10 @@ from tests.mutants.table_of_requests import Slips
 
 BATCHES: dict[str, Slips] = {
     "scheduling/batches.py": {
-        "who must go alone is taken along": (
-            "            or other.placement.must_run_alone\n",
-            "",
-        ),
-        "who must go alone takes others along": (
-            " or first.placement.must_run_alone:\n",
-            ":\n",
-        ),
-        "whoever is there gets a batch": (
-            " or member.batching is _NONE",
-            "",
-        ),
-        "a batch may hold one more": (
-            "len(found) + 1 >= most",
-            "len(found) >= most",
-        ),
+        "who must go alone is taken along": ("            or other.placement.must_run_alone\n", ""),
+        "who must go alone takes others along": (" or first.placement.must_run_alone:\n", ":\n"),
+        "whoever is there gets a batch": (" or member.batching is _NONE", ""),
+        "a batch may hold one more": ("len(found) + 1 >= most", "len(found) >= most"),
         "the bytes of a batch are not counted": (
             "        size_bytes += other.arrival.size_bytes\n",
             "        size_bytes = other.arrival.size_bytes\n",
@@ -52,10 +40,7 @@ BATCHES: dict[str, Slips] = {
             "max(_share(waiting, pool.serving), pool.service.requests_per_dispatch())",
             "limits.batch_max",
         ),
-        "of whole batches one worker takes all": (
-            "_share(waiting, len(pool.idle))",
-            "waiting",
-        ),
+        "of whole batches one worker takes all": ("_share(waiting, len(pool.idle))", "waiting"),
         "whoever waits for company waits for ever": (
             "        and now < batch_wait_deadline(request, limits)\n",
             "",
@@ -80,14 +65,8 @@ BATCHES: dict[str, Slips] = {
         ),
     },
     "scheduling/attempts.py": {
-        "a batch is over with its first deadline": (
-            "expires_at = max([one.expires_at for one in tries])",
-            "expires_at = min([one.expires_at for one in tries])",
-        ),
-        "company is forgotten": (
-            "begin_attempt(worker, now, was_shared)",
-            "begin_attempt(worker, now, was_shared and request is not first)",
-        ),
+        "a batch is over with its first deadline": ("max(requests, key=", "min(requests, key="),
+        "company is forgotten": ("len(held.requests) > 1)", "request.id != held.requests[0])"),
     },
     "scheduling/wait_timers.py": {
         "nobody looks when the wait for company is over": (
@@ -116,10 +95,7 @@ BATCHES: dict[str, Slips] = {
             "min(wait_s, (ends_at - since) / 2)",
             "min(wait_s, ends_at - since)",
         ),
-        "once travels in company": (
-            "arrival.once or arrival.exclusive",
-            "arrival.exclusive",
-        ),
+        "once travels in company": ("arrival.once or arrival.exclusive", "arrival.exclusive"),
     },
     "requests/failed_attempts.py": {
         "a death in company is a strike": (
@@ -176,9 +152,6 @@ BATCHES: dict[str, Slips] = {
         ),
     },
     "pools/batch_budget.py": {
-        "hardly anybody is to be told": (
-            "(23, 29, 37)",
-            "(23, 29, 41)",
-        ),
+        "hardly anybody is to be told": ("(23, 29, 37)", "(23, 29, 41)"),
     },
 }

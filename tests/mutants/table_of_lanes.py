@@ -31,6 +31,10 @@ LANES: dict[str, Slips] = {
             "            lane.is_streaming = False\n",
             "",
         ),
+        "lanes: one late lane has its process replaced": (
+            "len(late) == self.lanes.limit",
+            "len(late) > 0",
+        ),
     },
     "pools/policies.py": {
         "lanes: requests do not spread": ("if pool.concurrency > 1:", "if False:"),
@@ -52,10 +56,6 @@ LANES: dict[str, Slips] = {
         "lanes: a known cause shares again": (
             "request is not culprit and not _is_proven(request)",
             "request is not culprit",
-        ),
-        "lanes: a suspect waits until its deadline": (
-            "(now + request.deadline) / 2",
-            "request.deadline",
         ),
         "lanes: a suspect does not wait for the process to be empty": (
             "member.load > _count_late(member) or ",
@@ -80,6 +80,16 @@ LANES: dict[str, Slips] = {
             "if member is None or member.lanes is None or member.state not in IN_ROTATION:",
         ),
         "lanes: the fullest process is reserved": (" one.load, one is", " -one.load, one is"),
+        "lanes: a blocker shares the next process": (
+            "lanes.blocker in (None, lane)",
+            "lanes.blocker is None",
+        ),
+        "lanes: the search takes the last process of several": (
+            "if pool.serving == 1 < _count_processes(pool):",
+            "if False:",
+        ),
+        "lanes: the search never gives way": ("min(ends, default=inf)", "inf"),
+        "lanes: the search gives way at once": ("min(ends, default=inf)", "-inf if ends else inf"),
     },
     "scheduling/worker_choice.py": {
         "lanes: a suspect takes any process with room": ("idle = _without_lanes(idle)", "pass"),
@@ -90,10 +100,7 @@ LANES: dict[str, Slips] = {
         "lanes: a suspect shares its last resort": ("if is_shared else", "if False else"),
     },
     "scheduling/overflow.py": {
-        "lanes: a suspect overflows": (
-            " or placement.needs_own_process",
-            "",
-        ),
+        "lanes: a suspect overflows": (" or placement.needs_own_process", ""),
     },
     "scheduling/hedging.py": {
         "lanes: a hedge goes to the slow process": (" if one is not slow.process", ""),
@@ -107,13 +114,12 @@ LANES: dict[str, Slips] = {
     },
     "outcomes/workers.py": {
         "lanes: a timeout kills the process": (
-            "        if member.is_lane:\n            self._core.actions.append(Cancel(",
-            "        member = member.process\n"
-            "        if member.is_lane:\n            self._core.actions.append(Cancel(",
+            "        if member.is_lane:\n            order =",
+            "        member = member.process\n        if member.is_lane:\n            order =",
         ),
         "lanes: a death fails only the first lane": (
-            "for lane in member.at_work():",
-            "for lane in member.at_work()[:1]:",
+            "for lane in member.at_work():\n            its_why",
+            "for lane in member.at_work()[:1]:\n            its_why",
         ),
         "lanes: one lane that was not reached stands for all": (
             "if lane.worker.lane in undelivered else",
@@ -127,66 +133,41 @@ LANES: dict[str, Slips] = {
             "                self._core.pools.move(lane, Signal.LOST)\n",
             "",
         ),
-        "lanes: the timer of a block outlives its process": (
-            "            self._core.timers.cancel(member.lanes.block_alarm)\n",
-            "",
-        ),
         "lanes: a cancelled task has no time to end": (
-            "ends_at = now + self._core.limits.hang_kill_after_s",
-            "ends_at = now",
+            "0.0 if order.is_blocked else limits.hang_kill_after_s",
+            "0.0",
+        ),
+        "lanes: a process is replaced again and again": (
+            " and not member.is_replaced:",
+            " and not held.is_replaced:",
         ),
     },
     "outcomes/lane_faults.py": {
-        "lanes: a once request leaves a blocked loop": (
-            "not (request.arrival.once or request.arrival.exclusive)",
-            "not request.arrival.exclusive",
-        ),
-        "lanes: an exclusive request leaves a blocked loop": (
-            "not (request.arrival.once or request.arrival.exclusive)",
-            "not request.arrival.once",
-        ),
-        "lanes: the neighbours of a blocker stay": (
-            "self._timeouts.time_out(lane, held, now)",
-            "pass",
-        ),
-        "lanes: an unknown blocker goes elsewhere with its neighbours": (
-            " if lanes.blocker is not None else []",
-            "",
-        ),
-        "lanes: a blocker shares the next process": (
-            "self._isolation.record_blocker(request)",
-            "pass",
-        ),
-        "lanes: a blocked process is killed at once": (
-            "self._core.limits.try_timeout_s - event.blocked_s",
-            "0.0",
-        ),
-        "lanes: a blocked process is never killed": (
-            "self._kill(member, now, is_unneeded=False)",
-            "pass",
-        ),
+        "lanes: a blocked process is never killed": ("if member.can_be_killed:  #", "if False:  #"),
         "lanes: a loop that runs again is killed": (
-            "        self._core.timers.cancel(lanes.block_alarm)\n",
-            "",
+            "        self._core.timers.cancel(member.alarm)\n        member.lanes.is_blocked",
+            "        member.lanes.is_blocked",
         ),
         "lanes: a loop that runs again gets nothing": (
             "        self._core.pools.update_room(member)\n",
             "",
         ),
         "lanes: a thread is killed with its neighbours": (
-            "if not any(keeps_streams or not one.is_streaming for one in others):",
-            "if True:",
+            "elif any(now < event.streams_end_at or not one.may_never_end for one in others):",
+            "elif False:",
         ),
-        "lanes: a thread is killed with a stream at once": ("keeps_streams or not", "not"),
+        "lanes: a thread is killed with a stream at once": (
+            "now < event.streams_end_at or not",
+            "not",
+        ),
         "lanes: a thread is looked at only once": (
-            "        held.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)\n",
+            "            lane.try_alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)\n",
             "",
         ),
         "lanes: a process with a stuck thread is not replaced": (
-            "self._replace(member, lanes, lane)",
-            "pass",
+            "if not self._workers.replace(lane):",
+            "if False:",
         ),
-        "lanes: a process is replaced again and again": ("lanes.is_replaced = True", "pass"),
     },
     "outcomes/failover_and_retry.py": {
         "lanes: a second run goes to the process of the first": (
@@ -219,6 +200,12 @@ LANES: dict[str, Slips] = {
         "lanes: a chunk that crosses a cancellation counts": (
             "if member.state is State.CANCELLED:",
             "if False:",
+        ),
+    },
+    "outcomes/timeouts.py": {
+        "lanes: a blocked process is killed at once": (
+            "        if member.at_work():\n",
+            "        if False:\n",
         ),
     },
 }

@@ -81,12 +81,6 @@ OVERTIME: dict[str, Slips] = {
             "return is_expected",
         ),
     },
-    "scheduling/attempts.py": {
-        "a try has no more time than usual, whatever was learned": (
-            "                expires_at = now + usual_s\n",
-            "                pass\n",
-        ),
-    },
     "pools/policies.py": {
         "turns are taken by the latest": (
             "        idle = pool.idle.values()\n",
@@ -113,23 +107,15 @@ OVERTIME: dict[str, Slips] = {
             "",
         ),
     },
-    "pools/assignment.py": {
-        "an own short timeout does not free the worker": (
-            "min(usual_s, own_s))",
-            "usual_s)",
-        ),
-        "a request with its own timeout has overtime": (
-            "return self.limits.overtime and self.own_try_timeout_s is None",
-            "return self.limits.overtime",
-        ),
-    },
     "pools/pool.py": {
-        "a second run is given up without need": ("return count < len(", "return 2 * count < len("),
         "those that finish beside their slot are not counted": (
-            "if one.held is not None and one.held.is_replaced]",
-            "if one.held is None]",
+            "one.pool is pool and one.is_replaced]",
+            "one.pool is pool and False]",
         ),
-        "a try may take only as long as the longest": ("LONG_FACTOR = 2\n", "LONG_FACTOR = 1\n"),
+        "only half of the slow workers are replaced": (
+            "return len(beside) <",
+            "return 2 * len(beside) <",
+        ),
     },
     "requests/requests.py": {
         "a worker that no client waits for any more goes on": (
@@ -139,28 +125,16 @@ OVERTIME: dict[str, Slips] = {
     },
     "outcomes/timeouts.py": {
         "a worker is killed that a client waits for": (
-            "        if held is None or not any(\n",
-            "        if held is None or held.is_replaced or not any(\n",
-        ),
-        "a worker is replaced again and again": (
-            "        held.is_replaced = True\n",
-            "",
-        ),
-        "a retired worker is replaced": (
-            "        if member.state is not State.DRAINING:\n",
-            "        if member.held is not None:\n",
-        ),
-        "a worker that has time left keeps its slot": (
-            "        if held.has_overtime and member.can_be_killed:\n",
-            "        if held.is_replaced:\n",
-        ),
-        "a request's only run is given up for others": (
-            "return all(request.runs.is_second_run(member.worker) for",
-            "return all(member.worker in request.runs.overdue for",
+            "is_awaited = any(",
+            "is_awaited = not held.is_replaced and any(",
         ),
         "a late answer is waited for beyond the deadline": (
-            "now < min(request.deadline, held.task_ends_at)",
-            "now < held.task_ends_at",
+            "may_answer and now < request.deadline",
+            "may_answer",
+        ),
+        "a second run is killed when the first has answered": (
+            "instants(held.terms, longest_s,",
+            "instants(held.terms, 0.0,",
         ),
     },
     "outcomes/replies.py": {
@@ -171,6 +145,40 @@ OVERTIME: dict[str, Slips] = {
         "work that is done late waits for the second copy": (
             "if is_done and self",
             "if is_done and request.runs.worker == worker and self",
+        ),
+    },
+    "time_limits.py": {
+        "a try has no more time than usual, whatever was learned": (
+            "elif longest_s and has_overtime",
+            "elif False and has_overtime",
+        ),
+        "an own short timeout does not free the worker": (
+            "replace_at = limit_at +",
+            "replace_at = max(limit_at, started_at + limits.try_timeout_s) +",
+        ),
+        "a request with its own timeout has overtime": (
+            "return self.limits.overtime and self.own_try_timeout_s is None",
+            "return self.limits.overtime",
+        ),
+        "a try may take only as long as the longest": ("LONG_FACTOR = 2\n", "LONG_FACTOR = 1\n"),
+        "the memory of a long job takes all of a request's time": (
+            "(longest_s + time_left_s) / 2",
+            "time_left_s",
+        ),
+        "a request with less time than the longest job gets more": (
+            " and longest_s < time_left_s:",
+            ":",
+        ),
+        "a run that nobody waits for has only the time that was left": (
+            " if is_awaited else terms.timeout_s",
+            "",
+        ),
+    },
+    "outcomes/workers.py": {
+        "a worker is replaced again and again": ("        held.is_replaced = True\n", ""),
+        "a retired worker is replaced": (
+            "member.state is not State.DRAINING and not member",
+            "not member",
         ),
     },
 }

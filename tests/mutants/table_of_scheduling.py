@@ -100,10 +100,6 @@ SCHEDULING: dict[str, Slips] = {
         ),
     },
     "scheduling/attempts.py": {
-        "a try may outlive its request": (
-            "            if deadline < expires_at:\n                expires_at = deadline\n",
-            "",
-        ),
         "a try begins when its time is over": (
             "if request.is_too_late_to_try(now, limits):",
             "if request.deadline < now:",
@@ -111,6 +107,12 @@ SCHEDULING: dict[str, Slips] = {
         "a queue timeout goes on during the try": (
             "            self._core.timers.cancel(waits.queue_alarm)\n",
             "",
+        ),
+    },
+    "time_limits.py": {
+        "a try may outlive its request": (
+            "limit_at if limit_at < deadline else deadline",
+            "limit_at",
         ),
     },
 }

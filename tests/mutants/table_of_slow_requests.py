@@ -19,22 +19,20 @@ SLOW_REQUESTS: dict[str, Slips] = {
             "if request.arrival.exclusive and",
         ),
     },
-    "scheduling/attempts.py": {
-        "slow: an exclusive request moves on at try_timeout": (
-            "if request.arrival.exclusive or (keeps and",
-            "if (keeps and",
-        ),
-    },
-    "pools/assignment.py": {
-        "slow: a worker that is kept is replaced": (
-            "self.kept_for_s or self.limits.try_timeout_s",
-            "self.limits.try_timeout_s",
-        ),
-    },
     "outcomes/workers.py": {
         "slow: a kept worker must answer its first ping early": (
             "self._core.limits.first_ping_timeout_s",
             "self._core.limits.reclaim_after_s",
+        ),
+    },
+    "time_limits.py": {
+        "slow: an exclusive request moves on at try_timeout": (
+            "return self.is_exclusive or (",
+            "return (",
+        ),
+        "slow: a worker that is kept is replaced": (
+            "limit_at = started_at + _app_time_s(terms)",
+            "pass",
         ),
     },
 }

@@ -6,7 +6,8 @@ WORKERS: dict[str, Slips] = {
     "outcomes/workers.py": {
         "a killed worker is not said to be": (
             "self._core.actions.append(\n"
-            "            Kill(member.worker, requests, is_unneeded, exceeded_s, is_blocked)\n"
+            "            Kill(member.worker, requests, is_unneeded, exceeded_s, is_blocked)"
+            "\n"
             "        )",
             "pass",
         ),
@@ -46,8 +47,8 @@ WORKERS: dict[str, Slips] = {
         ),
         "a new process leaves the older one's try open": (
             "self._lose(older, Why.DIED, now)",
-            "pools.move(older, Signal.LOST) if older.held is None else self._lose(older,"
-            " Why.UNDELIVERED, now)",
+            "pools.move(older, Signal.LOST) if older.held is None else self._lose(older, Wh"
+            "y.UNDELIVERED, now)",
         ),
         "nobody looks after a starting worker": (
             "        if member.is_ours:\n            ends_at",
@@ -112,10 +113,7 @@ WORKERS: dict[str, Slips] = {
             "elif outcomes & _GOOD and not is_late:",
             "elif outcomes & _GOOD:",
         ),
-        "a good reply leaves the record as it is": (
-            "        member.bad_tries = 0\n",
-            "",
-        ),
+        "a good reply leaves the record as it is": ("        member.bad_tries = 0\n", ""),
         "ejections have no cap": (
             "min(limits.ejection_max_s, limits.ejection_s * factor)",
             "limits.ejection_s * factor",
@@ -123,41 +121,28 @@ WORKERS: dict[str, Slips] = {
     },
     "outcomes/timeouts.py": {
         "a timeout leaves those who wait where they are": (
-            "        self._scheduler.must_reschedule = True\n\n    def on_hang_confirmed",
-            "\n    def on_hang_confirmed",
+            "is_overdue=is_overdue)\n        self._scheduler.must_reschedule = True\n",
+            "is_overdue=is_overdue)\n",
         ),
-        "a reply does not stop its timeout": (
-            "        if held is None:\n            return\n        if now >= held.task_ends_at:",
-            "        held = held or Assignment((), now, now, self._core.limits, False)\n"
-            "        if now >= held.task_ends_at:",
-        ),
-        "a short try counts against the worker": (
-            "if held.had_full_timeout and not held.has_overtime:",
-            "if not held.has_overtime:",
-        ),
+        "a reply does not stop its timeout": ("if now < held.instants.move_on_at:", "if False:"),
+        "a short try counts against the worker": ("if had_full_timeout and not", "if not"),
         "a hanging static worker is killed": (
-            "        if member.can_be_killed:\n            # If this timer fired late",
-            "        if held.had_full_timeout:\n            # If this timer fired late",
-        ),
-        "a pause of ours costs the worker its last chance": (
-            "held.timer_late_s = max(0.0, now - held.expires_at)\n",
-            "held.timer_late_s = 0.0\n",
-        ),
-    },
-    "pools/assignment.py": {
-        "a client's impatience kills workers": (
-            "ends_at = self.started_at + (usual_s if own_s is None else min(usual_s, own_s))\n",
-            "ends_at = self.expires_at\n",
+            "        if member.can_be_killed and now < held.instants.replace_at:\n"
+            "            member.try_alarm = self._core.timers.set(held.instants.replace_at,"
+            " event)\n"
+            "        elif member.can_be_killed:",
+            "        if now < held.instants.replace_at:\n"
+            "            member.try_alarm = self._core.timers.set(held.instants.replace_at,"
+            " event)\n"
+            "        else:",
         ),
     },
     "pools/pool.py": {
-        "the ejected are not counted back": (
-            "pool.ejected -= 1",
-            "pass",
-        ),
+        "the ejected are not counted back": ("pool.ejected -= 1", "pass"),
         "a successor keeps the older one's place among the idle": (
             "            del idle[member.slot]\n            if state is _BUSY:\n",
-            "            if state is not _BUSY:\n                del idle[member.slot]\n"
+            "            if state is not _BUSY:\n"
+            "                del idle[member.slot]\n"
             "            if state is _BUSY:\n",
         ),
         "news of an older incarnation is believed": (
@@ -181,10 +166,7 @@ WORKERS: dict[str, Slips] = {
             "        pool.invalidate_unavailable()\n        if before in",
             "        if before in",
         ),
-        "who is new is not said to be away": (
-            "            pool.invalidate_unavailable()\n",
-            "",
-        ),
+        "who is new is not said to be away": ("            pool.invalidate_unavailable()\n", ""),
         "who is forgotten is still said to be away": (
             "        member.pool.invalidate_unavailable()\n",
             "",
@@ -240,6 +222,13 @@ WORKERS: dict[str, Slips] = {
         "a reload leaves the old limits in place": (
             "        self._core.limits = event.limits\n",
             "",
+        ),
+    },
+    "time_limits.py": {
+        "a pause of ours costs the worker its last chance": (" + paused_s\n", "\n"),
+        "a client's impatience kills workers": (
+            "replace_at = limit_at +",
+            "replace_at = move_on_at +",
         ),
     },
 }

@@ -177,7 +177,7 @@ def test_the_streams_of_a_killed_process_end() -> None:
     pool = Watched()
     pool.open_stream()
     pool.tell(ev.WorkerBlocked(FIRST, 0, 2.0))
-    pool.wait_until(9)
+    pool.wait_until(80)  # the stream is idle, and the worker does not end it
     assert pool.worker("state") == ("down",)
     assert pool.status()["totals"]["open"] == 0
 

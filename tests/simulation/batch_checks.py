@@ -22,7 +22,7 @@ def check_forward_batch(ledger: Ledger, now: float, action: ev.ForwardBatch) -> 
         raise Violation("batch", f"{action} goes to several workers")
     earlier: set[RequestId] = set()
     for one in action.tries:
-        check_forward(ledger, now, one, earlier)
+        check_forward(ledger, now, one, earlier, requests)
         earlier.add(one.request)
     worker = ledger.roster.workers[action.worker.slot]
     cases = [ledger.cases[request] for request in requests]

@@ -8,6 +8,8 @@ the protections. These may cost one queue each time.
 Every fourth load is also played with a range, and with a fixed pool of its upper bound. Each
 request gets the time that it took in the fixed pool, and that of one start more. The range must
 lose none. The queue has no limit there, because it holds all that arrive during a start.
+
+Each seed is also played by the three checks of ``fault_harm.py``.
 """
 
 import argparse
@@ -25,6 +27,7 @@ from balancer.core.pool_settings import Policy
 from tests.core.traffic import Job, Traffic, arrivals
 from tests.mutants.planting import planted
 from tests.mutants.table import Mutant
+from tests.simulation import fault_harm
 
 _JOBS = 1200
 """About so many good requests make a load."""
@@ -194,7 +197,20 @@ def main(words: Sequence[str] | None = None) -> int:
         group = [harm for harm in harms.values() if (harm.upsets <= 1) is is_rare]
         lost, replaced = sum(one.lost for one in group), sum(one.replaced for one in group)
         print(f"{len(group)} loads missed deadlines {title}: {lost} more lost, {replaced} replaced")
-    return 0 if _judge_ranges(seeds[::4]) and harms and not failed else 1
+    verdicts = [_judge_ranges(seeds[::4]), _judge_faults(seeds)]
+    return 0 if all(verdicts) and harms and not failed else 1
+
+
+def _judge_faults(seeds: range) -> bool:
+    """Print what slow and bad requests cost the others. Return True if they cost nothing."""
+    total = 0
+    for check in fault_harm.CHECKS:
+        lost = {seed: len(calls) for seed in seeds if (calls := check(seed))}
+        for seed, number in lost.items():
+            print(f"FAILED: seed {seed}: {number} {check.__name__}")
+        print(f"{len(seeds)} loads: {sum(lost.values())} {check.__name__}")
+        total += len(lost)
+    return not total
 
 
 def _judge_ranges(seeds: range) -> bool:

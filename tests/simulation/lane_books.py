@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from balancer.core import events as ev
 from balancer.core.events import Outcome, RequestId, Why, WorkerId
 from tests.simulation.ledger import arrivals_of
-from tests.simulation.records import NEVER
+from tests.simulation.records import NEVER, TINY_S
 from tests.simulation.scenario import Scenario
 from tests.simulation.spare_book import SpareBook
 from tests.simulation.tasks import process_of, replies_in
@@ -34,6 +34,9 @@ class Run:
     ignored_at: float = NEVER
     """From then on, the worker has ignored its cancellation."""
     is_last_resort: bool = False
+    ends_at: float = NEVER
+    """It is not replaced or cancelled before, unless its client says so."""
+    is_replaced: bool = False
 
     def is_doubtful(self, now: float) -> bool:
         """Whether it may keep its process out of rotation."""
@@ -55,15 +58,14 @@ class Worker:
     is_retired: bool = False
     is_ejected: bool = False
     is_closing: bool = False
-    is_replaced: bool = False
     is_stuck: bool = False
     """The balancer has certainly seen that it ignores a cancellation."""
     is_seen_late: bool = False
     """After a block or a late reply, the balancer may look at its cancelled lanes a second late."""
     blocked_until: float | None = None
-    """While its loop is blocked: when it is to be killed."""
+    """While its loop is blocked: when it is to be killed, if it has no request."""
     blocker: Run | None = None
-    has_blocked: bool = False
+    emptied_at: float = -NEVER
     is_asked: bool = False
     """It has not said yet whether it can stop."""
     answers_until: float = NEVER
@@ -73,6 +75,10 @@ class Worker:
     @property
     def is_blocked(self) -> bool:
         return self.blocked_until is not None
+
+    @property
+    def is_replaced(self) -> bool:
+        return any(run.is_replaced for run in self.runs.values())
 
     @property
     def is_in_rotation(self) -> bool:
@@ -93,6 +99,8 @@ class Case:
 
     arrived: ev.RequestArrived
     deadline: float
+    waits_until: float
+    """From then on, no process may be kept from it for suspects."""
     is_next_chunk: bool = False
     attempts: int = 0
     current: set[WorkerId] = field(default_factory=set)
@@ -111,17 +119,13 @@ class Case:
     strikes_max: int = 0
     lost_processes: int = 0
     has_blocked: bool = False
-    alone_until: float = 0.0
-    """Until then it is certainly a suspect."""
+    is_suspect: bool = False
+    """It certainly needs a process of its own."""
     may_be_suspect: bool = False
 
     @property
     def may_be_proven(self) -> bool:
         return self.strikes_max > 0 or self.has_blocked
-
-    @property
-    def may_run_twice(self) -> bool:
-        return not (self.arrived.once or self.arrived.exclusive)
 
 
 class LaneBooks:
@@ -159,6 +163,17 @@ class LaneBooks:
     def slots_of(self, pool: str) -> list[str]:
         return [slot for slot, name in self.slots.items() if name == pool]
 
+    def count_own_slots(self, pool: str) -> int:
+        return len([slot for slot in self.slots_of(pool) if slot not in self._static])
+
+    def may_be_needed(self, pool: str, now: float) -> bool:
+        """Whether the pool may have no process to spare for suspects."""
+        serving = [one for one in self.in_rotation(pool) if not one.ignored_runs(now)]
+        waiting = [one for one in self.cases.values() if not (one.current or one.is_suspect)]
+        has_queue_timeout = self.limits.queue_timeout_s is not None or not self.has_first_limits
+        is_overdue = any(has_queue_timeout or one.waits_until <= now + TINY_S for one in waiting)
+        return is_overdue or len(serving) < min(2, len(self.slots_of(pool)))
+
     def process(self, id: WorkerId) -> Worker | None:
         """The process of this lane, also if it was lost in this step."""
         return self.workers.get(process_of(id)) or self.lost.get(process_of(id))
@@ -195,7 +210,9 @@ class LaneBooks:
         self.has_streams |= is_of_stream
         for arrived in (event.arrival,) if is_of_stream else arrivals_of(event):
             deadline = self.limits.deadline(now, arrived.timeout_s)
-            self.cases[arrived.request] = Case(arrived, deadline, isinstance(event, ev.ChunkAsked))
+            is_next_chunk = isinstance(event, ev.ChunkAsked)
+            quarter_at = now + (deadline - now) / 4
+            self.cases[arrived.request] = Case(arrived, deadline, quarter_at, is_next_chunk)
         match event:
             case ev.Reconfigured():
                 self.limits = event.limits
@@ -214,7 +231,7 @@ class LaneBooks:
             case ev.WorkerConnected():
                 self._note_connected(event)
             case ev.ReplyArrived() | ev.BatchReplied() | ev.ChunkArrived():
-                self._note_reply(event)
+                self._note_reply(now, event)
             case _ if (worker := self.workers.get(getattr(event, "worker", None))) is not None:
                 self._note_news(now, worker, event)
 
@@ -265,16 +282,11 @@ class LaneBooks:
                 worker.is_asked = False
                 worker.answered_at = now
             case ev.WorkerBlocked() if worker.lanes > 1 and not worker.is_blocked:
-                worker.blocked_until = now + max(0.0, self.limits.try_timeout_s - event.blocked_s)
+                worker.blocked_until = now + self.limits.first_ping_timeout_s
                 worker.blocker = worker.runs.get(worker.id._replace(lane=event.lane))
-                worker.has_blocked = True
                 worker.is_seen_late = True
                 worker.is_asked = False
                 worker.is_ejected = False
-                for case in self.cases_of(worker.blocker) if worker.blocker is not None else ():
-                    case.has_blocked = True
-                    case.may_be_suspect = True
-                    case.alone_until = NEVER
             case ev.WorkerUnblocked():
                 worker.blocked_until = None
                 worker.blocker = None
@@ -302,7 +314,9 @@ class LaneBooks:
                 case.overdue.remove(run.worker)
                 case.strikes_max += 1 if may_be_strike else 0
 
-    def _note_reply(self, event: ev.ReplyArrived | ev.BatchReplied | ev.ChunkArrived) -> None:
+    def _note_reply(
+        self, now: float, event: ev.ReplyArrived | ev.BatchReplied | ev.ChunkArrived
+    ) -> None:
         run = self.run(event.worker)
         self.replied = run
         if run is None:
@@ -313,6 +327,7 @@ class LaneBooks:
             run.is_late = run.cancelled_at < NEVER
             return
         del worker.runs[event.worker]
+        worker.emptied_at = now
         if run.cancelled_at < NEVER:
             worker.is_stuck = False
             worker.is_seen_late = any(one.cancelled_at < NEVER for one in worker.runs.values())
@@ -342,7 +357,8 @@ class LaneBooks:
                 run = self.run(action.worker)
                 run.is_late = True
                 run.cancelled_at = now
-                run.ignored_at = now + self.limits.hang_kill_after_s
+                is_blocked = self.process(action.worker).is_blocked
+                run.ignored_at = now if is_blocked else now + self.limits.hang_kill_after_s
                 self._end_overdue(run, may_be_strike=run.task_ends_at < NEVER)
             case ev.Kill():
                 self._lose(self.workers[action.worker])
@@ -357,7 +373,8 @@ class LaneBooks:
             case ev.StopWorker(id):
                 self._note_spare(ev.SlotSpare(id.slot, self.slots[id.slot], is_free=False))
             case ev.Replace():
-                self.workers[action.worker].is_replaced = True
+                for run in self.workers[action.worker].runs.values():
+                    run.is_replaced |= run.requests == action.requests
             case ev.Ejected() | ev.Readmitted():
                 self.workers[action.worker].is_ejected = isinstance(action, ev.Ejected)
 
@@ -368,11 +385,12 @@ class LaneBooks:
         run.began_at = now
         run.is_last_resort = worker.is_ejected
         run.task_ends_at = now + worker.task_timeout_s
+        run.ends_at = min(run.expires_at + self.limits.hang_kill_after_s, run.task_ends_at)
         for case in self.cases_of(run):
             case.attempts += 1
             case.current.add(id)
             run.is_streaming = case.is_next_chunk
-            run.is_isolated = now < case.alone_until
+            run.is_isolated = case.is_suspect
         if worker.blocker is not None and worker.blocker.worker == id:
             worker.blocker = run  # it is asked for its next chunk
         worker.runs[id] = run
@@ -390,8 +408,6 @@ class LaneBooks:
             case.refused_slots.add(worker.id.slot)
         if why is Why.TIMEOUT:
             case.avoided.add(worker.id.slot)
-        if isinstance(self.event, ev.WorkerBlocked) and action.worker in worker.runs:
-            worker.runs[action.worker].is_late = True
         if not action.worker.lane:
             case.is_usual = False  # it may have to let others go first
         if why not in (Why.TIMEOUT, Why.DIED):
@@ -416,39 +432,42 @@ class LaneBooks:
         case.was_shared = concerns_all and len(worker.runs) > 1 and not is_blocker
         if concerns_all and not case.was_shared and case.may_be_suspect and not case.strikes_min:
             # An attempt that only ends with its request, as at the deadline, explains nothing.
-            is_in_time = now < min(case.alone_until, case.deadline, self.drain_ends_at)
+            is_in_time = case.is_suspect and now < min(case.deadline, self.drain_ends_at)
             self._note_culprit(case, is_certain=is_in_time and not case.strikes_max)
         if not case.was_shared and not action.is_overdue:
             case.strikes_min += 1
             case.strikes_max += 1
-        if worker.is_blocked and worker.blocker is None:
-            self._note_lost_process(now, case, max(case.lost_processes + 1, 2))
+        if not case.was_shared and (action.why is Why.TIMEOUT or case.strikes_max > 1):
+            case.is_usual = False  # second runs get only a quarter of the lanes
+        if worker.is_blocked and (is_blocker or worker.blocker is None):
+            case.has_blocked |= not case.was_shared
+            case.is_usual &= self.count_own_slots(worker.pool) > 1  # else it gets no other process
+            self._note_lost_process(case, max(case.lost_processes + 1, 2))
         elif action.why is Why.DIED:
-            self._note_lost_process(now, case, case.lost_processes + 1)
+            self._note_lost_process(case, case.lost_processes + 1)
 
-    def _note_lost_process(self, now: float, case: Case, count: int) -> None:
+    def _note_lost_process(self, case: Case, count: int) -> None:
         case.lost_processes = count
         if count >= 2:
-            is_patient = count > 2 or case.strikes_min or case.has_blocked
-            case.alone_until = NEVER if is_patient else (now + case.deadline) / 2
-            case.may_be_suspect = True
+            case.is_suspect = case.may_be_suspect = True
 
     def _note_culprit(self, culprit: Case, *, is_certain: bool) -> None:
         """A suspect has failed alone, so those share again against which nothing is known."""
         for case in self.cases.values():
             if case is not culprit and not case.strikes_min and not case.has_blocked:
-                case.alone_until = 0.0
+                case.is_suspect = False
                 if is_certain and not case.strikes_max:
                     case.may_be_suspect = False
 
-    def note_time(self, now: float, waited: list[Case]) -> None:
-        """All dates up to now have passed. These requests had no attempt before or after that."""
-        for case in waited:
-            if 0 < case.alone_until <= now and not case.strikes_max:
-                case.may_be_suspect = False
-        for case in self.cases.values():
-            if case.alone_until <= now:
-                case.alone_until = 0.0
+    def note_needs(self, now: float) -> None:
+        """Where other requests may need the process of a suspect, they may join it."""
+        for worker in self.workers.values():
+            isolated = [run for run in worker.runs.values() if run.is_isolated]
+            for run in isolated if isolated and self.may_be_needed(worker.pool, now) else ():
+                run.is_isolated = False
+
+    def note_time(self, now: float) -> None:
+        """All dates up to now have passed."""
         for worker in self.workers.values():
             for run in worker.runs.values():
                 run.is_late |= run.expires_at <= now and not run.is_streaming

@@ -34,15 +34,16 @@ class LaneCheckers(StreamChecks):
         """Violation if a promise is broken by this step."""
         super().observe(now, event, actions, **core)
         books = self.books
-        waiting = {case: case.attempts for case in books.cases.values() if not case.current}
         books.note_event(now, event)
+        books.note_needs(now)
         for action in actions:
             if (check := _CHECKS.get(type(action))) is not None:
                 check(books, now, action)
             books.note_action(now, action)
+            books.note_needs(now)
             self._count(now, action)
         if event is None:
-            books.note_time(now, [case for case in waiting if case.attempts == waiting[case]])
+            books.note_time(now)
             _check_dates(books, now)
         _check_settled(books, now)
         _check_waiting(books, now)
@@ -91,19 +92,19 @@ def _check_room(worker: Worker | None, action: ev.Forward) -> None:
 
 
 def _check_alone(books: LaneBooks, now: float, case: Case, worker: Worker) -> None:
-    """A suspect begins in an empty process, and nothing joins it during its attempt. Late requests
-    do not count, unless it is known to do harm. Nor do other suspects that begin with it, if
-    nothing is known against any of them."""
+    """A suspect begins in an empty process, and nothing joins it until others need that. Late
+    requests do not count, unless it is known to do harm. Nor do other suspects that begin with it,
+    if nothing is known against any of them."""
     for run in worker.runs.values():
         group = [case, *books.cases_of(run)]
         is_known = any(one.strikes_min or one.has_blocked for one in group)
         if run.began_at == now and not is_known and all(one.may_be_suspect for one in group):
             continue
         is_late = run.is_late or run.expires_at <= now
-        if now < case.alone_until and (case.strikes_min or case.has_blocked or not is_late):
+        if case.is_suspect and (case.strikes_min or case.has_blocked or not is_late):
             raise Violation("suspects", f"{case} joins {run}")
         for other in books.cases_of(run) if run.is_isolated else ():
-            if now < other.alone_until and run.worker in other.current:
+            if other.is_suspect and run.worker in other.current:
                 raise Violation("suspects", f"{case} joins {other} in {worker.id}")
 
 
@@ -147,9 +148,7 @@ def _check_try_failed(books: LaneBooks, now: float, action: ev.TryFailed) -> Non
         is_true = action.why is (Why.UNDELIVERED if is_undelivered else Why.DIED)
     elif action.why is Why.TIMEOUT:
         run = worker.runs[action.worker]
-        is_neighbour = isinstance(event, ev.WorkerBlocked) and worker.blocker not in (None, run)
-        is_over = now >= min(run.expires_at, run.task_ends_at, books.drain_ends_at)
-        is_true = is_over or (is_neighbour and case.may_run_twice and not case.is_next_chunk)
+        is_true = now >= min(run.expires_at, run.task_ends_at, books.drain_ends_at)
     else:
         is_true = books.replied is not None and books.replied.worker == action.worker
     if not is_true:
@@ -194,20 +193,22 @@ def _check_cancel(books: LaneBooks, now: float, action: ev.Cancel) -> None:
     run = books.run(action.worker)
     if run is None or not action.worker.lane or run.cancelled_at < NEVER:
         raise Violation("cancel", f"{action} of {run}")
+    if now < run.ends_at - TINY_S and books.event is None and not run.is_streaming:
+        raise Violation("cancel", f"{action} before {run.ends_at}")
     for case in books.cases_of(run) if now < run.task_ends_at else ():
         if run.worker in case.current or (run.worker in case.overdue and case.is_usual):
             raise Violation("cancel", f"{action}, and {case} waits for it")
 
 
 def _check_kill(books: LaneBooks, now: float, action: ev.Kill) -> None:
-    """A process with lanes is killed only if its loop stays blocked, or if it ignores a
-    cancellation and has no other work. Streams get as long as a request."""
+    """A process with lanes is killed only if it ignores a cancellation and has no other work,
+    or if its loop stays blocked without a request. Streams get as long as a request."""
     worker = books.workers.get(action.worker)
     if worker is None or not worker.can_be_killed:
         raise Violation("P9 hang", f"{action} of {worker}")
     if worker.lanes <= 1 or worker.is_asked:  # for the latter, see ``range_checks``
         return
-    if worker.is_blocked:
+    if worker.is_blocked and not worker.runs:
         if now < worker.blocked_until - TINY_S:
             raise Violation("blocked", f"{action} before {worker.blocked_until}")
         return
@@ -224,7 +225,11 @@ def _check_replace(books: LaneBooks, now: float, action: ev.Replace) -> None:
     worker = books.workers.get(action.worker)
     if worker is None:
         raise Violation("replace", f"{action} names no process")
-    if worker.lanes > 1 and (worker.is_replaced or not worker.ignored_runs(now + TINY_S)):
+    runs = worker.runs.values()
+    is_all_late = len(runs) == worker.lanes and all(run.is_doubtful(now) for run in runs)
+    is_held_up = (worker.is_blocked or is_all_late) and any(now + TINY_S >= r.ends_at for r in runs)
+    is_due = is_held_up or worker.ignored_runs(now + TINY_S)
+    if worker.lanes > 1 and (worker.is_replaced or not is_due):
         raise Violation("replace", f"{action} is not called for: {worker}")
 
 
@@ -257,13 +262,13 @@ def _check_dates(books: LaneBooks, now: float) -> None:
         if min([case.deadline, *dates]) <= now - TINY_S:
             raise Violation("P1 deadline", f"the time of {case} is over")
     for worker in books.workers.values():
-        if worker.can_be_killed and worker.is_blocked and worker.blocked_until <= now - TINY_S:
+        is_silent = worker.is_blocked and not worker.runs and worker.blocked_until <= now - TINY_S
+        if is_silent and worker.can_be_killed and worker.emptied_at <= now - 1:
             raise Violation("blocked", f"{worker} is not killed")
 
 
 def _check_settled(books: LaneBooks, now: float) -> None:
     """What the event was about has been dealt with."""
-    event = books.event
     for case in books.cases.values():
         for id in case.current:
             if books.run(id) is None or books.is_cancelled(id):
@@ -271,14 +276,6 @@ def _check_settled(books: LaneBooks, now: float) -> None:
     for worker in books.workers.values():
         if worker.is_retired and not worker.runs:
             raise Violation("retired", f"{worker} is free and not released")
-    if isinstance(event, ev.WorkerBlocked) and (worker := books.workers.get(event.worker)):
-        if any(one.has_blocked for one in books.workers.values() if one is not worker):
-            return  # its requests need not go to a process that was blocked, too
-        for run in worker.runs.values() if worker.blocker is not None else ():
-            for case in books.cases_of(run) if run is not worker.blocker else ():
-                is_only_run = case.current == {run.worker} and not case.overdue
-                if is_only_run and case.may_run_twice and _has_worker(books, now, case):
-                    raise Violation("blocked", f"{case} stays in {worker.id}")
 
 
 def _check_waiting(books: LaneBooks, now: float) -> None:
@@ -289,8 +286,11 @@ def _check_waiting(books: LaneBooks, now: float) -> None:
             continue
         if _has_worker(books, now, case):
             raise Violation("P4 failover", f"{case} waits, and a worker has room")
-        may_spare_last = case.may_be_proven and len(waiting) > 1
-        if now < case.alone_until and not may_spare_last and _has_empty_process(books, case):
+        is_needed = case.is_suspect and any(
+            books.may_be_needed(pool, now) for pool in books.pools_for(case)
+        )
+        is_needed |= case.may_be_proven and len(waiting) > 1
+        if case.is_suspect and not is_needed and _has_empty_process(books, case):
             raise Violation("suspects", f"{case} waits, and a process is empty")
 
 
@@ -316,11 +316,14 @@ def _may_be_reserved(books: LaneBooks) -> bool:
 
 
 def _has_worker(books: LaneBooks, now: float, case: Case) -> bool:
-    """Whether each pool that it may wait for has room, beside a process for suspects."""
+    """Whether each pool that it may wait for has room. A process may be kept for suspects, unless
+    it is the last, or the request has waited for long."""
     pools = [] if case.may_be_suspect else _pools_to_wait_for(books, case)
     counts = [[one.has_room(now) for one in _untried(books, case, p)].count(True) for p in pools]
     fewest = min(counts, default=0)
-    return fewest > 1 or (fewest == 1 and not _may_be_reserved(books))
+    is_last = all(len(books.in_rotation(p)) == 1 < books.count_own_slots(p) for p in pools)
+    is_needed = is_last or now >= case.waits_until + TINY_S
+    return fewest > 1 or (fewest == 1 and (is_needed or not _may_be_reserved(books)))
 
 
 def _has_empty_process(books: LaneBooks, case: Case) -> bool:

@@ -103,7 +103,7 @@ class Ledger:
             ev.Answer: self._note_end,
             ev.Refuse: self._note_refuse,
             ev.Forget: self._note_end,
-            ev.Kill: self._note_kill,
+            ev.Kill: roster.note_kill,
             ev.Replace: roster.note_replace,
             ev.Released: roster.note_released,
             ev.Ejected: roster.note_ejected,
@@ -164,6 +164,11 @@ class Ledger:
     def times_out_at(self, case: Case, pool: str, now: float) -> float:
         """When a try that begins now is over."""
         return overtime.times_out_at(case, self.limits, self.roster.memories[pool], now)
+
+    def replace_at(self, attempt: Attempt, now: float) -> float:
+        """When the slot of a late worker is wanted back, by what is known now."""
+        longest_s = self.roster.memories[attempt.pool].longest_s(now)
+        return overtime.replace_at(attempt, longest_s, is_awaited=bool(self.awaited(attempt)))
 
     def retries_allowed(self, now: float) -> float:
         """How many tries on the budget there may have been in the window."""
@@ -384,7 +389,7 @@ class Ledger:
             if case is not None and reply.outcome is not Outcome.ANSWER:
                 pool = self.roster.released.pool if self.roster.released is not None else ""
                 pools = {pool, *self._copies_of(pool, case)}
-                overtime.note_in_vain(case, event.worker, pools, reply.outcome, now)
+                overtime.note_in_vain(case, event.worker, pools, reply.outcome)
                 if reply.outcome is Outcome.DONE:
                     failures.renew_patience(self, case, now)
 
@@ -407,8 +412,10 @@ class Ledger:
 
     def _begin_try(self, now: float, id: WorkerId, requests: tuple[RequestId, ...]) -> None:
         worker, cases = self.roster.workers[id.slot], [self.cases[one] for one in requests]
-        ends_at = max(self.times_out_at(case, worker.pool, now) for case in cases)
+        ends_at = self.times_out_at(overtime.last_of(cases), worker.pool, now)
         attempt = overtime.begin(cases, worker, self.limits, ends_at, now)
+        longest_s = self.roster.memories[worker.pool].longest_s(now)
+        attempt.kill_at = overtime.replace_at(attempt, longest_s, is_awaited=True)
         self.roster.note_forward(worker, attempt)
         for request, case in zip(requests, cases, strict=True):
             self._leave_queue(request)
@@ -419,16 +426,6 @@ class Ledger:
             case.grace_ends_at = case.patience_ends_at = case.gives_way_until = None
             if len(case.attempts) == 1:
                 self.retries.first[int(now)] += 1
-
-    def _note_kill(self, now: float, action: ev.Kill) -> None:
-        """A client that still waits for the worker waits for an earlier run, too."""
-        worker = self.roster.find(action.worker)
-        attempt = worker.attempt if worker is not None else None
-        self.roster.note_kill(now, action)
-        for case in self.cases.values() if attempt is not None else ():
-            if attempt in case.overdue:
-                overtime.note_given_up(case, attempt)
-                failures.renew_patience(self, case, now)
 
     def _note_refuse(self, now: float, action: ev.Refuse) -> None:
         if action.request == self.unreadable:
@@ -450,7 +447,6 @@ class Ledger:
 
     def _note_end(self, now: float, action: ev.Answer | ev.Refuse | ev.Forget) -> None:
         case = self.cases.pop(action.request)
-        overtime.recall(case.overdue, now)
         self._leave_queue(action.request)
         self.of_client[case.arrived.client] -= 1
         has_run = isinstance(action, ev.Answer) or case.may_have_run or case.holder is not None

@@ -8,7 +8,6 @@ from balancer.core.limits import Limits
 from tests.simulation.records import TINY_S, Attempt, Case, Worker
 
 _HOUR_S = 3600.0
-_LOOK_EVERY_S = 1.0
 
 
 class LongMemory:
@@ -24,19 +23,45 @@ class LongMemory:
         if 2 * took_s >= longest_s:
             self._longest_s, self._ends_at = max(took_s, longest_s), now + _HOUR_S
 
-    def try_timeout_s(self, now: float) -> float:
-        """Twice as long; 0 if nothing is remembered."""
-        return 2 * self._longest_s if now <= self._ends_at else 0.0
+    def longest_s(self, now: float) -> float:
+        """0 if nothing is remembered."""
+        return self._longest_s if now <= self._ends_at else 0.0
+
+
+def _limit_s(limits: Limits, own_s: float | None, left_s: float, longest_s: float) -> float:
+    """How long an attempt may take whose request has so much time left."""
+    if own_s is not None:
+        return own_s if own_s <= left_s else min(own_s, max(left_s, limits.try_timeout_s))
+    if not limits.overtime or left_s <= longest_s:
+        return limits.try_timeout_s
+    return max(limits.try_timeout_s, min(2 * longest_s, (longest_s + left_s) / 2))
 
 
 def times_out_at(case: Case, limits: Limits, memory: LongMemory, now: float) -> float:
     """When a try that begins now is over."""
     if case.arrived.exclusive:
         return case.deadline
-    try_timeout_s = case.try_timeout_s
-    if limits.overtime and case.own_try_timeout_s is None:
-        try_timeout_s = max(try_timeout_s, memory.try_timeout_s(now))
-    return min(case.deadline, now + try_timeout_s)
+    limit_s = _limit_s(limits, case.own_try_timeout_s, case.deadline - now, memory.longest_s(now))
+    return min(case.deadline, now + limit_s)
+
+
+def replace_at(attempt: Attempt, longest_s: float, *, is_awaited: bool) -> float:
+    """When the slot of a late worker is wanted back. If no client waits, the worker is killed."""
+    case, limits = attempt.case, attempt.limits
+    timeout_s = case.deadline - case.arrived_at
+    left_s = case.deadline - attempt.started_at if is_awaited else timeout_s
+    ends_at = attempt.started_at + _limit_s(limits, case.own_try_timeout_s, left_s, longest_s)
+    if attempt.is_kept:
+        ends_at = attempt.started_at + max(limits.deadline_s, timeout_s)
+    elif case.arrived.exclusive:
+        ends_at = max(ends_at, case.deadline)
+    paused_s = attempt.over_since - attempt.times_out_at if attempt.is_over else 0.0
+    return ends_at + limits.hang_kill_after_s + paused_s
+
+
+def last_of(cases: Iterable[Case]) -> Case:
+    """The request whose time a batch has."""
+    return max(cases, key=lambda case: case.deadline)
 
 
 def begin(
@@ -44,29 +69,17 @@ def begin(
 ) -> Attempt:
     """The try of these requests, which is over at ``ends_at``."""
     usual_s, own_s = limits.try_timeout_s, cases[0].own_try_timeout_s
-    may_run_over = limits.overtime and own_s is None
-    patience_s = usual_s if own_s is None else min(usual_s, own_s)
-    kill_at = now + patience_s + limits.hang_kill_after_s
-    is_kept = limits.keeps_slow_workers and own_s is None
-    if is_kept:
-        longest_s = max(limits.deadline_s, *[case.deadline - case.arrived_at for case in cases])
-        kill_at = now + longest_s + limits.hang_kill_after_s
-    if not may_run_over and patience_s == usual_s:
-        kill_at = max(kill_at, ends_at + limits.hang_kill_after_s)
     return Attempt(
         tuple(case.arrived.request for case in cases),
         worker.id,
         worker.pool,
         now,
         ends_at,
-        kill_at,
+        last_of(cases),
+        limits,
         is_full=ends_at >= now + usual_s - TINY_S,
-        usual_s=usual_s,
-        may_run_over=may_run_over,
-        is_kept=is_kept,
-        is_remembered=not (limits.keeps_slow_workers and cases[0].arrived.exclusive),
-        look_at=kill_at,
-        look_every_s=_LOOK_EVERY_S,
+        may_run_over=limits.overtime and own_s is None,
+        is_kept=limits.keeps_slow_workers and own_s is None,
     )
 
 
@@ -98,23 +111,13 @@ def note_end(cases: Iterable[Case], attempt: Attempt, event: ev.Event | None) ->
     return is_dead
 
 
-def note_given_up(case: Case, attempt: Attempt) -> None:
-    """The worker was killed for others. The request has its earlier run, and no second again."""
-    case.overdue.remove(attempt)
-    case.runs_max = 1
-    if not attempt.is_batch:
-        case.excluded_slots -= {attempt.worker.slot}
-
-
 def _as_death(failed: FailedTry) -> FailedTry:
     if failed.why is not Why.TIMEOUT:
         return failed
     return FailedTry(failed.worker, Why.DIED, failed.took_s)
 
 
-def note_in_vain(
-    case: Case, worker: ev.WorkerId, pools: Set[str], outcome: Outcome, now: float
-) -> None:
+def note_in_vain(case: Case, worker: ev.WorkerId, pools: Set[str], outcome: Outcome) -> None:
     """The worker has no answer to the request, nor will the next process of its slot have one.
     These pools have the same work."""
     case.excluded_slots |= {worker.slot}
@@ -123,15 +126,6 @@ def note_in_vain(
         if outcome is Outcome.DONE:
             case.done_by = worker
             # Other copies of the handler are not waited for.
-            recall([attempt for attempt in case.overdue if attempt.pool in pools], now)
             case.overdue = [attempt for attempt in case.overdue if attempt.pool not in pools]
         if outcome is Outcome.DONE or case.arrived.once:
             case.declined_pools |= pools
-
-
-def recall(tries: Iterable[Attempt], now: float) -> None:
-    """A request waits for them no more. Of those whose slot is wanted back, the balancer looks at
-    the worker as soon as it looks at the clock."""
-    for attempt in tries:
-        if attempt.kill_at <= now:
-            attempt.look_at = now

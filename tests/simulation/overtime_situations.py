@@ -5,6 +5,7 @@ from balancer.core import events as ev
 from balancer.core.events import Outcome, Reason
 from tests.simulation.end_predicates import refused
 from tests.simulation.ledger import Ledger
+from tests.simulation.overtime import replace_at
 from tests.simulation.records import Case
 from tests.simulation.situation_predicates import Predicate, attempt_of
 
@@ -31,19 +32,17 @@ def comes_late(outcome: Outcome, *, is_tried: bool) -> Predicate:
     return predicate
 
 
-def is_known_to_take_long(ledger: Ledger, now: float, action: ev.Replace) -> bool:
-    attempt = attempt_of(ledger, action)
-    return attempt is not None and not attempt.is_over
-
-
 def had_gone_on(ledger: Ledger, now: float, action: ev.Kill) -> bool:
     attempt = attempt_of(ledger, action)
     return attempt is not None and attempt.is_replaced
 
 
-def was_awaited(ledger: Ledger, now: float, action: ev.Kill) -> bool:
-    attempt = attempt_of(ledger, action)
-    return attempt is not None and attempt.may_run_over and bool(ledger.awaited(attempt))
+def had_more_time(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
+    """No client waits for it, and without the pool's memory it would have been killed."""
+    attempt = attempt_of(ledger, event)
+    if attempt is None or not attempt.is_over or ledger.awaited(attempt):
+        return False
+    return now > replace_at(attempt, 0.0, is_awaited=False)
 
 
 def dies_last(ledger: Ledger, now: float, case: Case) -> bool:
@@ -65,6 +64,7 @@ OVERTIME: dict[type, dict[str, Predicate]] = {
         "the first run ended before the second": comes_late(Outcome.ANSWER, is_tried=True),
         "the only run ended late and well": comes_late(Outcome.ANSWER, is_tried=False),
         "an overdue worker declined its request": comes_late(Outcome.EMPTY, is_tried=False),
+        "a run that nobody waited for had the time of a longer job": had_more_time,
         "work was done late": comes_late(Outcome.DONE, is_tried=False),
         "work was done while another copy did it again": comes_late(Outcome.DONE, is_tried=True),
     },
@@ -82,14 +82,10 @@ OVERTIME: dict[type, dict[str, Predicate]] = {
         "a once request ran in a second pool": runs_in_next_pool,
     },
     ev.Replace: {
-        "the slot of an overdue worker was wanted back": lambda ledger, now, action: (
-            not is_known_to_take_long(ledger, now, action)
-        ),
-        "the slot of a worker was wanted back that had time left": is_known_to_take_long,
+        "the slot of an overdue worker was wanted back": lambda *_: True,
     },
     ev.Kill: {
         "a worker was killed that had gone on beside its slot": had_gone_on,
-        "a second run was given up for another worker": was_awaited,
     },
     ev.Answer: {"work was done and the others declined": others_declined},
     ev.Refuse: {"a late death was the last strike": refused(Reason.POISONED, dies_last)},

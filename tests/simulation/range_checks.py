@@ -45,7 +45,6 @@ class RangeWatch:
         """Violation if a rule is broken by this step."""
         books = self._books
         self._now = now
-        waiting = {case: case.attempts for case in self._waiting()}
         self._note_times(now)
         sender = books.workers.get(event.worker) if isinstance(event, ev.IdleAnswered) else None
         self._answered = sender if sender is not None and sender.is_asked else None
@@ -56,7 +55,7 @@ class RangeWatch:
             self._check_action(now, action)
             books.note_action(now, action)
         if event is None:
-            books.note_time(now, [case for case in waiting if case.attempts == waiting[case]])
+            books.note_time(now)
         self._note_times(now)
         for pool in self._scenario.pools:
             self._check_growth(pool, now)
@@ -129,7 +128,7 @@ class RangeWatch:
             return False
         keeps_to_key = books.limits.sticky_wait_s is None and books.has_first_limits
         waits_for_key = keeps_to_key and case.arrived.key is not None and not case.attempts
-        return not (untried and (waits_for_key or now < case.alone_until))
+        return not (untried and (waits_for_key or case.is_suspect))
 
     def _is_plain(self, case: Case) -> bool:
         """Whether it takes any worker of its pools that it has not tried."""

@@ -71,25 +71,23 @@ class Attempt:
     started_at: float
     times_out_at: float
     """With several requests: when the last of them has run out of time."""
-    kill_at: float
+    case: "Case"
+    """Its request, or that of a batch with the last deadline."""
+    limits: Limits
     is_full: bool
     """It has all the time that a try can have: its timeout is the worker's fault."""
     is_over: bool = False
     """Its time has passed, and the balancer has seen it."""
     over_since: float = NEVER
     """When the balancer has seen that."""
-    usual_s: float = 0.0
-    """The time that a try usually has."""
     may_run_over: bool = False
     """The worker may finish when its time has passed, as long as a client waits for it."""
     is_kept: bool = False
     """The worker keeps its slot for as long as a whole request may take."""
-    is_remembered: bool = True
-    """If it takes long, later tries of its pool get more time."""
-    look_at: float = NEVER
+    kill_at: float = 0.0
+    """The latest date that its replacement or its kill has had."""
+    look_at: float = 0.0
     """When another process is asked for in the worker's slot, if it may run over."""
-    look_every_s: float = 0.0
-    """How long to wait where the pool has too many such workers."""
     host: str = ""
     is_replaced: bool = False
     """Another process was asked for."""

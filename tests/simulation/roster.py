@@ -282,8 +282,8 @@ class Roster:
             others = [one for one in self.workers.values() if one.pool == worker.pool]
             times_s = [2 * one.mean_s for one in others if one is not worker]
             slow_s = max(*times_s, elapsed_s / len(attempt.requests), worker.mean_s)
-            worker.mean_s = min(slow_s, attempt.usual_s)
-        if elapsed_s > attempt.usual_s and attempt.is_remembered:
+            worker.mean_s = min(slow_s, attempt.limits.try_timeout_s)
+        if elapsed_s > attempt.limits.try_timeout_s and not attempt.case.arrived.exclusive:
             self.memories[worker.pool].note(elapsed_s, now)
         if worker.state is State.DRAINING:
             self._remove(worker)
@@ -348,10 +348,6 @@ class Roster:
         if attempt.is_over:
             return
         attempt.is_over, attempt.over_since = True, now
-        attempt.kill_at += now - attempt.times_out_at
-        # If its slot was wanted back before, the balancer looks at it again now, and then later.
-        again_s = attempt.look_every_s if attempt.kill_at <= now else 0.0
-        attempt.look_at = max(attempt.look_at, attempt.kill_at, now + again_s)
         worker.bad_tries += attempt.is_full and not attempt.may_run_over
         if worker.state is not State.DRAINING:
             worker.state = State.OVERDUE

@@ -7,7 +7,7 @@ from balancer.core.events import Outcome
 from tests.simulation.batch_rules import fill_until, is_due, waits_in
 from tests.simulation.ledger import Ledger, arrivals_of
 from tests.simulation.overflow_checks import check_overflowing
-from tests.simulation.overtime_checks import check_replaced, next_date
+from tests.simulation.overtime_checks import check_replaced, next_date, note_late_workers
 from tests.simulation.records import AT_ONCE, NEVER, TINY_S, Case, Prospect, State, Violation
 from tests.simulation.sessions import may_keep_waiting
 
@@ -139,6 +139,7 @@ def check_dates(ledger: Ledger, now: float, next_deadline: float | None) -> None
     """No date is missed, and the next one is known. All dates up to now have passed if the
     event was the passing of time.
     """
+    note_late_workers(ledger, now)
     if ledger.event is None:
         check_replaced(ledger, now)
     soonest = _soonest_date(ledger, now)

@@ -5,6 +5,7 @@ import pytest
 
 from tests.mutants.planting import planted
 from tests.mutants.table import Mutant
+from tests.simulation import fault_harm
 from tests.simulation.harm import harm_of, harm_of_range, random_load
 
 pytestmark = pytest.mark.system
@@ -52,3 +53,36 @@ def test_a_range_does_no_harm(seed):
 def test_a_harmful_range_is_found(mutant):
     core = planted(mutant)
     assert any(harm_of_range(seed, core).lost for seed in range(100))
+
+
+HARMFUL_LIMITS = {
+    Mutant(
+        "memory takes all the time",
+        "time_limits.py",
+        "(longest_s + time_left_s) / 2",
+        "time_left_s",
+    ): fault_harm.lost_to_memory,
+    Mutant(
+        "late lanes get no replacement", "pools/pool.py", " or len(late) == self.lanes.limit", ""
+    ): fault_harm.lost_to_lanes,
+    Mutant(
+        "second runs take all lanes",
+        "requests/suspect_requests.py",
+        "\nSHARE = 4\n",
+        "\nSHARE = 1\n",
+    ): fault_harm.lost_to_lanes,
+    Mutant(
+        "the search never gives way", "scheduling/isolation.py", "min(ends, default=inf)", "inf"
+    ): fault_harm.lost_to_search,
+}
+
+
+@pytest.mark.parametrize("check", fault_harm.CHECKS)
+def test_slow_and_bad_requests_do_no_harm(check):
+    assert [seed for seed in range(20) if check(seed)] == []
+
+
+@pytest.mark.parametrize("mutant", HARMFUL_LIMITS, ids=lambda mutant: mutant.name)
+def test_a_harmful_time_limit_is_found(mutant):
+    core = planted(mutant)
+    assert any(HARMFUL_LIMITS[mutant](seed, core) for seed in range(500))

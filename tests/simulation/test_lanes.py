@@ -46,7 +46,10 @@ def test_only_the_requests_fail_that_crash_block_or_never_end(workers, has_threa
         bursts=(4,),
     )
     threads = frozenset({"a"} if has_threads else ())
-    concurrency = Concurrency(lanes={"a": 8}, pools_with_threads=threads, may_block=True)
+    # With overtime, so many blocked processes leave no room for replacements. And a request that
+    # may have blocked the only process does not run again.
+    may_block = not overtime and (workers > 1 or not has_threads)
+    concurrency = Concurrency(lanes={"a": 8}, pools_with_threads=threads, may_block=may_block)
     for seed in range(5):
         result = LaneSimulation(Tape(dice=Random(seed)), Dispatcher, scenario, concurrency).play()
         assert result.error is None

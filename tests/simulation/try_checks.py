@@ -12,6 +12,7 @@ from tests.simulation.order_checks import (
     check_way,
 )
 from tests.simulation.overflow_checks import check_has_grown, check_overflow, is_overflow
+from tests.simulation.overtime import last_of
 from tests.simulation.records import TINY_S, Attempt, Case, State, Violation, Worker
 from tests.simulation.session_checks import check_keeper
 
@@ -19,9 +20,13 @@ _MAY_GET_A_TRY = {State.IDLE, State.EJECTED}
 
 
 def check_forward(
-    ledger: Ledger, now: float, action: ev.Forward, earlier: Collection[RequestId] = ()
+    ledger: Ledger,
+    now: float,
+    action: ev.Forward,
+    earlier: Collection[RequestId] = (),
+    batch: Collection[RequestId] = (),
 ) -> None:
-    """With others before it in the same batch, if there are any."""
+    """With the requests of its batch and those before it there, if it is in one."""
     case = ledger.cases.get(action.request)
     if case is None:
         raise Violation("P1 one answer", f"{action.request} is over and goes to {action.worker}")
@@ -33,7 +38,7 @@ def check_forward(
     if case.awaits_overdue:
         raise Violation("overtime", f"{action}, and {case.overdue} are busy with it")
     check_untried(ledger, case, worker)
-    check_times(ledger, now, case, worker, action)
+    check_times(ledger, now, case, worker, action, batch)
     check_keeper(ledger, now, case, worker)
     has_overflowed = is_overflow(ledger, now, case, worker)
     if not has_overflowed:
@@ -81,13 +86,21 @@ def _check_runs_nowhere(ledger: Ledger, case: Case) -> None:
             raise Violation("exclusive", f"{worker.id} still runs {case.arrived.request}")
 
 
-def check_times(ledger: Ledger, now: float, case: Case, worker: Worker, action: ev.Forward) -> None:
+def check_times(
+    ledger: Ledger,
+    now: float,
+    case: Case,
+    worker: Worker,
+    action: ev.Forward,
+    batch: Collection[RequestId] = (),
+) -> None:
     if action.attempt != len(case.attempts) + 1:
         raise Violation("P4 failover", f"try {len(case.attempts) + 1} is called {action.attempt}")
     remaining_s = case.deadline - now
     if remaining_s < ledger.limits.try_start_min_s - TINY_S:
         raise Violation("P1 deadline", f"a try starts with {remaining_s} s left")
-    expires_at = ledger.times_out_at(case, worker.pool, now)
+    last = last_of([case, *filter(None, map(ledger.cases.get, batch))])
+    expires_at = min(case.deadline, ledger.times_out_at(last, worker.pool, now))
     if worker.is_ours and not (ledger.limits.overtime and case.own_try_timeout_s is None):
         remaining_s = expires_at - now
     if abs(action.remaining_s - remaining_s) > TINY_S:

@@ -107,7 +107,7 @@ class Failover:
             request.runs.limit = len(request.runs.overdue)
             self._scheduler.schedule(request, now, is_new_to_queue=True)
         else:
-            if request.history.is_suspect and not member.is_lane:
+            if request.history.is_suspect and not request.placement.needs_own_process:
                 self._requests.suspects.add(request, now)
             self._scheduler.schedule(request, now, is_new_to_queue=True)
 
@@ -175,7 +175,7 @@ class LaterRetries:
 def _avoid_running_lane(request: Request, lane: Member, *, is_overdue: bool) -> None:
     """Keep a retry away from a run that may go on. Unlike a busy worker, the process of such a lane
     still takes requests. Unlike a killed worker, a cancelled thread does not stop."""
-    if is_overdue:
+    if is_overdue and lane.process.state is not State.DRAINING:
         request.placement.excluded |= {lane.slot}
     if lane.state is State.CANCELLED and request.arrival.exclusive:
         request.placement.is_final = True

@@ -108,7 +108,8 @@ class Replies:
         """Free a lane whose request was cancelled. Its reply may be that of unfinished work."""
         held = lane.held
         assert held is not None
-        self._core.timers.cancel(held.alarm)
+        self._core.timers.cancel(lane.try_alarm)
+        lane.try_alarm = None
         is_late = lane.process.state is _OVERDUE
         lane.held = None
         lane.process.idle_since = now
@@ -131,28 +132,26 @@ class Replies:
             id = held.requests[place]
             request = self._core.open_requests.get(id)
             if request is None:
-                self._core.actions.append(ReplyDropped(member.worker, id, held.started_at))
+                self._core.actions.append(ReplyDropped(member.worker, id, held.terms.started_at))
             elif reply.outcome is _ANSWER:
-                self._requests.answer(request, member.worker, reply, held.started_at)
+                self._requests.answer(request, member.worker, reply, held.terms.started_at)
             else:
                 self._fail_attempt(request, member, held, reply, now)
         self._serve_next(member.process, held, is_late, now)
 
     def _free(self, member: Member, held: Assignment, took_s: float | None, now: float) -> None:
         """Mark the worker as free, and record how long it took."""
-        if held.alarm is not None:
-            self._core.timers.cancel(held.alarm)
         member.held = None
         member.process.idle_since = now
         self._core.pools.move(member, _REPLIED)
         pool = member.pool
-        elapsed_s = now - held.started_at
+        elapsed_s = now - held.terms.started_at
         needed_s = None
         if held.counts_as_sample:
             # A worker that is not our own program may report a wrong time.
             needed_s = elapsed_s if took_s is None or took_s > elapsed_s else took_s
         pool.service.record(needed_s, len(held.requests), elapsed_s)
-        pool.learned_timeout.learn_from(held, now)
+        pool.longest_job.record(held.terms, now)
         if pool.hedge_rules is not None and len(held.requests) == 1:
             pool.hedge_rules.record(elapsed_s)
 
@@ -190,7 +189,7 @@ class Replies:
         same = pools_with_same_work(member.pool, request.placement.pools)
         is_done = reply.outcome is Outcome.DONE
         if reply.outcome in _RETURNED_NONE:
-            record_returned_none(request, same, worker, held.started_at, is_done=is_done)
+            record_returned_none(request, same, worker, held.terms.started_at, is_done=is_done)
         why = _FAILURES.get(reply.outcome, Why.UNDELIVERED)
         if worker in request.runs.overdue:
             is_alone = len(held.requests) == 1
@@ -200,7 +199,7 @@ class Replies:
         if request.runs.is_tried_by(worker):
             self._failover.fail_try(request, member, why, now)
         else:
-            self._core.actions.append(ReplyDropped(worker, request.id, held.started_at))
+            self._core.actions.append(ReplyDropped(worker, request.id, held.terms.started_at))
 
     def _serve_next(self, member: Member, held: Assignment, is_late: bool, now: float) -> None:
         """Send waiting requests to the worker, or release it if it was retired."""

@@ -24,7 +24,6 @@ from balancer.core.events import (
     StreamId,
     StreamIdle,
     StreamKept,
-    TryTimedOut,
     WorkerReply,
 )
 from balancer.core.outcomes.replies import Replies
@@ -36,6 +35,7 @@ from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.time_limits import instants, terms_of_closing
 from balancer.core.timers import Alarm
 
 ENDED_KEPT_MAX = 64
@@ -200,7 +200,7 @@ class Streams:
                 self._wait_for_client(
                     (request.arrival.client, stream), HeldStream(member, held), now
                 )
-                self._requests.answer(request, event.worker, event.reply, held.started_at)
+                self._requests.answer(request, event.worker, event.reply, held.terms.started_at)
             if enters_rotation:  # waiting requests may belong elsewhere now
                 self._scheduler.reschedule_all(now)
 
@@ -216,13 +216,11 @@ class Streams:
 
     def _keep_worker(self, member: Member, held: Assignment, now: float) -> None:
         """Reserve the worker for its stream and stop its timers, until the client asks for more."""
-        self._core.timers.cancel(held.alarm)
         self._core.timers.cancel(member.try_alarm)
-        held.alarm = None
         member.try_alarm = None
         member.is_streaming = member.is_lane
         update_record(member.process, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
-        member.pool.learned_timeout.learn_from(held, now)
+        member.pool.longest_job.record(held.terms, now)
         self._core.pools.move(member, Signal.YIELDED)
 
     def _note_progress(self, member: Member, event: ChunkArrived, now: float) -> None:
@@ -255,21 +253,11 @@ class Streams:
 
     def _close(self, member: Member, now: float) -> None:
         """Have the worker end its stream. If that takes too long, the worker is killed."""
-        assert member.held is not None
-        limits = self._core.limits
         before = member.held
-        kept_for_s = limits.deadline_s if limits.keeps_slow_workers else 0.0
-        member.held = Assignment(
-            before.requests,
-            now,
-            now + (kept_for_s or limits.try_timeout_s),
-            limits,
-            before.is_last_resort,
-            counts_as_sample=False,
-            kept_for_s=kept_for_s,
-            teaches_timeout=not kept_for_s,
-            is_replaced=before.is_replaced,
-        )
-        timeout = TryTimedOut(member.worker)
-        member.try_alarm = self._core.timers.set(member.held.expires_at, timeout)
-        self._core.actions.append(CloseStream(member.worker, kept_for_s or None))
+        assert before is not None
+        terms = terms_of_closing(self._core.limits, now)
+        held = Assignment(before.requests, terms, instants(terms), before.is_last_resort, False)
+        held.is_replaced = before.is_replaced
+        self._attempts.hold(member, held)
+        remaining_s = terms.timeout_s if terms.is_of_app else None
+        self._core.actions.append(CloseStream(member.worker, remaining_s))

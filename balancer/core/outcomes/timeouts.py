@@ -1,38 +1,38 @@
-"""Handle attempts that take too long: fail them, and replace or kill their workers.
+"""Act on the three instants of an attempt: move on, replace and end.
 
-With ``overtime``, at most one old process for each slot continues beside its replacement.
+``time_limits.py`` computes them. They are the same for a plain worker and for a lane. Each has one
+timer, which is due at its next instant.
 
-At the limit of a task, the worker is killed at once, and the attempt ends as ``timeout``. The
-request's first such retry costs no retry budget. If no worker is left, the error names that limit.
-While the balancer is down, the worker ends itself with SIGALRM 1 s after the limit.
+1. At *move on* the attempt fails, and its request goes to the next worker. With ``overtime`` the
+   client also waits for this worker's late answer.
+2. At *replace* a new process is requested, if this one can take no other request. At most one old
+   process for each slot goes on beside the pool. The others keep their slots until there is room.
+3. At *end* the worker is killed, or the task of the lane is cancelled.
 
-The worker of a web application has the whole ``deadline``, from when it gets the request. Each part
-of a streamed response has that time anew, and so has the cleanup after the last part. The worker is
-then killed with its stack in the log, and no replacement starts before. After a slow GET, the next
-ones move on later, as long jobs do.
+At the limit of a task the attempt ends as ``timeout``, and the error names that limit. While the
+balancer is down, the worker ends itself with SIGALRM 1 s after that limit.
 """
 
 from dataclasses import replace
-from math import inf
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import HangConfirmed, Replace, TryTimedOut, Why
+from balancer.core.events import HangConfirmed, TryTimedOut, Why
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member
-from balancer.core.pools.worker_states import Signal, State
+from balancer.core.pools.worker_states import Signal
 from balancer.core.requests.request_parts import Overrun
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.time_limits import instants
 
 LOOK_AGAIN_S = 1.0
-"""How often to check a worker that takes long: a client may have stopped waiting for it, or another
-process may take its slot by now."""
+"""How often to check a worker that takes long, because it may need a replacement by now."""
 
 
 class Timeouts:
-    """Fails the attempts that take too long, and kills or replaces their workers."""
+    """Fails the attempts that take too long, and replaces or kills their workers."""
 
     def __init__(
         self,
@@ -49,126 +49,78 @@ class Timeouts:
         self._workers = workers
 
     def on_try_timed_out(self, event: TryTimedOut, now: float) -> None:
-        """Fail a worker's attempt if its time is over. Otherwise set the timer again, and request a
-        replacement for a worker that is unusually slow."""
+        """Do what is due for a worker's attempt, and set the timer for its next instant."""
         member = self._core.pools.find(event.worker)
         assert member is not None
-        held = member.held
         member.try_alarm = None
+        held = member.held
         if held is None:
             return
-        if now >= held.task_ends_at:
-            self._end_task(member, held, now)
+        if now < held.instants.move_on_at:  # the timer was set for an earlier attempt
+            member.try_alarm = self._core.timers.set(held.instants.move_on_at, event)
             return
-        if now >= held.expires_at:
-            self.time_out(member, held, now)
+        exceeds_task_limit = held.terms.exceeds_task_limit(now)
+        if exceeds_task_limit:
+            self._record_overrun(member, held)
+        if exceeds_task_limit and member.can_be_killed:
+            self._end(member, Why.TIMEOUT, now)
             return
-        look_again_at = held.expires_at
-        if held.has_overtime and member.can_be_killed:
-            look_again_at = held.reclaim_at
-            if now >= held.reclaim_at:
-                look_again_at = now + LOOK_AGAIN_S
-                if self._requests.tried_by(event.worker, held):
-                    self._replace(member, held, now)
-                else:
-                    self._kill(member, Why.DIED, now)
-        if member.held is held:
-            due_at = min(look_again_at, held.expires_at, held.task_ends_at)
-            member.try_alarm = self._core.timers.set(due_at, event)
+        if held.late_s is None:
+            self._move_on(member, held, now)
+        if member.can_be_killed and now < held.instants.replace_at:
+            member.try_alarm = self._core.timers.set(held.instants.replace_at, event)
+        elif member.can_be_killed:
+            self._replace_or_end(member, held, now)
 
-    def time_out(self, member: Member, held: Assignment, now: float) -> None:
-        """Fail the attempt as timed out, now or before its time. The limit of its task stays."""
-        self._core.timers.cancel(member.try_alarm)
-        member.try_alarm = None
-        self._end_try(member, held, now)
-        if member.can_be_killed and held.task_timeout_s < inf:
-            member.try_alarm = self._core.timers.set(held.task_ends_at, TryTimedOut(member.worker))
-
-    def _end_task(self, member: Member, held: Assignment, now: float) -> None:
-        """Fail an attempt that exceeds its ``@task(try_timeout=…)``, and kill the worker. One that
-        cannot be killed ends itself by its own timer."""
+    def _record_overrun(self, member: Member, held: Assignment) -> None:
+        overrun = Overrun(member.slot, held.terms.task_timeout_s)
         for request in self._requests.open_of(held):
-            overrun = Overrun(member.slot, held.task_timeout_s)
             request.history = replace(request.history, overrun=overrun)
-        if member.can_be_killed:
-            self._kill(member, Why.TIMEOUT, now)
-        else:
-            self._end_try(member, held, now)
 
-    def _end_try(self, member: Member, held: Assignment, now: float) -> None:
-        """Fail the attempt as timed out. Set the timer that kills the worker if it still does not
-        reply."""
+    def _move_on(self, member: Member, held: Assignment, now: float) -> None:
+        """Fail the attempt as timed out."""
+        terms = held.terms
+        held.late_s = now - held.instants.move_on_at
         self._core.pools.move(member, Signal.TIMED_OUT)
-        if held.had_full_timeout and not held.has_overtime:
+        # A worker that exceeds only a client's shorter time is not counted as failing.
+        had_full_timeout = held.instants.move_on_at >= terms.started_at + terms.limits.try_timeout_s
+        if had_full_timeout and not terms.has_overtime:
             member.bad_tries += 1
-        if member.can_be_killed:
-            # If this timer fired late, our own process was paused. Extend the kill deadline by the
-            # same delay, so that the worker is not killed for our pause.
-            held.timer_late_s = max(0.0, now - held.expires_at)
-            held.alarm = self._core.timers.set(held.reclaim_at, HangConfirmed(member.worker))
+        may_answer = terms.has_overtime and not terms.exceeds_task_limit(now)
         for request in self._requests.tried_by(member.worker, held):
-            is_overdue = held.has_overtime and now < min(request.deadline, held.task_ends_at)
+            is_overdue = may_answer and now < request.deadline
             self._failover.fail_try(request, member, Why.TIMEOUT, now, is_overdue=is_overdue)
         self._scheduler.must_reschedule = True
 
-    def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
-        """Kill a worker whose attempt has timed out, unless a client still waits for its result.
+    def _replace_or_end(self, member: Member, held: Assignment, now: float) -> None:
+        """Judge a late run by what is known now: whether a client still waits for it, and how long
+        the pool's jobs may take. That can only give it more time than it had at its start."""
+        is_awaited = any(member.worker in one.runs.overdue for one in self._requests.open_of(held))
+        longest_s = member.pool.longest_job.took_s(now)
+        due = instants(held.terms, longest_s, is_awaited=is_awaited, paused_s=held.late_s or 0.0)
+        if now >= due.end_at and not is_awaited:
+            # Other jobs have taken as long, so the log does not call this one a hang.
+            is_usual = now - held.terms.started_at <= longest_s and not held.terms.is_of_app
+            self._end(member, Why.DIED, now, is_unneeded=held.terms.has_overtime and is_usual)
+            return
+        due_at = due.replace_at
+        if now >= due.replace_at:
+            if member.process.is_held_up:
+                self._workers.replace(member)
+            due_at = now + LOOK_AGAIN_S
+        due_at = min(due_at, due.end_at) if now < due.end_at else due_at
+        member.try_alarm = self._core.timers.set(due_at, TryTimedOut(member.worker))
 
-        A long job and a hang look alike at this moment. So another process is requested for the
-        slot, and the worker goes on beside it.
-        """
+    def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
+        """Kill a process that has no request and does not answer: it is new, or its event loop is
+        blocked. One with requests is judged by their instants."""
         member = self._core.pools.find(event.worker)
         assert member is not None
-        held = member.held
-        if held is None or not any(
-            member.worker in request.runs.overdue for request in self._requests.open_of(held)
-        ):
-            self._kill(member, Why.DIED, now)
-            return
-        self._replace(member, held, now)
-        if member.held is held:
-            held.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
+        if member.at_work():
+            member.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
+        else:
+            self._end(member, Why.DIED, now)
 
-    def _replace(self, member: Member, held: Assignment, now: float) -> None:
-        """Request a replacement for a worker that takes too long, unless that was done.
-
-        A pool has at most one such worker for each slot. If it has that many, the second run of a
-        request is given up. If none runs twice, the worker keeps its slot. So does a worker that a
-        remote supervisor runs, which has only one process at a time. A slow lane holds up no
-        other request, so nothing is replaced for it.
-        """
-        if held.is_replaced or not member.is_ours or member.is_lane:
-            return
-        if member.state is not State.DRAINING:
-            if not self._core.pools.has_place_beside(member.pool):
-                members = [member, *self._core.pools.replaced(member.pool)]
-                second = next(filter(self._is_second_run, members), None)
-                if second is not None:
-                    self._give_up_run(second, now)
-                if member.held is None or not self._core.pools.has_place_beside(member.pool):
-                    return
-            self._core.actions.append(Replace(member.worker, held.requests))
-        held.is_replaced = True
-
-    def _is_second_run(self, member: Member) -> bool:
-        """Return True if this worker only repeats requests that an earlier worker still runs."""
-        requests = self._requests.open_of(member.held) if member.held is not None else []
-        return all(request.runs.is_second_run(member.worker) for request in requests)
-
-    def _give_up_run(self, member: Member, now: float) -> None:
-        """Kill a worker that repeats a request which an earlier worker still runs, and let that
-        request run on only one worker at a time from now on."""
-        assert member.held is not None
-        for request in self._requests.open_of(member.held):
-            request.runs.limit = 1
-        self._kill(member, Why.TIMEOUT, now)
-
-    def _kill(self, member: Member, why: Why, now: float) -> None:
-        """Kill the worker, and fail its attempts with the reason ``why``."""
-        held = member.held
-        usual_s = member.pool.learned_timeout.longest_s
-        is_unneeded = False
-        if held is not None and held.has_overtime and now < held.task_ends_at:
-            is_unneeded = now - held.started_at <= usual_s and not held.kept_for_s
+    def _end(self, member: Member, why: Why, now: float, *, is_unneeded: bool = False) -> None:
         self._workers.kill(member, why, now, is_unneeded=is_unneeded)
         self._scheduler.must_reschedule = True

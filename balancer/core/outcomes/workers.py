@@ -19,6 +19,8 @@ handler ends by scheduling the waiting requests again; after ``kill`` its caller
 ``pools/worker_states.py`` has the states, and ``replies.py`` handles the replies.
 """
 
+from dataclasses import replace
+
 from balancer.core.core_state import CoreState
 from balancer.core.events import (
     Cancel,
@@ -28,6 +30,7 @@ from balancer.core.events import (
     Kill,
     Readmitted,
     Released,
+    Replace,
     Why,
     WorkerConnected,
     WorkerLost,
@@ -143,6 +146,7 @@ class Workers:
         if member.lanes is not None:
             member.lanes.limit_streams(now + self._core.limits.deadline_s)
             self._core.pools.move(member, Signal.WITHDRAWN)  # its state does not say if it is empty
+            self._offer_slot_to_neighbours(member)
         self._core.pools.move(member, Signal.RETIRED)
         if member.lanes is not None:
             self._core.pools.update_room(member)
@@ -151,8 +155,34 @@ class Workers:
         else:
             self.release(member)
 
+    def _offer_slot_to_neighbours(self, member: Member) -> None:
+        """Let the slot's next process take the requests that are late only because this one was
+        blocked."""
+        for lane in member.at_work():
+            assert lane.held is not None
+            for request in self._requests.open_of(lane.held):
+                if lane.worker in request.runs.overdue and not request.history.has_hung:
+                    request.placement.excluded -= {member.slot}
+
+    def replace(self, holder: Member) -> bool:
+        """Request a new process beside that of a slow worker or lane, unless it has one. Return
+        False if that is not possible: the pool has an old process beside each slot, or a remote
+        supervisor runs this one, which has only one process at a time."""
+        member = holder.process
+        held = holder.held
+        assert held is not None
+        if not member.is_ours:
+            return False
+        if member.state is not State.DRAINING and not member.is_replaced:
+            if not self._core.pools.has_place_beside(member.pool):
+                return False
+            self._core.actions.append(Replace(member.worker, held.requests))
+        held.is_replaced = True
+        return True
+
     def release(self, member: Member) -> None:
         """Have the balancer disconnect from a retired worker that has no request left."""
+        self._core.timers.cancel(member.alarm)
         self._core.timers.cancel(member.try_alarm)
         self._drop_lanes(member)
         self._core.actions.append(Released(member.worker))
@@ -184,33 +214,34 @@ class Workers:
         its request. The caller must then schedule the waiting requests again."""
         held = member.held
         requests = held.requests if held is not None else ()
-        exceeded_s = held.task_timeout_s if held is not None and now >= held.task_ends_at else None
+        is_of_task = held is not None and held.terms.exceeds_task_limit(now)
+        exceeded_s = held.terms.task_timeout_s if held is not None and is_of_task else None
+        lanes = member.process.lanes
+        is_blocked = lanes is not None and lanes.is_blocked
         if member.is_lane:
-            self._core.actions.append(Cancel(member.worker, requests, is_unneeded, exceeded_s))
-            self._cancel(member, now, is_unneeded=is_unneeded)
+            order = Cancel(member.worker, requests, is_unneeded, exceeded_s, is_blocked)
+            self._core.actions.append(order)
+            self._cancel(member, order, now)
             return
-        lanes = member.lanes
         if lanes is not None:
             requests = tuple([held.requests[0] for held in _held_by(_causes_of_kill(lanes))])
-        is_blocked = lanes is not None and lanes.is_blocked
         self._core.actions.append(
             Kill(member.worker, requests, is_unneeded, exceeded_s, is_blocked)
         )
         self._lose(member, why, now)
         self._promote_successor(member.slot)
 
-    def _cancel(self, lane: Member, now: float, *, is_unneeded: bool) -> None:
+    def _cancel(self, lane: Member, order: Cancel, now: float) -> None:
         """Fail the attempt of a lane, which stays taken until the worker replies in it."""
         held = lane.held
         assert held is not None
-        timers = self._core.timers
-        timers.cancel(held.alarm)
-        timers.cancel(lane.try_alarm)
-        lane.try_alarm = None
+        limits = self._core.limits
         self._core.pools.move(lane, Signal.CANCELLED)
-        ends_at = now + self._core.limits.hang_kill_after_s
-        lane.held = Assignment(held.requests, now, ends_at, held.limits, is_last_resort=False)
-        lane.held.alarm = timers.set(ends_at, CancelIgnored(lane.worker, is_unneeded))
+        lane.held = replace(held)  # a stream is open only while its worker holds the same object
+        ignored = CancelIgnored(lane.worker, order.is_unneeded, now + limits.deadline_s)
+        grace_s = 0.0 if order.is_blocked else limits.hang_kill_after_s
+        self._core.timers.cancel(lane.try_alarm)
+        lane.try_alarm = self._core.timers.set(now + grace_s, ignored)
         self._fail_attempts(lane, held, Why.TIMEOUT, now, False)
 
     def _lose(
@@ -233,7 +264,6 @@ class Workers:
         held = member.held
         if held is not None:
             member.held = None
-            self._core.timers.cancel(held.alarm)
             self._fail_attempts(member, held, why, now, is_silent)
         for lane in member.at_work():
             its_why = Why.UNDELIVERED if lane.worker.lane in undelivered else why
@@ -243,7 +273,6 @@ class Workers:
     def _drop_lanes(self, member: Member) -> None:
         """Forget the lanes of a process that is down, if it has any."""
         if member.lanes is not None:
-            self._core.timers.cancel(member.lanes.block_alarm)
             for lane in member.lanes.free:
                 self._core.timers.cancel(lane.try_alarm)
                 self._core.pools.move(lane, Signal.LOST)

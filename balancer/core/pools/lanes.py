@@ -8,8 +8,6 @@ in a lane, which is a ``Member`` too, with its own id, state and timers.
 from math import inf
 from typing import Generic, TypeVar
 
-from balancer.core.timers import Alarm
-
 Lane = TypeVar("Lane")
 """Always ``Member``, whose module imports this one."""
 
@@ -32,12 +30,8 @@ class Lanes(Generic[Lane]):
         self.streams_end_at = inf
         """When its streams are ended, because the process is to stop. They may be endless, and old
         processes would pile up."""
-        self.has_blocked_at = -inf
-        """When its event loop was last found blocked."""
-        self.is_replaced = False
-        """True if another process was requested for its slot."""
-        self.block_alarm: Alarm | None = None
-        """Set while its event loop is blocked. The process is killed when this is due."""
+        self.is_blocked = False
+        """True while its event loop does not answer."""
         self.blocker: Lane | None = None
         """The lane whose request blocks the loop, if the worker could tell."""
 
@@ -51,7 +45,3 @@ class Lanes(Generic[Lane]):
     @property
     def is_withdrawn(self) -> bool:
         return self.is_blocked or self.is_closing or self.is_stuck
-
-    @property
-    def is_blocked(self) -> bool:
-        return self.block_alarm is not None

@@ -68,12 +68,12 @@ def record_speed(
     The averages of idle workers shrink by 1 % each time. So a worker that was slow is asked again
     now and then, and can show that it has become faster.
     """
-    took_s = (now - held.started_at) / len(held.requests)
+    took_s = (now - held.terms.started_at) / len(held.requests)
     if any(reply.status != 200 or reply.outcome is not Outcome.ANSWER for reply in replies):
         alive = [one for one in member.pool.members.values() if one.state is not State.DOWN]
         others_s = [2 * one.mean_s for one in alive if one is not member]
         slow_s = max([took_s, member.mean_s, *others_s])
-        member.mean_s = min(slow_s, held.limits.try_timeout_s)
+        member.mean_s = min(slow_s, held.terms.limits.try_timeout_s)
         return
     for other in member.pool.idle.values():
         if other is not member:

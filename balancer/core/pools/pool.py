@@ -21,12 +21,8 @@ from balancer.core.pools.worker_states import (
     Signal,
     State,
 )
+from balancer.core.time_limits import LongestJob
 from balancer.core.timers import Alarm
-
-LONG_FACTOR = 2
-"""An attempt may take this many times as long as the longest request that was answered."""
-LONG_MEMORY_S = 3600.0
-"""How long it is remembered that a request took longer than the usual timeout of an attempt."""
 
 
 class Member:
@@ -90,11 +86,11 @@ class Member:
         """Set while a lane's response has a known length and makes progress, which spares it when
         streams are ended. An empty chunk at or after this time ends that."""
         self.alarm: Alarm | None = None
-        """While connecting: when to stop waiting for the worker. While ejected: when that ends.
-        While asked: when to check for its answer."""
+        """While connecting or blocked: when to stop waiting for the worker. While ejected: when
+        that ends. While asked: when to check for its answer."""
         self.try_alarm: Alarm | None = None
-        """Due when the attempt times out, or earlier. Most attempts end long before, so the alarm
-        is kept for the next ones: that costs less than a new one for each."""
+        """Due at the next instant of the attempt, or earlier. Most attempts end long before, so the
+        alarm is kept for the next ones: that costs less than a new one for each."""
         self.bad_tries = 0
         """Invalid replies and timeouts in a row."""
         self.ejections = 0
@@ -111,6 +107,26 @@ class Member:
     def load(self) -> int:
         """Return how many lanes of the process are taken; 0 if it has none."""
         return 0 if self.lanes is None else len(self.lanes.running)
+
+    @property
+    def may_never_end(self) -> bool:
+        """Return True for a lane with a stream, unless that is known to approach its end."""
+        return self.is_streaming and self.stalls_at is None
+
+    @property
+    def is_held_up(self) -> bool:
+        """Return True if the process can take no other request: it is late with as many as it
+        takes, its event loop is blocked, or it has left its slot."""
+        late = [one for one in self.at_work() if one.state not in AT_WORK]
+        if self.lanes is None:
+            return bool(late)
+        is_out = self.lanes.is_blocked or self.state is State.DRAINING
+        return is_out or len(late) == self.lanes.limit
+
+    @property
+    def is_replaced(self) -> bool:
+        """Return True if the process finishes a slow request beside its replacement."""
+        return any(one.held is not None and one.held.is_replaced for one in self.at_work())
 
     def at_work(self) -> "list[Member]":
         """Return the records that hold the requests of this process: its own, or its lanes'."""
@@ -139,36 +155,6 @@ class OutOfRotation(NamedTuple):
     ejected: tuple[Member, ...]
     last_resorts: tuple[Member, ...]
     """Ejected, but busy with a request that had no other worker left."""
-
-
-class LearnedTimeout:
-    """Extends the timeout of a pool whose requests have lately succeeded after ``try_timeout``."""
-
-    __slots__ = ("_longest_at", "longest_s")
-
-    def __init__(self) -> None:
-        self.longest_s = 0.0
-        self._longest_at = 0.0
-
-    def learn_from(self, held: Assignment, now: float) -> None:
-        """Record the duration of an attempt that ends now, if it exceeded the usual timeout."""
-        elapsed_s = now - held.started_at
-        if elapsed_s > held.limits.try_timeout_s and held.teaches_timeout:
-            self.record(elapsed_s, now)
-
-    def record(self, elapsed_s: float, now: float) -> None:
-        """Record the duration of a request that was answered after the usual timeout."""
-        if now > self._longest_at + LONG_MEMORY_S:
-            self.longest_s = 0.0
-        if elapsed_s * LONG_FACTOR >= self.longest_s:
-            self.longest_s = max(elapsed_s, self.longest_s)
-            self._longest_at = now
-
-    def timeout_s(self, now: float) -> float:
-        """Return an attempt's timeout as learned from recent slow requests, or 0 if none was."""
-        if not self.longest_s or now > self._longest_at + LONG_MEMORY_S:
-            return 0.0
-        return LONG_FACTOR * self.longest_s
 
 
 class Pool:
@@ -201,7 +187,7 @@ class Pool:
         self.service = ServiceTime()
         self.backlog: Backlog | None = None
         """Set while the pool is behind."""
-        self.learned_timeout = LearnedTimeout()
+        self.longest_job = LongestJob()
         self.hedge_rules: HedgeRules | None = None
         """None while hedging is off."""
         self.batch_wait_alarm: Alarm | None = None
@@ -406,20 +392,12 @@ class Pools:
         """Keep track of a worker that has left its pool until it has finished its requests."""
         self._aside[member.worker] = member
 
-    def replaced(self, pool: Pool) -> list[Member]:
-        """Return the pool's slow workers that are finishing their requests beside their
-        replacements."""
-        members = [*pool.members.values(), *self._aside.values()]
-        busy = [one for one in members if one.pool is pool and one.held is not None]
-        return [one for one in busy if one.held is not None and one.held.is_replaced]
-
     def has_place_beside(self, pool: Pool) -> bool:
         """Return True if the pool has room for one more worker that finishes its requests beside
         its replacement. It has one for each slot."""
         members = [*pool.members.values(), *self._aside.values()]
-        with_lanes = [one for one in members if one.lanes is not None and one.lanes.is_replaced]
-        count = len(self.replaced(pool)) + len([one for one in with_lanes if one.pool is pool])
-        return count < len(pool.members)
+        beside = [one for one in members if one.pool is pool and one.is_replaced]
+        return len(beside) < len(pool.members)
 
     # --- lanes ------------------------------------------------------------------------------------
 

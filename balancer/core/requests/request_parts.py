@@ -123,11 +123,6 @@ class Runs:
         """Return True if the worker has an attempt of the request that has not timed out."""
         return worker == self.worker or (self.beside is not None and worker == self.beside.worker)
 
-    def is_second_run(self, worker: WorkerId) -> bool:
-        """Return True if this worker got the request while an earlier, timed-out worker still ran
-        it."""
-        return len(self.overdue) > 1 and self.overdue[-1] == worker
-
     def select_try(self, worker: WorkerId) -> None:
         """If two workers run the request at once, make this worker's attempt the current one."""
         if self.beside is not None and self.beside.worker == worker and self.worker is not None:

@@ -8,13 +8,13 @@ from balancer.core.events import (
     Answer,
     ClientId,
     Forget,
-    HangConfirmed,
     Outcome,
     Reason,
     Refuse,
     RequestArrived,
     RequestId,
     TryFailed,
+    TryTimedOut,
     Why,
     WorkerId,
     WorkerReply,
@@ -250,17 +250,17 @@ class Requests:
 
     def recall_overdue(self, request: Request, pools: Set[str] | None = None) -> None:
         """Stop waiting for late answers to this request, from all workers or from those of
-        ``pools``. These workers are then killed like any that hang."""
+        ``pools``. The end of their runs is then computed again."""
         left: list[WorkerId] = []
         for worker in request.runs.overdue:
             member = self._core.pools.find(worker)
             if pools is not None and member is not None and member.pool.name not in pools:
                 left.append(worker)
                 continue
-            if member is not None and member.held is not None and member.held.alarm is not None:
-                held = member.held
-                self._core.timers.cancel(held.alarm)
-                held.alarm = self._core.timers.set(held.reclaim_at, HangConfirmed(worker))
+            if member is not None and member.held is not None and member.try_alarm is not None:
+                self._core.timers.cancel(member.try_alarm)
+                due_at = member.held.instants.move_on_at  # that has passed
+                member.try_alarm = self._core.timers.set(due_at, TryTimedOut(worker))
         request.runs.overdue = tuple(left)
 
     def record_failed_try(

@@ -15,7 +15,7 @@ from balancer.core.requests.request_lifecycle import Request
 from balancer.core.timers import Alarm
 
 SHARE = 4
-"""Suspects may hold a pool's workers divided by this number, or one worker."""
+"""Suspects may hold a pool's workers or lanes divided by this number, or one."""
 UNUSUAL = 10
 """A worker that is busy for this many times the expected time may hang, too."""
 _RESPONSIVE = {State.IDLE, State.EJECTED, *AT_WORK}
@@ -148,6 +148,9 @@ class Suspects:
         """
         if not request.waits.is_deferred:
             return False
+        if pool.concurrency > 1:
+            share = len(pool.members) * pool.concurrency // SHARE
+            return self._troubles_of(pool, now).suspects >= max(1, share)
         deferral = self.waiting[request.id]
         if now < deferral.spares_last_worker_until and len(pool.idle) == 1 < pool.serving:
             return True
@@ -167,7 +170,11 @@ class Suspects:
 
     def _troubles_of(self, pool: Pool, now: float) -> Troubles:
         troubles = self._troubles.get(pool.name)
-        if troubles is None:
+        if troubles is None and pool.concurrency > 1:
+            runs = [lane.held for member in pool.members.values() for lane in member.at_work()]
+            troubles = Troubles(len([held for held in runs if held and held.is_suspect]), 0)
+            self._troubles[pool.name] = troubles
+        elif troubles is None:
             busy = [member.held for member in pool.at_work()]
             suspects = 0
             unusual = 0
@@ -176,7 +183,7 @@ class Suspects:
                 unusual_s = pool.service.expected_busy_s(len(held.requests)) * UNUSUAL
                 if held.requests[0] in self._open:
                     suspects += 1
-                elif 0 < unusual_s < now - held.started_at:
+                elif 0 < unusual_s < now - held.terms.started_at:
                     unusual += 1
             troubles = Troubles(suspects, unusual)
             self._troubles[pool.name] = troubles
@@ -188,7 +195,7 @@ def _overdue_with_others(request: Request, pool: Pool) -> int:
     so for as long as their clients wait."""
     members = [member for member in pool.members.values() if member.state is State.OVERDUE]
     held = [member.held for member in members if member.is_ours]  # others may hang for ever
-    overtime = [one for one in held if one is not None and one.has_overtime]
+    overtime = [one for one in held if one is not None and one.terms.has_overtime]
     return len([one for one in overtime if request.id not in one.requests])
 
 

@@ -101,4 +101,4 @@ def _may_be_hedged(request: Request) -> bool:
 
 def _started_at(member: Member) -> float:
     assert member.held is not None
-    return member.held.started_at
+    return member.held.terms.started_at

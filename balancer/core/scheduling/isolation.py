@@ -1,9 +1,13 @@
 """Run suspects alone in workers with lanes, to find the request that kills or blocks them.
 
-When a process dies, any of its requests may be the cause, so none gets a strike. A request that has
-lost two such processes, or has blocked one, is a *suspect* and needs a process of its own. One
-process of the pool is then reserved. It finishes what it has, and takes the suspects one at a time.
-The others go on as usual.
+When a process dies or is blocked, any of its requests may be the cause, so none gets a strike. A
+request that has lost two such processes, or may have blocked one, is a *suspect* and needs a
+process of its own. One process of the pool is then reserved. It finishes what it has, and takes the
+suspects one at a time. The others go on as usual.
+
+**Other requests come first.** No process is reserved while it is the last in rotation of several,
+or once another request has waited a quarter of its time for it. A request that may have blocked a
+pool's only process does not run again. Suspects that get no turn miss their deadlines.
 
 A request that is past its timeout may never end, so it is not waited for. Only a suspect that is
 known to do harm stays away from its process.
@@ -14,16 +18,16 @@ suspects may share again.
 Slow suspects cannot all run alone before their deadlines. Then half of them run together. If that
 process dies, the cause is among them, so they are next, and are halved again.
 
-The newest suspect runs first. A process with an open stream is not reserved. A suspect that has had
-no turn after half of its remaining time shares a process once more. A request that loses its first
-process while C code blocks the loop is a suspect at once. The requests that die with a shared
-process use no retry budget.
+The newest suspect runs first. A process with an open stream is not reserved. The requests that die
+with a shared process use no retry budget.
 """
 
 from dataclasses import replace
+from itertools import chain
+from math import inf
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import IsolationEnded, RequestId, Why
+from balancer.core.events import RequestId, ReservationEnded, Why
 from balancer.core.pools.lanes import Lanes
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import IN_ROTATION, State
@@ -32,6 +36,7 @@ from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.worker_choice import choose
+from balancer.core.timers import Alarm
 
 SUSPECT_FROM = 2
 """After so many lost processes a request runs alone. After one it does not, or any kill would make
@@ -51,6 +56,8 @@ class Isolation:
         self._suspects: dict[RequestId, Request] = {}
         """May have some that have ended."""
         self._reserved: dict[Pool, Member] = {}
+        self._alarm: Alarm | None = None
+        """Due when other requests need a reserved process."""
         self.is_active = False
         """True if ``serve`` must be called after each event."""
 
@@ -68,32 +75,19 @@ class Isolation:
             return
         history = request.history
         lost = history.lost_processes
-        if lanes.is_blocked and lanes.blocker is None:
+        may_have_blocked = lanes.is_blocked and lanes.blocker in (None, lane)
+        if may_have_blocked:
             lost = max(lost + 1, SUSPECT_FROM)  # a second block would outlast most deadlines
         elif why is Why.DIED:
             lost += 1
-        request.history = replace(history, lost_processes=lost)
+        has_blocked = history.has_blocked or (may_have_blocked and not is_shared)
+        request.history = replace(history, lost_processes=lost, has_blocked=has_blocked)
+        if may_have_blocked and _count_processes(lane.pool) + len(lane.pool.spares) == 1:
+            request.placement.excluded_pools |= {lane.pool.name}
         if not is_shared and request.placement.needs_own_process and not history.strikes:
             self._release_all_but(request)
         if lost > history.lost_processes and lost >= SUSPECT_FROM:
             self._add(request)
-            if lost == SUSPECT_FROM:
-                ends_at = (now + request.deadline) / 2
-                self._core.timers.set(ends_at, IsolationEnded(request.id))
-
-    def record_blocker(self, request: Request) -> None:
-        """Have a request that blocks an event loop run alone from now on."""
-        request.history = replace(request.history, has_blocked=True)
-        self._add(request)
-
-    def on_ended(self, event: IsolationEnded, now: float) -> None:
-        """Let a suspect share again that has waited for half of its time. If it loses a third
-        process, it waits for one of its own until its deadline."""
-        request = self._requests.find(event.request)
-        if request is None or request.id not in self._requests.queue or _is_proven(request):
-            return
-        if request.history.lost_processes == SUSPECT_FROM:
-            self._release(request)
 
     def _add(self, request: Request) -> None:
         request.placement.needs_own_process = True
@@ -122,7 +116,35 @@ class Isolation:
         for pool in dict.fromkeys([*self._core.pools, *self._reserved]):
             while not self._runs_suspect(pool) and self._serve_next(pool, now):
                 pass  # the suspect was refused if its time is over
+        needed_at = inf
+        for pool, member in list(self._reserved.items()):
+            if (at := self._needed_at(member)) <= now:
+                self._reserve(pool, None, now)
+            else:
+                needed_at = min(needed_at, at)
+        self._core.timers.cancel(self._alarm)
+        if needed_at < inf:
+            self._alarm = self._core.timers.set(needed_at, ReservationEnded())
         self.is_active = bool(self._suspects or self._reserved)
+
+    def on_reservation_ended(self, event: ReservationEnded, now: float) -> None:
+        self.serve(now)
+
+    def _needed_at(self, member: Member) -> float:
+        """Return from when other requests need this process."""
+        pool = member.pool
+        if pool.serving == 1 < _count_processes(pool):
+            return -inf
+        queue = self._requests.queue
+        ends = [
+            one.arrived_at + (one.wait_ends_at(one.arrived_at, inf) - one.arrived_at) / 2
+            for one in chain(queue.all_in(pool), queue.all_in(None))
+            if one.placement.may_go_to(member)
+            and pool in one.placement.pools
+            and pool.name not in one.placement.excluded_pools
+            and not (one.waits.is_deferred or one.awaits_overdue)
+        ]
+        return min(ends, default=inf)
 
     def _runs_suspect(self, pool: Pool) -> bool:
         member = self._reserved.get(pool)
@@ -144,6 +166,8 @@ class Isolation:
             member = self._emptiest_for(request, pool)
             if member is None:
                 continue
+            if self._needed_at(member) <= now:
+                break
             self._reserve(pool, member, now)
             if member.load > _count_late(member) or request.id not in queue:
                 return False
@@ -203,6 +227,11 @@ def _group_of(first: Request, waiting: list[Request], member: Member, now: float
 def _is_proven(request: Request) -> bool:
     """Return True if the request is known to have killed or blocked a worker."""
     return request.history.strikes > 0 or request.history.has_blocked
+
+
+def _count_processes(pool: Pool) -> int:
+    """Return how many processes the pool has or gets back. A lost endpoint may never return."""
+    return len([one for one in pool.members.values() if one.is_ours or one.state is not State.DOWN])
 
 
 def _count_late(member: Member) -> int:

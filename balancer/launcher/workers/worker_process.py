@@ -270,8 +270,7 @@ class WorkerProcess:
         reason = f"hung in {doing}"
         if is_blocked:
             reason = BLOCKED_LOOP
-            text = f"its event loop is still blocked: {killed}; "
-            text += f"{UNBLOCK_LOOP}, or set a longer --try-timeout"
+            text = f"its event loop is still blocked: {killed}; {UNBLOCK_LOOP}"
         elif request and self._concurrency > 1:
             text = f"cannot cancel {doing}: {killed}"  # the line of the cancellation has the fix
         else:

@@ -41,6 +41,14 @@ def blocked(event: WorkerBlocked, request: str | None) -> LogMessage:
     return LogMessage("warning", text, {"event": "blocked", "worker": slot, "request": request})
 
 
+def still_blocked(slot: str) -> LogMessage:
+    text = (
+        f"the event loop of {slot} is still blocked: a new process replaces it, and it is killed "
+        "when the time of its requests is over"
+    )
+    return LogMessage("warning", text, {"event": "overtime", "worker": slot, "request": None})
+
+
 def unblocked(slot: str) -> LogMessage:
     text = f"the event loop of {slot} runs again"
     return LogMessage("info", text, {"event": "unblocked", "worker": slot})

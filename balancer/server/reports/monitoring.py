@@ -234,10 +234,15 @@ class Monitoring:
             return found.process
         return None
 
-    def _is_blocked(self, lane: WorkerId) -> bool:
-        """Return True if the lane's loop is blocked. No request is then slow by itself."""
-        process = self._process_with_lanes(lane)
+    def _is_blocked(self, worker: WorkerId) -> bool:
+        process = self._process_with_lanes(worker)
         return process is not None and process.lanes is not None and process.lanes.is_blocked
+
+    def _ignores_cancel(self, worker: WorkerId) -> bool:
+        process = self._process_with_lanes(worker)
+        return process is not None and any(
+            lane.state is State.CANCELLED for lane in process.at_work()
+        )
 
     def advice(self, dispatcher: Dispatcher, now: float) -> Iterator[LogMessage]:
         """Yield a message for each pool whose requests wait only for streams, once a minute."""
@@ -304,9 +309,11 @@ class Monitoring:
                     yield self._with_path(message, action.request)
                 if action.is_overload and self._once_a_minute.allows("overload", now):
                     yield log_messages.overloaded()
-            case Cancel(lane, requests, is_unneeded=False) if not self._is_blocked(lane):
+            case Cancel(_, requests, is_unneeded=False, is_blocked=False):
                 yield concurrency_messages.cancelled(action, self.names(requests) or "")
-            case Replace(worker, requests) if self._process_with_lanes(worker):
+            case Replace(worker) if self._is_blocked(worker):
+                yield concurrency_messages.still_blocked(worker.slot)
+            case Replace(worker, requests) if self._ignores_cancel(worker):
                 yield concurrency_messages.not_cancelled(worker.slot, self.names(requests) or "")
             case Replace(worker, requests):
                 yield log_messages.overtime(worker.slot, self.names(requests) or "")
@@ -484,7 +491,7 @@ class Monitoring:
                 tries = [*self._failed.get(request.id, ())]
                 running = (
                     AttemptTrace(
-                        member.slot, len(tries) + 1, member.held.started_at, None, "running"
+                        member.slot, len(tries) + 1, member.held.terms.started_at, None, "running"
                     )
                     for process in dispatcher.pools.members()
                     for member in process.at_work()

@@ -36,7 +36,7 @@ class Activities:
         if member.state is State.EJECTED and member.alarm is not None:
             activity["back_in_s"] = round(member.alarm.when - now, 1)
         if member.held is not None:
-            activity["overdue_s"] = round(now - member.held.expires_at, 1)
+            activity["overdue_s"] = round(now - member.held.instants.move_on_at, 1)
         if holders := member.at_work():
             activity["request"] = self._names_in(holders)
             activity["request_age_ms"] = ms(now - self.started_at(holders[0]))
@@ -68,7 +68,7 @@ class Activities:
         if stream is not None:
             return stream.first.started_at
         assert holder.held is not None
-        return holder.held.started_at
+        return holder.held.terms.started_at
 
     def pools_held_by_streams(self, dispatcher: Dispatcher, now: float) -> Iterator[Pool]:
         """Yield the pools in which requests wait because long streams take up all workers. A pool

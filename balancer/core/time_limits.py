@@ -1,0 +1,151 @@
+"""The three instants of an attempt. No other code computes them.
+
+- **Move on:** the request may go to another worker. That is after the *limit* of the attempt, which
+  is ``try_timeout`` unless the pool has lately answered a longer job.
+- **Replace:** a new process starts beside this one, if this one can take no other request. That is
+  ``hang_kill_after`` after the limit.
+- **End:** the task is cancelled, or the process is killed. That is at the same time, but with
+  ``overtime`` not before the client has stopped waiting.
+
+The ``try_timeout`` of a task brings all three forward. ``outcomes/timeouts.py`` acts on them, and
+``docs/time-limits.md`` has the table for all kinds of attempts.
+"""
+
+from dataclasses import dataclass
+from math import inf
+
+from balancer.core.limits import Limits
+
+LONG_FACTOR = 2
+"""An attempt may take this many times as long as the longest job that was answered."""
+LONG_MEMORY_S = 3600.0
+"""How long it is remembered that a job took longer than ``try_timeout``."""
+
+
+@dataclass(slots=True)
+class Terms:
+    """What the settings and the request say about one attempt. A reload does not change them."""
+
+    limits: Limits
+    started_at: float
+    deadline: float
+    timeout_s: float
+    """The whole time of the request, from its arrival to its deadline."""
+    own_try_timeout_s: float | None = None
+    """Set if the call has asked for another ``try_timeout`` than the cluster's."""
+    task_timeout_s: float = inf
+    is_exclusive: bool = False
+    """True if no second worker may run the request beside this one."""
+    is_next_chunk: bool = False
+
+    @property
+    def has_overtime(self) -> bool:
+        """Return True if the worker may finish after the limit, while a client waits for it."""
+        return self.limits.overtime and self.own_try_timeout_s is None
+
+    @property
+    def is_of_app(self) -> bool:
+        """Return True if the worker has as long as a whole request, even if its client leaves."""
+        return self.limits.keeps_slow_workers and self.own_try_timeout_s is None
+
+    @property
+    def stays(self) -> bool:
+        """Return True if the request does not move on before its deadline."""
+        return self.is_exclusive or (self.is_next_chunk and self.is_of_app)
+
+    def exceeds_task_limit(self, now: float) -> bool:
+        return now >= self.started_at + self.task_timeout_s
+
+
+@dataclass(slots=True)
+class Instants:
+    move_on_at: float
+    replace_at: float
+    end_at: float
+
+
+def instants(
+    terms: Terms, longest_s: float = 0.0, *, is_awaited: bool = True, paused_s: float = 0.0
+) -> Instants:
+    """Return the instants of an attempt, in a pool whose longest job took ``longest_s``.
+
+    A run that no client awaits any more has the limit of a new call. So a second run can finish
+    after the first has answered. No worker loses the time for which the balancer was paused.
+    """
+    # This runs for every attempt, and a comparison takes a fifth of the time of min() or max().
+    limits = terms.limits
+    started_at = terms.started_at
+    deadline = terms.deadline
+    time_left_s = deadline - started_at if is_awaited else terms.timeout_s
+    limit_s = limits.try_timeout_s
+    has_overtime = limits.overtime
+    if terms.own_try_timeout_s is not None:
+        limit_s = min(terms.own_try_timeout_s, max(limit_s, time_left_s))
+        has_overtime = False
+    elif longest_s and has_overtime and longest_s < time_left_s:
+        # The other half of the spare time is for the next worker, in case this one hangs.
+        halfway_s = (longest_s + time_left_s) / 2
+        limit_s = max(limit_s, min(LONG_FACTOR * longest_s, halfway_s))
+
+    limit_at = started_at + limit_s
+    if (terms.is_exclusive or terms.is_next_chunk) and terms.stays:
+        limit_at = max(limit_at, deadline)
+    move_on_at = limit_at if limit_at < deadline else deadline
+    if limits.keeps_slow_workers and terms.is_of_app:
+        limit_at = started_at + _app_time_s(terms)
+    replace_at = limit_at + limits.hang_kill_after_s + paused_s
+    end_at = deadline if has_overtime and is_awaited and deadline > replace_at else replace_at
+
+    task_ends_at = started_at + terms.task_timeout_s
+    if task_ends_at < end_at:
+        return Instants(min(move_on_at, task_ends_at), min(replace_at, task_ends_at), task_ends_at)
+    return Instants(move_on_at, replace_at, end_at)
+
+
+def given_up_at(terms: Terms, move_on_at: float, is_ours: bool, has_supervisor: bool) -> float:
+    """Return the time limit that the worker is told. ``current().remaining_s()`` counts down to it,
+    and the supervisor of a remote worker kills the worker after it."""
+    at = terms.deadline
+    if has_supervisor and terms.is_of_app:
+        at = terms.started_at + _app_time_s(terms)
+    elif terms.own_try_timeout_s is not None or not terms.limits.overtime:
+        if is_ours:
+            at = move_on_at
+        elif has_supervisor:
+            at = min(at, move_on_at + terms.limits.hang_kill_after_s)
+    task_ends_at = terms.started_at + terms.task_timeout_s
+    return at if at < task_ends_at else task_ends_at
+
+
+def terms_of_closing(limits: Limits, now: float) -> Terms:
+    """Return the terms for a worker that is to end its stream. No request waits for that."""
+    timeout_s = limits.deadline_s if limits.keeps_slow_workers else limits.try_timeout_s
+    return Terms(limits, now, now + timeout_s, timeout_s, is_next_chunk=True)
+
+
+def _app_time_s(terms: Terms) -> float:
+    return max(terms.limits.deadline_s, terms.timeout_s)
+
+
+class LongestJob:
+    """A pool's memory: the longest job that it has answered after ``try_timeout``. It is forgotten
+    an hour after the last job that took at least half as long."""
+
+    __slots__ = ("_forgotten_at", "_took_s")
+
+    def __init__(self) -> None:
+        self._took_s = 0.0
+        self._forgotten_at = 0.0
+
+    def took_s(self, now: float) -> float:
+        """Return how long that job took, or 0 if there is none."""
+        return self._took_s if now <= self._forgotten_at else 0.0
+
+    def record(self, terms: Terms, now: float) -> None:
+        """Record that a worker has replied. A slow POST does not delay the failover of a GET."""
+        elapsed_s = now - terms.started_at
+        if elapsed_s > terms.limits.try_timeout_s and not terms.stays:
+            longest_s = self.took_s(now)
+            if LONG_FACTOR * elapsed_s >= longest_s:
+                self._took_s = max(elapsed_s, longest_s)
+                self._forgotten_at = now + LONG_MEMORY_S

@@ -1,0 +1,74 @@
+"""A lane has the three instants of a plain worker, and a bad request costs only its neighbours."""
+
+import pytest
+
+from balancer.core.events import ReplyArrived, WorkerBlocked, WorkerUnblocked
+from tests.core.story import Story, answer, connects, dies, ready, request, worker_id
+
+
+def answer_in(worker: str, lane: int) -> ReplyArrived:
+    return ReplyArrived(worker_id(worker)._replace(lane=lane), answer(worker).reply)
+
+
+def blocked(worker: str, lane: int = 0) -> WorkerBlocked:
+    return WorkerBlocked(worker_id(worker), lane, 2.0)
+
+
+def successor(worker: str) -> tuple:
+    return connects(worker, beside_older=True), ready(worker, lanes=4)
+
+
+def test_a_blocked_application_has_the_whole_deadline() -> None:
+    story = Story("a", lanes=4, overtime=True, keeps_slow_workers=True, deadline_s=120.0)
+    story.at(1000.0, request(1, exclusive=True), request(2, exclusive=True))
+    assert story.at(1002.0, blocked("a", 1), request(3)) == []
+    assert story.at(1119.0, WorkerUnblocked(worker_id("a"))) == ["3 -> a (attempt 1)"]
+    assert story.at(1119.0, answer_in("a", 2)) == ["2 <- 200 from a"]
+
+
+def test_a_blocked_process_is_replaced_and_is_killed_at_the_end_of_its_last_request() -> None:
+    story = Story("a", lanes=4, overtime=True)
+    story.at(1000.0, request(1), request(2))
+    assert story.at(1011.999, blocked("a", 1)) == []
+    assert story.at(1029.0) == ["replace a"]
+    assert story.at(1030.0)[-1] == "kill a for 1"
+
+
+@pytest.mark.parametrize(("blocker", "expected"), [(1, ["2 -> a#2 (attempt 2)"]), (0, [])])
+def test_no_request_that_may_have_blocked_the_only_process_gets_the_next(blocker, expected) -> None:
+    story = Story("a", lanes=4, overtime=True)
+    story.at(1000.0, request(1), request(2))
+    story.at(1002.0, blocked("a", blocker))
+    story.at(1012.0)
+    assert story.at(1012.5, *successor("a#2")) == expected
+
+
+def test_a_blocked_process_without_a_request_is_treated_like_one_that_does_not_answer() -> None:
+    story = Story("a", lanes=4, overtime=True)
+    story.at(1002.0, blocked("a"))
+    assert story.at(1013.999) == []
+    assert story.at(1014.0) == ["kill a"]
+
+
+@pytest.mark.parametrize(("hanging", "expected"), [(3, []), (4, ["replace a"])])
+def test_a_process_is_replaced_when_all_its_lanes_are_late(hanging, expected) -> None:
+    story = Story("a", lanes=4, overtime=True)
+    story.at(1000.0, *map(request, range(hanging)))
+    assert story.at(1011.999) == []
+    assert story.at(1029.0) == expected
+
+
+def test_second_runs_get_a_quarter_of_the_lanes() -> None:
+    story = Story("a", "b", lanes=4, overtime=True)
+    story.at(1000.0, *map(request, range(4)))
+    assert [one for one in story.at(1024.0) if "attempt 2" in one] == [
+        "0 -> b (attempt 2)",
+        "1 -> a (attempt 2)",
+    ]
+
+
+def test_the_search_leaves_the_last_running_process_of_several_to_other_requests() -> None:
+    story = Story("a", "-b", lanes=4)
+    story.at(1000.0, request(1), request(2), dies("a"), *successor("a#2"), dies("a#2"))
+    assert story.at(1001.0, *successor("a#3"), request(3)) == ["3 -> a#3 (attempt 1)"]
+    assert story.at(1002.0, *successor("b")) == ["2 -> b (attempt 3)"]
