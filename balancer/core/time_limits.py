@@ -80,7 +80,7 @@ def instants(
     limit_s = limits.try_timeout_s
     has_overtime = limits.overtime
     if terms.own_try_timeout_s is not None:
-        limit_s = min(terms.own_try_timeout_s, max(limit_s, time_left_s))
+        limit_s = min(terms.own_try_timeout_s, max(limit_s, deadline - started_at))
         has_overtime = False
     elif longest_s and has_overtime and longest_s < time_left_s:
         # The other half of the spare time is for the next worker, in case this one hangs.

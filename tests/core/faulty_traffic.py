@@ -55,7 +55,7 @@ class Setup:
     """A thread cannot be cancelled, and the worker cannot name the one that holds the GIL."""
     start_s: float = 0.3
     overtime: bool = True
-    deadline_s: float = 30.0
+    try_timeout_s: float = 10.0
 
 
 @dataclass(eq=False)
@@ -73,7 +73,12 @@ class FaultyTraffic:
         self.calls = [call.fresh() for call in calls]
         self.starts = Counter[str]()
         self._setup = setup
-        self._core = core(Limits(overtime=setup.overtime, deadline_s=setup.deadline_s), [POOL])
+        limits = Limits(
+            overtime=setup.overtime,
+            try_timeout_s=setup.try_timeout_s,
+            hang_kill_after_s=setup.try_timeout_s / 5,
+        )
+        self._core = core(limits, [POOL])
         self._processes: dict[ev.WorkerId, Process] = {}
         self._due: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()

@@ -2,7 +2,13 @@
 
 import pytest
 
-from balancer.core.events import ReplyArrived, WorkerBlocked, WorkerUnblocked
+from balancer.core.events import (
+    ChunkArrived,
+    ReplyArrived,
+    StreamArrived,
+    WorkerBlocked,
+    WorkerUnblocked,
+)
 from tests.core.story import Story, answer, connects, dies, ready, request, worker_id
 
 
@@ -51,7 +57,9 @@ def test_a_blocked_process_without_a_request_is_treated_like_one_that_does_not_a
 
 
 @pytest.mark.parametrize(("hanging", "expected"), [(3, []), (4, ["replace a"])])
-def test_a_process_is_replaced_when_all_its_lanes_are_late(hanging, expected) -> None:
+def test_a_process_is_replaced_when_it_has_a_late_request_and_no_free_lane(
+    hanging, expected
+) -> None:
     story = Story("a", lanes=4, overtime=True)
     story.at(1000.0, *map(request, range(hanging)))
     assert story.at(1011.999) == []
@@ -61,10 +69,30 @@ def test_a_process_is_replaced_when_all_its_lanes_are_late(hanging, expected) ->
 def test_second_runs_get_a_quarter_of_the_lanes() -> None:
     story = Story("a", "b", lanes=4, overtime=True)
     story.at(1000.0, *map(request, range(4)))
-    assert [one for one in story.at(1024.0) if "attempt 2" in one] == [
-        "0 -> b (attempt 2)",
-        "1 -> a (attempt 2)",
-    ]
+    assert story.at(1019.9) == ["0 -> b (attempt 2)", "1 -> a (attempt 2)"]
+
+
+def test_a_late_second_run_takes_failover_from_no_other_request() -> None:
+    story = Story("a", "b", lanes=4, overtime=True)
+    story.at(1000.0, request(1, timeout_s=120.0), request(2, timeout_s=120.0))
+    story.at(1020.0, request(3))
+    assert story.at(1030.0)[0].endswith("(attempt 2)")
+
+
+def test_a_blocked_process_is_killed_although_a_stream_waits_for_its_client() -> None:
+    story = Story("a", lanes=4, overtime=True)
+    first = ChunkArrived(worker_id("a")._replace(lane=1), answer("a", 206).reply)
+    story.at(1000.0, StreamArrived(request(1), "s"), first)
+    story.at(1002.0, blocked("a"))
+    assert story.at(1014.0) == ["kill a for 1"]
+
+
+def test_a_process_that_cannot_be_replaced_yet_serves_beside_its_hung_thread() -> None:
+    story = Story("a", lanes=4, overtime=True)
+    story.at(1000.0, request(1, timeout_s=300.0), request(2, try_timeout_s=1.0))
+    assert story.at(1005.0)[-1] == "replace a"
+    story.at(1005.0, *successor("a#2"), request(3, timeout_s=300.0), request(4, try_timeout_s=1.0))
+    assert story.at(1020.0, request(5))[-1] == "5 -> a#2 (attempt 1)"
 
 
 def test_the_search_leaves_the_last_running_process_of_several_to_other_requests() -> None:

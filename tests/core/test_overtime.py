@@ -197,6 +197,13 @@ def test_a_call_that_names_its_try_timeout_gets_no_overtime() -> None:
     ]
 
 
+def test_a_call_that_names_a_long_try_timeout_holds_no_worker_long_after_its_deadline() -> None:
+    story = patient_story("-a")
+    story.at(1000.0, request(1, timeout_s=100.0, try_timeout_s=100.0))
+    story.at(1090.0, *comes_up("a"))
+    assert story.at(1102.0)[-1] == "kill a for 1"
+
+
 def test_without_budget_for_a_second_run_the_first_one_is_waited_for() -> None:
     story = patient_story("a", "b", retry_budget=0.0, retry_budget_per_worker=0)
     story.at(1000.0, request(1))

@@ -32,8 +32,8 @@ LANES: dict[str, Slips] = {
             "",
         ),
         "lanes: one late lane has its process replaced": (
-            "len(late) == self.lanes.limit",
-            "len(late) > 0",
+            "self.load == self.lanes.limit or",
+            "self.load > 0 or",
         ),
     },
     "pools/policies.py": {
@@ -138,8 +138,8 @@ LANES: dict[str, Slips] = {
             "0.0",
         ),
         "lanes: a process is replaced again and again": (
-            " and not member.is_replaced:",
-            " and not held.is_replaced:",
+            "DRAINING or member.is_replaced:",
+            "DRAINING or held.is_replaced:",
         ),
     },
     "outcomes/lane_faults.py": {
@@ -165,8 +165,8 @@ LANES: dict[str, Slips] = {
             "",
         ),
         "lanes: a process with a stuck thread is not replaced": (
-            "if not self._workers.replace(lane):",
-            "if False:",
+            "self._workers.replace(lane)",
+            "pass",
         ),
     },
     "outcomes/failover_and_retry.py": {
@@ -204,8 +204,8 @@ LANES: dict[str, Slips] = {
     },
     "outcomes/timeouts.py": {
         "lanes: a blocked process is killed at once": (
-            "        if member.at_work():\n",
-            "        if False:\n",
+            "if any(lane.try_alarm is not None for lane in member.at_work()):",
+            "if False:",
         ),
     },
 }

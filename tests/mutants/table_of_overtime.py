@@ -175,10 +175,10 @@ OVERTIME: dict[str, Slips] = {
         ),
     },
     "outcomes/workers.py": {
-        "a worker is replaced again and again": ("        held.is_replaced = True\n", ""),
+        "a worker is replaced again and again": ("            held.is_replaced = True\n", ""),
         "a retired worker is replaced": (
-            "member.state is not State.DRAINING and not member",
-            "not member",
+            "member.state is State.DRAINING or member.is_replaced",
+            "member.is_replaced",
         ),
     },
 }

@@ -34,6 +34,8 @@ def lost_to_lanes(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
     places = setup.workers * setup.lanes
     timeout_s = dice.choice((5, 30))
     calls = [Call(at, 0.05, timeout_s=timeout_s) for at in arrivals(dice, 2, 0, 90)]
+    if setup.workers > 1:  # a second run needs another process
+        calls.append(Call(dice.uniform(30, 60), 0.05, Kind.UNLUCKY, 60))
     harmless = len(calls)
     # More of them would take all plain workers, too, for longer than a short timeout.
     count = dice.randint(1, places if timeout_s == 30 else max(1, places // 2))

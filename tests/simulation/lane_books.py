@@ -28,6 +28,8 @@ class Run:
     """It began as a suspect."""
     began_at: float = 0.0
     is_streaming: bool = False
+    is_paused: bool = False
+    """Its stream waits for the client to ask for a chunk."""
     is_late: bool = False
     """The balancer has certainly seen its timeout, or has cancelled it."""
     cancelled_at: float = NEVER
@@ -150,6 +152,8 @@ class LaneBooks:
         self.may_wait_for_batch = scenario.limits.batch_wait_s > 0
         self._scenario = scenario
         self._static: set[str] = set()
+        self._replaced_in: set[str] = set()
+        """The pools in which a process has gone on beside its slot."""
         self._owners: dict[str, Worker] = {}
         """The process that fills each slot, or did so last."""
         self._latest: dict[str, int] = {}
@@ -165,6 +169,10 @@ class LaneBooks:
 
     def count_own_slots(self, pool: str) -> int:
         return len([slot for slot in self.slots_of(pool) if slot not in self._static])
+
+    def may_lack_place(self, worker: Worker) -> bool:
+        """Whether its pool may have had an old process beside each slot lately."""
+        return worker.id.slot not in self._static and worker.pool in self._replaced_in
 
     def may_be_needed(self, pool: str, now: float) -> bool:
         """Whether the pool may have no process to spare for suspects."""
@@ -255,6 +263,7 @@ class LaneBooks:
                 self._lose(worker)
             else:
                 worker.is_retired = True
+                self._replaced_in.add(worker.pool)
 
     def _note_connected(self, event: ev.WorkerConnected) -> None:
         slot = event.worker.slot
@@ -294,6 +303,7 @@ class LaneBooks:
     def _note_ready(self, worker: Worker, event: ev.WorkerReady) -> None:
         owner = self._owners[worker.id.slot]
         if owner is not worker:
+            self._replaced_in |= {worker.pool} if owner.runs else set()
             owner.is_retired = True
             self._owners[worker.id.slot] = worker
         worker.lanes = event.lanes
@@ -324,6 +334,7 @@ class LaneBooks:
         worker = self.process(event.worker)
         if isinstance(event, ev.ChunkArrived) and event.reply.status == ev.CHUNK_STATUS:
             run.is_streaming = True
+            run.is_paused = run.cancelled_at == NEVER
             run.is_late = run.cancelled_at < NEVER
             return
         del worker.runs[event.worker]
@@ -360,6 +371,8 @@ class LaneBooks:
                 is_blocked = self.process(action.worker).is_blocked
                 run.ignored_at = now if is_blocked else now + self.limits.hang_kill_after_s
                 self._end_overdue(run, may_be_strike=run.task_ends_at < NEVER)
+            case ev.CloseStream() if (run := self.run(action.worker)) is not None:
+                run.is_paused = False
             case ev.Kill():
                 self._lose(self.workers[action.worker])
             case ev.Released():
@@ -373,6 +386,7 @@ class LaneBooks:
             case ev.StopWorker(id):
                 self._note_spare(ev.SlotSpare(id.slot, self.slots[id.slot], is_free=False))
             case ev.Replace():
+                self._replaced_in.add(self.workers[action.worker].pool)
                 for run in self.workers[action.worker].runs.values():
                     run.is_replaced |= run.requests == action.requests
             case ev.Ejected() | ev.Readmitted():

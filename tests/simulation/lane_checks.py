@@ -64,7 +64,7 @@ class LaneCheckers(StreamChecks):
 def _check_forward(books: LaneBooks, now: float, action: ev.Forward | ev.Hedge) -> None:
     forward = action.forward if isinstance(action, ev.Hedge) else action
     case, worker = books.cases[forward.request], books.workers.get(process_of(forward.worker))
-    _check_room(worker, forward)
+    _check_room(books, worker, forward)
     if case.current and not isinstance(action, ev.Hedge):
         raise Violation("P4 failover", f"{action}, and {case.current} still have it")
     if worker.id in map(process_of, case.current | case.overdue):
@@ -80,14 +80,14 @@ def _check_forward(books: LaneBooks, now: float, action: ev.Forward | ev.Hedge) 
         _check_choice(books, now, case, worker)
 
 
-def _check_room(worker: Worker | None, action: ev.Forward) -> None:
+def _check_room(books: LaneBooks, worker: Worker | None, action: ev.Forward) -> None:
     if worker is None or action.worker in worker.runs or len(worker.runs) >= worker.lanes:
         raise Violation("P3 one at a time", f"{action} goes to {worker}")
     if action.worker.lane not in (range(1, worker.lanes + 1) if worker.lanes > 1 else (0,)):
         raise Violation("P3 one at a time", f"{action}, and it has {worker.lanes} lanes")
     if worker.is_retired or worker.is_closing or worker.is_blocked or worker.is_asked:
         raise Violation("withdrawn", f"{action} goes to {worker}")
-    if worker.is_stuck and not worker.is_replaced:
+    if worker.is_stuck and not worker.is_replaced and not books.may_lack_place(worker):
         raise Violation("ignored cancel", f"{action}, and nothing replaces {worker}")
 
 
@@ -202,13 +202,13 @@ def _check_cancel(books: LaneBooks, now: float, action: ev.Cancel) -> None:
 
 def _check_kill(books: LaneBooks, now: float, action: ev.Kill) -> None:
     """A process with lanes is killed only if it ignores a cancellation and has no other work,
-    or if its loop stays blocked without a request. Streams get as long as a request."""
+    or if its loop stays blocked without an attempt. Streams get as long as a request."""
     worker = books.workers.get(action.worker)
     if worker is None or not worker.can_be_killed:
         raise Violation("P9 hang", f"{action} of {worker}")
     if worker.lanes <= 1 or worker.is_asked:  # for the latter, see ``range_checks``
         return
-    if worker.is_blocked and not worker.runs:
+    if worker.is_blocked and all(run.is_paused for run in worker.runs.values()):
         if now < worker.blocked_until - TINY_S:
             raise Violation("blocked", f"{action} before {worker.blocked_until}")
         return
@@ -226,8 +226,8 @@ def _check_replace(books: LaneBooks, now: float, action: ev.Replace) -> None:
     if worker is None:
         raise Violation("replace", f"{action} names no process")
     runs = worker.runs.values()
-    is_all_late = len(runs) == worker.lanes and all(run.is_doubtful(now) for run in runs)
-    is_held_up = (worker.is_blocked or is_all_late) and any(now + TINY_S >= r.ends_at for r in runs)
+    is_full = len(runs) == worker.lanes
+    is_held_up = (worker.is_blocked or is_full) and any(now + TINY_S >= r.ends_at for r in runs)
     is_due = is_held_up or worker.ignored_runs(now + TINY_S)
     if worker.lanes > 1 and (worker.is_replaced or not is_due):
         raise Violation("replace", f"{action} is not called for: {worker}")

@@ -49,7 +49,9 @@ def replace_at(attempt: Attempt, longest_s: float, *, is_awaited: bool) -> float
     """When the slot of a late worker is wanted back. If no client waits, the worker is killed."""
     case, limits = attempt.case, attempt.limits
     timeout_s = case.deadline - case.arrived_at
-    left_s = case.deadline - attempt.started_at if is_awaited else timeout_s
+    left_s = (
+        case.deadline - attempt.started_at if is_awaited or not attempt.may_run_over else timeout_s
+    )
     ends_at = attempt.started_at + _limit_s(limits, case.own_try_timeout_s, left_s, longest_s)
     if attempt.is_kept:
         ends_at = attempt.started_at + max(limits.deadline_s, timeout_s)

@@ -63,7 +63,7 @@ HARMFUL_LIMITS = {
         "time_left_s",
     ): fault_harm.lost_to_memory,
     Mutant(
-        "late lanes get no replacement", "pools/pool.py", " or len(late) == self.lanes.limit", ""
+        "late lanes get no replacement", "pools/pool.py", "self.load == self.lanes.limit or ", ""
     ): fault_harm.lost_to_lanes,
     Mutant(
         "second runs take all lanes",

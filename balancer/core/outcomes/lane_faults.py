@@ -62,7 +62,7 @@ class LaneFaults:
 
     def on_cancel_ignored(self, event: CancelIgnored, now: float) -> None:
         """Kill the process if that costs no other request its work. Until then, have it replaced.
-        If none may start beside it, let it run empty."""
+        A remote worker gets no replacement beside it, so it runs empty."""
         lane = self._core.pools.find(event.worker)
         assert lane is not None
         member = lane.process
@@ -73,7 +73,8 @@ class LaneFaults:
             if len(lanes.running) - len(others) == lanes.limit:
                 self._set_stuck(member, lanes)
         elif any(now < event.streams_end_at or not one.may_never_end for one in others):
-            if not self._workers.replace(lane):
+            self._workers.replace(lane)
+            if not member.is_ours:
                 self._set_stuck(member, lanes)
             lane.try_alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
         else:

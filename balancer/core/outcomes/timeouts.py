@@ -112,11 +112,11 @@ class Timeouts:
         member.try_alarm = self._core.timers.set(due_at, TryTimedOut(member.worker))
 
     def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
-        """Kill a process that has no request and does not answer: it is new, or its event loop is
-        blocked. One with requests is judged by their instants."""
+        """Kill a process that does not answer: it is new, or its event loop is blocked. While it
+        runs an attempt, the instants of that decide instead."""
         member = self._core.pools.find(event.worker)
         assert member is not None
-        if member.at_work():
+        if any(lane.try_alarm is not None for lane in member.at_work()):
             member.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
         else:
             self._end(member, Why.DIED, now)

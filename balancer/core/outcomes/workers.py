@@ -164,21 +164,17 @@ class Workers:
                 if lane.worker in request.runs.overdue and not request.history.has_hung:
                     request.placement.excluded -= {member.slot}
 
-    def replace(self, holder: Member) -> bool:
-        """Request a new process beside that of a slow worker or lane, unless it has one. Return
-        False if that is not possible: the pool has an old process beside each slot, or a remote
-        supervisor runs this one, which has only one process at a time."""
+    def replace(self, holder: Member) -> None:
+        """Request a new process beside that of a slow worker or lane. Do nothing if the pool has an
+        old process beside each slot, or for a remote worker, which has one process at a time."""
         member = holder.process
         held = holder.held
         assert held is not None
-        if not member.is_ours:
-            return False
-        if member.state is not State.DRAINING and not member.is_replaced:
-            if not self._core.pools.has_place_beside(member.pool):
-                return False
+        if member.state is State.DRAINING or member.is_replaced:
+            held.is_replaced = member.is_ours
+        elif member.is_ours and self._core.pools.has_place_beside(member.pool):
+            held.is_replaced = True
             self._core.actions.append(Replace(member.worker, held.requests))
-        held.is_replaced = True
-        return True
 
     def release(self, member: Member) -> None:
         """Have the balancer disconnect from a retired worker that has no request left."""

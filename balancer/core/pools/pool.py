@@ -115,13 +115,11 @@ class Member:
 
     @property
     def is_held_up(self) -> bool:
-        """Return True if the process can take no other request: it is late with as many as it
-        takes, its event loop is blocked, or it has left its slot."""
-        late = [one for one in self.at_work() if one.state not in AT_WORK]
+        """Return True if the process can take no other request: it has as many as it takes, its
+        event loop is blocked, or it has left its slot."""
         if self.lanes is None:
-            return bool(late)
-        is_out = self.lanes.is_blocked or self.state is State.DRAINING
-        return is_out or len(late) == self.lanes.limit
+            return self.held is not None
+        return self.load == self.lanes.limit or self.lanes.is_blocked or self.state in LEAVING
 
     @property
     def is_replaced(self) -> bool:

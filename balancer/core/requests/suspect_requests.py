@@ -170,11 +170,7 @@ class Suspects:
 
     def _troubles_of(self, pool: Pool, now: float) -> Troubles:
         troubles = self._troubles.get(pool.name)
-        if troubles is None and pool.concurrency > 1:
-            runs = [lane.held for member in pool.members.values() for lane in member.at_work()]
-            troubles = Troubles(len([held for held in runs if held and held.is_suspect]), 0)
-            self._troubles[pool.name] = troubles
-        elif troubles is None:
+        if troubles is None:
             busy = [member.held for member in pool.at_work()]
             suspects = 0
             unusual = 0

@@ -82,7 +82,8 @@ class Isolation:
             lost += 1
         has_blocked = history.has_blocked or (may_have_blocked and not is_shared)
         request.history = replace(history, lost_processes=lost, has_blocked=has_blocked)
-        if may_have_blocked and _count_processes(lane.pool) + len(lane.pool.spares) == 1:
+        is_only_process = _count_processes(lane.pool) + len(lane.pool.spares) == 1
+        if may_have_blocked and why is Why.TIMEOUT and is_only_process:
             request.placement.excluded_pools |= {lane.pool.name}
         if not is_shared and request.placement.needs_own_process and not history.strikes:
             self._release_all_but(request)
