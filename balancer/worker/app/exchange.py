@@ -1,15 +1,35 @@
 """Answer the balancer with what an application writes: in one reply, or in the chunks of a stream.
 
-Worker and balancer take turns. With its turn, the worker sends the first of these that it has:
+**Worker and balancer take turns** (``Turn``). The worker has the first. Each chunk or question that
+it sends gives the turn to the balancer. The balancer gives it back when the client has room for
+more, or has left. The worker's last reply ends the exchange. If the worker stops or a new balancer
+writes, no answer will come, and the exchange ends without a last reply. ::
 
-- The whole response, if the application has ended. That frees the worker at once, and until then
-  another worker can repeat the request. So a complete body waits HOLD_S for the application's end.
-- A chunk with all parts that are ready. The balancer answers when the client has room for more, or
-  has left. Parts that the application writes meanwhile make the next chunk.
-- The end of the stream, or the error that has ended it.
-- After a silence, an empty chunk. Before the response, a question whether the client still waits.
+    WORKER --SENT--> BALANCER --ANSWERED--> WORKER
+    WORKER --FINISHED--> OVER <--ABANDONED-- BALANCER
 
-The application's thread does this as it writes. If it is busy while parts wait, the ticker does.
+**The body goes out whole if it can** (``Body``). That frees the worker at once, and until then
+another worker can repeat the request. So a complete body that fits into one reply waits HOLD_S for
+the application's end. Any other body goes out as soon as the worker has the turn, and its first
+chunk makes the response a stream for good. A request that allows no stream gets one reply. ::
+
+    EMPTY --WRITTEN--> HELD --FIRST_CHUNK--> STREAMING --LAST_CHUNK--> END_TOLD
+    EMPTY -----------------FIRST_CHUNK-----> STREAMING
+
+Each of the two changes only as its table says. A missing entry is our bug, and raises KeyError.
+Two facts are independent of them, and can become true at any time: ``is_ended``, which is about the
+application, and ``client_has_left``. An exchange that is ended may still have chunks to send.
+
+With its turn, the worker sends the first of these that it has:
+
+1. The last reply, if the application has ended: the whole response or its error. In a stream, once
+   all parts are sent, the end or the error that has ended it. If the client has left, only the end.
+2. A chunk with the parts that are ready. Those that are written meanwhile make the next chunk.
+3. With ``tells_end_of_body``, the news that the body is complete although the application goes on.
+4. After a silence, an empty chunk. Before the response, a question whether the client still waits.
+
+The application's thread sends as it writes. If it is busy while parts wait, the ticker does. Only a
+call of ``break_silence`` sends the fourth.
 
 No part waits more than about 20 ms for a later one, unless native code holds the GIL. The head of
 server-sent events waits for half a second at most. The application waits while it is
@@ -22,6 +42,7 @@ the complete body of a WSGI response has no effect.
 """
 
 from contextlib import AbstractContextManager
+from enum import StrEnum
 from math import inf
 from time import monotonic
 from typing import Protocol
@@ -49,6 +70,69 @@ LOOK_INTERVAL_S = 0.001
 """An application that writes many parts looks for the balancer's message only this often."""
 STOP_WAIT_S = 1.0
 """How long a worker that stops waits for the answer to its question."""
+
+
+class Turn(StrEnum):
+    """Who sends the next message."""
+
+    WORKER = "worker"
+    BALANCER = "balancer"
+    OVER = "over"
+    """Nobody: the last reply has been sent, or nobody is left to get it."""
+
+
+class TurnSignal(StrEnum):
+    SENT = "sent"
+    ANSWERED = "answered"
+    FINISHED = "finished"
+    ABANDONED = "abandoned"
+
+
+TURN_TRANSITIONS: dict[Turn, dict[TurnSignal, Turn]] = {
+    Turn.WORKER: {TurnSignal.SENT: Turn.BALANCER, TurnSignal.FINISHED: Turn.OVER},
+    Turn.BALANCER: {TurnSignal.ANSWERED: Turn.WORKER, TurnSignal.ABANDONED: Turn.OVER},
+}
+
+
+class Body(StrEnum):
+    """How far the body has got. One that goes out whole stays EMPTY or HELD to the end."""
+
+    EMPTY = "empty"
+    """Nothing is to be sent before the application ends."""
+    HELD = "held"
+    """The application has written, and no chunk has been sent."""
+    STREAMING = "streaming"
+    END_TOLD = "end told"
+    """Still a stream, but the client knows that it has the whole body."""
+
+
+class BodySignal(StrEnum):
+    WRITTEN = "written"
+    """The first call of ``write`` or ``hold``."""
+    FIRST_CHUNK = "first chunk"
+    LAST_CHUNK = "last chunk"
+    """A chunk says that the body is complete. It may be the first one, too."""
+
+
+BODY_TRANSITIONS: dict[Body, dict[BodySignal, Body]] = {
+    # An EMPTY body begins a stream with its head alone, or if it is too large for one reply.
+    Body.EMPTY: {BodySignal.WRITTEN: Body.HELD, BodySignal.FIRST_CHUNK: Body.STREAMING},
+    Body.HELD: {BodySignal.FIRST_CHUNK: Body.STREAMING},
+    Body.STREAMING: {BodySignal.LAST_CHUNK: Body.END_TOLD},
+}
+
+# In Python 3.11, looking up a member of an enum takes ten times as long as a name of the module.
+_WORKER = Turn.WORKER
+_BALANCER = Turn.BALANCER
+_OVER = Turn.OVER
+_SENT = TurnSignal.SENT
+_ANSWERED = TurnSignal.ANSWERED
+_FINISHED = TurnSignal.FINISHED
+_EMPTY = Body.EMPTY
+_HELD = Body.HELD
+_END_TOLD = Body.END_TOLD
+_WRITTEN = BodySignal.WRITTEN
+_IN_STREAM = {Body.STREAMING, Body.END_TOLD}
 
 
 class NoReader(BrokenPipeError):
@@ -85,19 +169,7 @@ class Exchange:
     Call the methods that change it with the lane's lock.
     """
 
-    client_has_left = False
-    is_stream = False
-    is_ended = False
-    """The application needs the worker no longer."""
-    is_over = False
-    """The last reply has been sent, or nobody is left to get it."""
-    error_reply: list[bytes] | None = None
-
-    _has_turn = True
-    _has_part = False
-    _has_told_end = False
-    _is_refused = False
-    _chunk_file: ResponseFile | None = None
+    _has_logged_no_reader = False
     _held_until = inf
     _look_at = 0.0
     _drop_until = inf
@@ -107,12 +179,27 @@ class Exchange:
         self.request = request
         self.response = AppResponse(request["method"])
         self.lock = lane.lock
+        self.client_has_left = False
+        self.is_ended = False
+        """The application needs the worker no longer."""
+        self.error_reply: list[bytes] | None = None
         self.tells_end_of_body = False
         """True if the client is to be released before the application has ended."""
         self._lane = lane
         self.task = task
         self._may_stream = task.stream is not None
+        self._turn = _WORKER
+        self._body = _EMPTY
+        self._chunk_file: ResponseFile | None = None
         self._turn_changed_at = self._began_at = now
+
+    @property
+    def is_over(self) -> bool:
+        return self._turn is _OVER
+
+    @property
+    def is_stream(self) -> bool:
+        return self._body in _IN_STREAM
 
     def current(self) -> Current:
         """Return the result of ``current()``. Each chunk has its own deadline."""
@@ -128,11 +215,12 @@ class Exchange:
             self._drop(part, now)
         else:
             response.add(part)
-        if not self._has_part:
-            self._has_part = True
-            self._held_until = now + HOLD_S
-        is_held = response.is_complete and not self.is_stream and now < self._held_until
-        is_due = not is_held and (self._has_turn or now >= self._look_at or self.is_full)
+        if self._body is _EMPTY:
+            self._body, self._held_until = BODY_TRANSITIONS[self._body][_WRITTEN], now + HOLD_S
+        is_held = self._body is _HELD and response.is_complete and now < self._held_until
+        is_due = not is_held and (
+            self._turn is not _BALANCER or now >= self._look_at or self.is_full
+        )
         if is_due:
             self._look_at = now + LOOK_INTERVAL_S
             self.advance()
@@ -148,18 +236,19 @@ class Exchange:
             is_late = now > self._drop_until
             limit = f"for {limit_s:.0f} s" if is_late else format_size_bytes(DROPPED_BYTES_MAX)
             problem = f"the application has written {limit} to a client that reads no more"
-            if not self._is_refused:
+            if not self._has_logged_no_reader:
                 text = f"request {self.task.id!r} is stopped: {problem}"
                 log_error(text, request=self.task.id, level="warning")
-            self._is_refused = True
+            self._has_logged_no_reader = True
             raise NoReader(problem)
 
     def hold(self) -> None:
         """Send the complete body after HOLD_S, unless the application has ended by then."""
-        if self.is_stream:
+        if self._body is _EMPTY:
+            self._body = BODY_TRANSITIONS[self._body][_WRITTEN]
+            self._held_until = monotonic() + HOLD_S
+        elif self._body in _IN_STREAM:
             self.advance()
-        elif not self._has_part:
-            self._has_part, self._held_until = True, monotonic() + HOLD_S
         self._lane.ticker.start()
 
     def fail(self, error: BaseException) -> None:
@@ -177,37 +266,37 @@ class Exchange:
         """Note that the application needs the worker no longer, and send what can be sent."""
         self.is_ended = True
         self.advance()
-        if not self.is_over:
+        if self._turn is not _OVER:
             self._lane.ticker.start()
 
     @property
     def is_full(self) -> bool:
         """True while the application must wait for its client."""
-        return self.is_stream and self.response.unsent_bytes >= CHUNK_BYTES_MAX
+        return self.response.unsent_bytes >= CHUNK_BYTES_MAX and self._body in _IN_STREAM
 
     @property
     def has_news(self) -> bool:
         """True if something waits for the worker's turn, or for the end of HOLD_S."""
-        if self.is_over or self.client_has_left:
+        if self._turn is _OVER or self.client_has_left:
             return False
-        is_held = self._has_part and not self.is_stream
+        is_held = self._body is _HELD
         return is_held or self.is_ended or self.response.unsent_bytes > 0 or self._must_tell_end()
 
     @property
     def awaits_balancer(self) -> bool:
-        return not self._has_turn and not self.is_over
+        return self._turn is _BALANCER
 
     # --- the balancer -----------------------------------------------------------------------------
 
     def advance(self, timeout_ms: int = 0) -> None:
         """Receive and reply until one side has nothing to say. Wait for one message at most."""
-        while not self.is_over and (self._has_turn or self._receive(timeout_ms)):
+        while self._turn is _WORKER or (self._turn is _BALANCER and self._receive(timeout_ms)):
             if (last := self._last_reply()) is not None:
-                self._finish(last)
-            elif (chunk := self._next_chunk()) is not None:
-                self._send(chunk)
-            else:
+                self._finish(_FINISHED, last)
                 return
+            if (chunk := self._next_chunk()) is None:
+                return
+            self._send(chunk)
             timeout_ms = 0
 
     def break_silence(self, *, may_begin: bool = False, may_ask: bool = False) -> None:
@@ -216,8 +305,8 @@ class Exchange:
         A stream sends an empty chunk, which also starts its time limit again. With ``may_begin``
         the head does so. Otherwise the worker can only ask, and the time limit stays.
         """
-        is_silent = self._has_turn and monotonic() >= self._turn_changed_at + SILENCE_S
-        if not is_silent or self.is_over or self.client_has_left or not self._may_stream:
+        is_silent = self._turn is _WORKER and monotonic() >= self._turn_changed_at + SILENCE_S
+        if not is_silent or self.client_has_left or not self._may_stream:
             return
         if self.is_stream or may_begin:
             self._send(self._chunk())
@@ -226,11 +315,11 @@ class Exchange:
         self.advance()
 
     def _send(self, reply: list[bytes]) -> None:
-        self._has_turn, self._turn_changed_at = False, monotonic()
+        self._turn, self._turn_changed_at = TURN_TRANSITIONS[self._turn][_SENT], monotonic()
         self._lane.send(reply)
 
-    def _finish(self, reply: list[bytes] | None) -> None:
-        self.is_over = True
+    def _finish(self, signal: TurnSignal, reply: list[bytes] | None) -> None:
+        self._turn = TURN_TRANSITIONS[self._turn][signal]
         if self._chunk_file is not None:
             self._chunk_file.close()
         self._lane.finish(reply)
@@ -240,12 +329,12 @@ class Exchange:
         task = self._lane.receive_continuation(timeout_ms)
         now = monotonic()
         if task is None:
-            has_waited = self.is_stream or now > self._turn_changed_at + STOP_WAIT_S
+            has_waited = self._body in _IN_STREAM or now > self._turn_changed_at + STOP_WAIT_S
             if self._lane.has_other_message or (self._lane.is_stopped and has_waited):
                 self._leave()
-                self._finish(None)
+                self._finish(TurnSignal.ABANDONED, None)
             return False
-        self._has_turn, self._turn_changed_at = True, now
+        self._turn, self._turn_changed_at = TURN_TRANSITIONS[self._turn][_ANSWERED], now
         if task.stream == worker_messages.CLOSE:
             self._leave()
         elif task.stream == worker_messages.NEXT:
@@ -262,7 +351,7 @@ class Exchange:
             return None
         if self.client_has_left:
             return worker_messages.END_REPLY
-        if self.is_stream:
+        if self._body in _IN_STREAM:
             if self.response.unsent_bytes:
                 return None
             return self.error_reply or worker_messages.END_REPLY
@@ -277,30 +366,31 @@ class Exchange:
     def _next_chunk(self) -> list[bytes] | None:
         if self.client_has_left or not self._may_stream:
             return None
-        if not self.is_stream:
+        if self._body not in _IN_STREAM:
             is_held = self.response.is_complete and monotonic() < self._held_until and self._fits()
-            has_begun = self.is_ended or (self._has_part and self.error_reply is None)
+            has_begun = self.is_ended or (self._body is _HELD and self.error_reply is None)
             return self._chunk() if has_begun and not is_held else None
         if self.response.unsent_bytes:
             return self._chunk()
         if self._must_tell_end():
-            self._has_told_end = True
+            self._body = BODY_TRANSITIONS[self._body][BodySignal.LAST_CHUNK]
             return [CHUNK_HEADER, *encode_value(None)]
         return None
 
     def _must_tell_end(self) -> bool:
-        return self.tells_end_of_body and self.response.is_complete and not self._has_told_end
+        return self.tells_end_of_body and self.response.is_complete and self._body is not _END_TOLD
 
     def _fits(self) -> bool:
         return self.response.head_bytes + self.response.unsent_bytes <= self._lane.max_body_bytes
 
     def _chunk(self) -> list[bytes]:
         if self._chunk_file is None:
-            self.is_stream = True
             self._chunk_file = ResponseFile(self.request, CHUNK_BYTES_MAX, places=2)
+            self._body = BODY_TRANSITIONS[self._body][BodySignal.FIRST_CHUNK]
             is_whole = self.response.is_complete and self._fits()
             body = self._whole_body() if is_whole else b"".join(self._take_chunk())
-            self._has_told_end = is_whole and self.tells_end_of_body and self._has_new_gateway()
+            if is_whole and self.tells_end_of_body and self._has_new_gateway():
+                self._body = BODY_TRANSITIONS[self._body][BodySignal.LAST_CHUNK]
             return [CHUNK_HEADER, *encode_value(self._with_head(body))]
         parts = self._take_chunk()
         if in_file := self._chunk_file.write(parts):
@@ -317,7 +407,7 @@ class Exchange:
     def _with_head(self, body: bytes | FileRange) -> list[object]:
         response = self.response
         value = [response.status, response.headers, body]
-        if self._has_told_end:
+        if self._body is _END_TOLD:
             return [*value, response.status_text, True]
         if response.status_text and self._has_new_gateway():
             value.append(response.status_text)
