@@ -1,9 +1,18 @@
 """Keep one worker of a pool running: decide when it gets a new process.
 
-``slot_states.py`` explains the states of a slot; read it first. A process of a slot has one of
-three roles. At most one is *current*, and gets the requests. At most one is its *successor*. Any
-number are *leaving*: they finish their request and exit. A slot without a successor and without a
-leaving process is *settled*.
+A slot is a worker's place in its pool. Its state says who starts its next process. Only
+``_change_state`` changes it, by a row of the table in ``slot_states.py``:
+
+    SUPERVISED      the slot itself, whenever its process dies
+    VACANT, FAILED  a reload or a command; FAILED if the last one could not start a process
+    DRAINED         only the command ``ready``
+    SPARE           the balancer, when a request waits in a pool with a range
+    RETIRED         nobody: the slot has left its pool
+
+A process of a slot has one of three roles. At most one is *current*, and gets the requests; only a
+SUPERVISED slot has one. At most one is the *successor*, which starts beside it or in an empty slot.
+Any number are *leaving*: they finish their request and exit. A slot without a successor and without
+a leaving process is *settled*.
 
 Every process reports the same steps. What follows depends on its role:
 
@@ -14,10 +23,27 @@ Every process reports the same steps. What follows depends on its role:
     successor  it takes over, and the old one leaves  the replacement has failed
     leaving    -                                      the slot may be settled now
 
+**Restart.** A current process that dies is started again, after a delay that grows while processes
+keep failing. If a successor is on its way, the slot waits for that instead. With --no-restart it
+becomes VACANT, unless the process has ended because it was spoilt.
+
+**Replacement.** The current process serves until its successor is ready, and goes on if that fails.
+Without a current process, a SUPERVISED slot then restarts. A VACANT or FAILED one does so if its
+handler is known to work, and else is FAILED.
+
+**The balancer** lets requests wait for a slot that is *added*, and not for one that is *removed*. A
+slot is removed while it waits for an order. It is also *removed until boot* when it has failed to
+start repeatedly for ``grace_s``: it keeps trying, and is added when a process has booted. In a pool
+with a range it stops trying after ``scale_down_after_s``, and becomes SPARE.
+
 ``WorkerSlot`` has six parts, in this order: the orders that it takes, the steps of a process, the
-restart, the replacement, what the balancer is told, and the starts and stops of a range. Its
-``SlotProcesses`` start and connect the processes, its ``DeathRecord`` computes the delays, and its
-``WorkerLog`` writes the lines.
+restart, the replacement, what the balancer is told, and the starts and stops of a range. It makes
+the decisions, and these keep the rest of its state:
+
+    SlotProcesses      the processes in their roles, and their links to the balancer
+    DeathRecord        the deaths so far, and the delay that follows from them
+    SlotRestart        the timer of the next start, and which deaths are logged
+    SlotAnnouncements  what the balancer was told
 
 It reports to two others. ``WorkerSupervisor`` learns what concerns the whole cluster, such as a
 handler that cannot start. ``RollingRestart`` waits until one slot is settled before it replaces the
@@ -29,14 +55,15 @@ from typing import NamedTuple, Protocol
 
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.death_record import DeathRecord
+from balancer.launcher.workers.slot_announcements import SlotAnnouncements
 from balancer.launcher.workers.slot_processes import SlotIdentity, SlotProcesses
+from balancer.launcher.workers.slot_restart import SlotRestart
 from balancer.launcher.workers.slot_states import SLOT_TRANSITIONS, SlotSignal, SlotState
 from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_log import WorkerLog
 from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.process.child_process import NoProcess
-from balancer.process.event_loop import ResettableTimer
-from balancer.process.restart_policy import RestartCause, describe_delay
+from balancer.process.restart_policy import RestartCause
 from balancer.process.worker_reports import Report
 
 _WAITS_FOR_ORDER = (SlotState.VACANT, SlotState.FAILED, SlotState.DRAINED)
@@ -105,12 +132,9 @@ class WorkerSlot:
         self._context = context
         self._supervisor = supervisor
         self._rolling_restart = rolling_restart
-        self._restart_timer = ResettableTimer(context.loop)
+        self._restart = SlotRestart(self.death_record, self.log, context)
+        self._announcements = SlotAnnouncements(identity, context)
         self._latest_replacement = Replacement()
-        self._has_ever_booted = False
-        """Only for the log: the first death of a handler that cannot load needs no line."""
-        self._is_removed_until_boot = False
-        """True if the balancer must not wait for this worker until a process of it has booted."""
         self._on_demand: WorkerProcess | None = None
         """The process that the balancer has asked for, until it is ready."""
 
@@ -121,7 +145,7 @@ class WorkerSlot:
     @property
     def restart_at(self) -> float | None:
         """When the next process starts, while a restart is scheduled."""
-        return self._restart_timer.due_at
+        return self._restart.due_at
 
     @property
     def has_range(self) -> bool:
@@ -139,7 +163,8 @@ class WorkerSlot:
         """True if the slot has no ready process, and the balancer lets requests wait for one."""
         current = self.processes.current
         is_ready = current is not None and current.link.was_ever_in_rotation
-        return self._state is SlotState.SUPERVISED and not (is_ready or self._is_removed_until_boot)
+        is_removed = self._announcements.is_removed_until_boot
+        return self._state is SlotState.SUPERVISED and not (is_ready or is_removed)
 
     def _change_state(self, signal: SlotSignal) -> None:
         self._state = SLOT_TRANSITIONS[self._state, signal]
@@ -148,7 +173,7 @@ class WorkerSlot:
 
     def start(self) -> None:
         """Start the current process: the first one, or the next after a death."""
-        self._restart_timer.cancel()
+        self._restart.cancel()
         if self.processes.successor is not None:
             return  # it takes over, or its failure starts another process
         try:
@@ -163,13 +188,13 @@ class WorkerSlot:
         ``on_not_replaced`` comes first.
         """
         assert self.processes.successor is None, "a successor is starting already"
-        self._restart_timer.cancel()  # the successor takes over, or its failure starts a process
+        self._restart.cancel()  # the successor takes over, or its failure starts a process
         if self._state is SlotState.SPARE:
             self._change_state(SlotSignal.NEEDED)
-            self._add_to_balancer()
+            self._announcements.add()
         elif self._state in _WAITS_FOR_ORDER:
             self.handler = handler
-            self._add_to_balancer()
+            self._announcements.add()
         self._latest_replacement = Replacement(why, monotonic())
         try:
             templates = self._supervisor.templates
@@ -205,27 +230,25 @@ class WorkerSlot:
         """Leave the pool, and let the processes finish their requests and exit.
         ``RollingRestart.on_settled`` follows when the last one has ended."""
         if self._state in (*_WAITS_FOR_ORDER, SlotState.SPARE):
-            # The balancer expects no worker here. RETIRED does not say that, so the flag must, in
-            # case a new balancer starts.
-            self._is_removed_until_boot = True
+            self._announcements.keep_removed()  # RETIRED does not say that the slot was empty
         self._change_state(SlotSignal.RETIRED)
         self._release_processes()
 
     def stop(self) -> None:
         """End with the cluster: let the processes finish their requests, for a limited time."""
-        self._restart_timer.cancel()
+        self._restart.cancel()
         for process in self.processes:
             process.stop()
 
     def kill(self) -> None:
         """End with the cluster, at once."""
-        self._restart_timer.cancel()
+        self._restart.cancel()
         for process in self.processes:
             process.kill("stopping")
 
     def _release_processes(self) -> None:
-        self._restart_timer.cancel()
-        self._context.send_to_balancer({"op": "retire", "slot": self.name})
+        self._restart.cancel()
+        self._announcements.retire()
         self.processes.release_all()
         self._report_if_settled()
 
@@ -233,10 +256,10 @@ class WorkerSlot:
 
     def on_booted(self, process: WorkerProcess) -> None:
         """Have the balancer connect to a process that has loaded its handler."""
-        if self._is_removed_until_boot:
-            self._add_to_balancer()
+        if self._announcements.is_removed_until_boot:
+            self._announcements.add()
         if process is self.processes.current:
-            self._has_ever_booted = True
+            self._restart.note_boot()
             self.status_note = "connecting"
         self._supervisor.on_booted(self.pool, process)
         self.processes.connect(process)
@@ -305,22 +328,14 @@ class WorkerSlot:
     def _restart_after_death(self, process: WorkerProcess) -> None:
         if self._supervisor.is_stopping:
             return
-        deaths = self.death_record
-        deaths.record_death(process)
+        self.death_record.record_death(process)
         next_step = self._decide_after_death(is_asked_for=process.end.is_spoilt)
-        if deaths.stack:
-            self.log.publish_stack(deaths.stack, process.end.held_request)
-        # The error of a handler that cannot start is in the log already. How its first process
-        # ended adds nothing.
-        is_news = self._has_ever_booted or not process.boot.error or deaths.restarts > 1
-        if is_news and deaths.policy.must_log:
-            self.log.write_death(process, next_step)
+        self._restart.log_death(process, next_step)
 
     def _restart_after_start_error(self, trouble: str) -> None:
         self.death_record.record_start_error(trouble)
         next_step = self._decide_after_death()
-        if self.death_record.policy.must_log:
-            self.log.write(f"{trouble}; {next_step}", "warning", event="died")
+        self._restart.log_start_error(trouble, next_step)
 
     def _decide_after_death(self, *, is_asked_for: bool = False) -> str:
         """Decide what follows the death that was just recorded. Return that as text for the log."""
@@ -331,24 +346,19 @@ class WorkerSlot:
             return self._schedule_start()
         self._change_state(SlotSignal.NOT_RESTARTED)
         self.status_note = f"{self.death_record.last_death}; restart is off"
-        self._remove_from_balancer()
+        self._announcements.remove()
         self._report_failing()
         return f"not restarted (--no-restart): 'ready {self.name}' starts a new process"
 
     def _schedule_start(self) -> str:
         """Start the next process, now or after a delay. Return that as text for the log."""
         delay_s = self.death_record.delay_s()
-        policy = self.death_record.policy
-        if policy.failed_starts > 1:
-            self._remove_if_down_for_long()
-        if policy.is_failing:
+        if self._restart.has_used_up_grace():
+            self._announcements.remove_until_boot()
+        if self.death_record.policy.is_failing:
             self._report_failing()
         self._supervisor.on_restart(self.death_record.restart_cause)
-        if delay_s == 0:
-            self.start()
-        else:
-            self._restart_timer.set(delay_s, self._start_or_give_up)
-        return f"restarting {describe_delay(delay_s)}{policy.log_note}"
+        return self._restart.schedule(delay_s, at_once=self.start, later=self._start_or_give_up)
 
     def _report_failing(self) -> None:
         cause = self.death_record.last_death
@@ -362,7 +372,7 @@ class WorkerSlot:
         old = self.processes.hand_over()
         self.handler = successor.handler
         self.status_note = ""
-        self._has_ever_booted = True
+        self._restart.note_boot()
         self.death_record.forget_failures()
         self.death_record.forget_stack()
         self.log.write_replaced(successor, old, self._latest_replacement.reason)
@@ -392,7 +402,7 @@ class WorkerSlot:
             # The slot stays empty until a reload or a command.
             self._change_state(SlotSignal.GIVEN_UP)
             self.status_note = trouble
-            self._remove_from_balancer()
+            self._announcements.remove()
             self._supervisor.on_failing(self, trouble)
         self.failed_replacement = self._latest_replacement._replace(trouble=trouble)
         self._rolling_restart.on_not_replaced(self, trouble)
@@ -433,29 +443,12 @@ class WorkerSlot:
         stays_empty = self._state in _WAITS_FOR_ORDER and self.processes.successor is None
         if self._state is SlotState.SPARE:
             self._offer_to_balancer()
-        elif self._is_removed_until_boot or stays_empty:
-            self._remove_from_balancer()
+        elif self._announcements.is_removed_until_boot or stays_empty:
+            self._announcements.remove()
         self.processes.connect_new_balancer()
 
-    def _remove_if_down_for_long(self) -> None:
-        """Let no request wait for a worker that cannot start. A short failure costs no request."""
-        down_s = monotonic() - self.death_record.down_since
-        if not self._is_removed_until_boot and down_s >= self._context.config.limits.grace_s:
-            self._is_removed_until_boot = True
-            self._remove_from_balancer()
-
-    def _add_to_balancer(self) -> None:
-        self._is_removed_until_boot = False
-        self._context.send_to_balancer({"op": "add", "slot": self.name, "pool": self.pool})
-
-    def _remove_from_balancer(self) -> None:
-        self._context.send_to_balancer({"op": "removed", "slot": self.name})
-
     def _offer_to_balancer(self) -> None:
-        is_free = self.processes.unneeded is None
-        self._context.send_to_balancer(
-            {"op": "spare", "slot": self.name, "pool": self.pool, "is_free": is_free}
-        )
+        self._announcements.offer(is_free=self.processes.unneeded is None)
 
     # --- 6. a pool with a range: the balancer starts and stops the worker -------------------------
 
@@ -465,7 +458,7 @@ class WorkerSlot:
         if self._state is not SlotState.SPARE:
             return False
         self._change_state(SlotSignal.NEEDED)
-        self._add_to_balancer()
+        self._announcements.add()
         self.status_note = "starting"
         self.death_record.down_since = monotonic()
         self.start()
@@ -477,7 +470,7 @@ class WorkerSlot:
         now. A successor goes on, because a reload or a restart waits for it."""
         if self.processes.successor is not None:
             self.processes.release_unneeded()
-            self._add_to_balancer()
+            self._announcements.add()
         elif self._state is SlotState.SUPERVISED:
             self.make_spare()
             return True
@@ -486,8 +479,7 @@ class WorkerSlot:
     def make_spare(self) -> None:
         """Start no process until the balancer asks for one. Stop the current one, if any."""
         self._change_state(SlotSignal.UNNEEDED)
-        self._restart_timer.cancel()
-        self._is_removed_until_boot = False
+        self._restart.cancel()
         self.processes.release_unneeded()
         self._offer_to_balancer()
 
@@ -498,9 +490,8 @@ class WorkerSlot:
         Requests try each number of the pool in turn. None is offered again meanwhile, so that they
         come to an end.
         """
-        down_s = monotonic() - self.death_record.down_since
-        is_long = down_s >= self._context.config.limits.scale_down_after_s
-        has_failed = self.has_range and self._is_removed_until_boot and is_long
+        is_removed = self._announcements.is_removed_until_boot
+        has_failed = self.has_range and is_removed and self._restart.has_outlasted_demand()
         if has_failed and not self._supervisor.awaits_start(self.pool):
             self.make_spare()
         else:
