@@ -179,7 +179,7 @@ class Server:
 
     def _shut_down(self) -> None:
         self._transport.flush()  # the last reply does not wait for the launcher
-        self._launcher.log(self._monitoring.last_lines())
+        self._launcher.log(self._monitoring.log.last_lines())
         self._launcher.finish(timeout_s=1.0)
         self._transport.close()
 
@@ -199,7 +199,7 @@ class Server:
             case "reconfigure":
                 self._reconfigure(from_json(command["config"]))
             case "watch":
-                self._monitoring.is_watched = command["is_watched"]
+                self._monitoring.log.is_watched = command["is_watched"]
             case "drain":
                 self._transport.emit(DrainStarted(command["timeout_s"]))
             case "add":
@@ -250,7 +250,7 @@ class Server:
         """Apply new limits and pools. The launcher adds and removes its own workers by separate
         commands."""
         self._config = config
-        self._monitoring.has_access_log = config.access_log
+        self._monitoring.log.has_access_log = config.access_log
         self._transport.links.endpoints.configure(config.key)
         self._transport.frontend.limits = config.limits
         self._transport.links.keep_empty_in(config.pools_keeping_empty())

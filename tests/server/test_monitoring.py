@@ -48,7 +48,7 @@ class DatingObserver:
 
     def __init__(self, request_name: Callable[[int], str], *, has_access_log: bool = False) -> None:
         self._monitoring = monitoring = Monitoring(request_name, has_access_log=has_access_log)
-        self.last_lines, self.names = monitoring.last_lines, monitoring.names
+        self.last_lines, self.names = monitoring.log.last_lines, monitoring.names
         self.snapshot, self.trace = monitoring.snapshot, monitoring.trace
         self._arrived_at: dict[int, float] = {}
         self._started_at: dict[WorkerId, float] = {}
@@ -61,7 +61,7 @@ class DatingObserver:
         return self._monitoring.record(now, event, [self._dated(action, now) for action in actions])
 
     def watch(self) -> None:
-        self._monitoring.is_watched = True
+        self._monitoring.log.is_watched = True
 
     def _dated(self, action: Action, now: float) -> Action:
         match action:

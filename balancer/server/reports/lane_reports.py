@@ -1,0 +1,120 @@
+"""Report on workers with lanes: their busy time, their blocked loops and their ended streams.
+
+The advice to use lanes, or more of them, is here too.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+
+from balancer.core.dispatcher import Dispatcher
+from balancer.core.events import (
+    Action,
+    Answer,
+    ChunkAsked,
+    CloseStream,
+    Event,
+    ReplyDropped,
+    RequestId,
+    StreamKept,
+    TryFailed,
+    WorkerBlocked,
+    WorkerId,
+    WorkerUnblocked,
+)
+from balancer.core.pools.pool import Member
+from balancer.core.pools.worker_states import State
+from balancer.net.log_throttle import LogThrottle
+from balancer.server.reports import concurrency_messages
+from balancer.server.reports.log_messages import LogMessage
+from balancer.server.reports.open_attempts import OpenAttempts
+from balancer.server.reports.statistics import Counters
+from balancer.server.reports.stream_requests import OpenStream
+from balancer.server.reports.worker_activity import Activities
+
+
+class LaneReports:
+    """Looks at the process behind a lane, which events and actions do not describe."""
+
+    def __init__(
+        self,
+        *,
+        find_worker: Callable[[WorkerId], object],
+        names: Callable[[Sequence[RequestId]], str | None],
+        streams: Mapping[WorkerId, OpenStream],
+        activities: Activities,
+        attempts: OpenAttempts,
+        counters: Counters,
+    ) -> None:
+        self._find_worker = find_worker
+        self._names = names
+        self._streams = streams
+        self._activities = activities
+        self._attempts = attempts
+        self._counters = counters
+        self._stream_notes = LogThrottle()
+
+    def record(
+        self, now: float, event: Event | None, actions: Sequence[Action]
+    ) -> list[LogMessage]:
+        """Count the busy time of workers with lanes, and return the messages about their
+        processes."""
+        messages: list[LogMessage] = []
+        for action in actions:
+            if type(action) is Answer or type(action) is ReplyDropped:
+                self._count_busy_lane(action.worker, action.started_at, now)
+            elif type(action) is TryFailed:
+                self._count_busy_lane(action.worker, now - action.took_s, now)
+            elif type(action) is CloseStream and isinstance(event, ChunkAsked | StreamKept):
+                # The client wants more, so the core has ended the stream for its worker's sake.
+                messages += self._record_ended_stream(action.worker, now)
+        if type(event) is WorkerBlocked and (process := self._process_with_lanes(event.worker)):
+            held = [one.held for one in process.at_work() if one.worker.lane == event.lane]
+            blocker = self._names([id for one in held if one for id in one.requests])
+            messages.append(concurrency_messages.blocked(event, blocker))
+        elif type(event) is WorkerUnblocked and self._process_with_lanes(event.worker):
+            messages.append(concurrency_messages.unblocked(event.worker.slot))
+        return messages
+
+    def _record_ended_stream(self, lane: WorkerId, now: float) -> list[LogMessage]:
+        """Return one message for all streams of a process that is to stop, not one for each."""
+        if lane in self._streams:
+            self._attempts.add_ended_stream(self._streams[lane].first.request)
+        if self._stream_notes.allows(f"ended in {lane.slot} {lane.incarnation}", now):
+            return [concurrency_messages.streams_ended(lane.slot)]
+        return []
+
+    def _count_busy_lane(self, lane: WorkerId, started_at: float, now: float) -> None:
+        """Count an attempt in a lane as busy time, and with it the time that the oldest request
+        of the process has run so far. Overlaps count once only if no older time is added later."""
+        if not lane.lane:
+            return
+        process = self._process_with_lanes(lane)
+        if process is not None and process.lanes is not None and process.lanes.running:
+            oldest = next(iter(process.lanes.running))
+            started_at = min(started_at, self._activities.started_at(oldest))
+        self._counters.worker(lane.slot).record_busy(started_at, now)
+
+    def _process_with_lanes(self, worker: WorkerId) -> Member | None:
+        found = self._find_worker(worker)
+        if isinstance(found, Member) and found.process.lanes is not None:
+            return found.process
+        return None
+
+    def is_blocked(self, worker: WorkerId) -> bool:
+        process = self._process_with_lanes(worker)
+        return process is not None and process.lanes is not None and process.lanes.is_blocked
+
+    def ignores_cancel(self, worker: WorkerId) -> bool:
+        process = self._process_with_lanes(worker)
+        return process is not None and any(
+            lane.state is State.CANCELLED for lane in process.at_work()
+        )
+
+    def advice(self, dispatcher: Dispatcher, now: float) -> list[LogMessage]:
+        """Return a message for each pool whose requests wait only for streams, once a minute."""
+        if not self._streams:
+            return []
+        return [
+            concurrency_messages.held_by_streams(pool)
+            for pool in self._activities.pools_held_by_streams(dispatcher, now)
+            if self._stream_notes.allows(f"hold {pool.name}", now)
+        ]

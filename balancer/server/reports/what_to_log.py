@@ -1,0 +1,186 @@
+"""Decide which actions of the balancer get a message, and limit the rate of those messages.
+
+The log gets what has gone wrong, and with ``has_access_log`` the end of every request. While
+``is_watched``, event subscribers also get the failed attempts, refusals and unusual answers that
+the log leaves out. Each of the two has its own rate limit, and the access log has none.
+
+Nothing here counts or traces. ``log_messages.py`` and ``concurrency_messages.py`` have the texts.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from balancer.core.events import (
+    Action,
+    Answer,
+    Cancel,
+    Ejected,
+    Forget,
+    Readmitted,
+    Reason,
+    Refuse,
+    Replace,
+    RequestId,
+    Spoilt,
+    TryFailed,
+    Why,
+)
+from balancer.net.log_throttle import LogThrottle
+from balancer.server.reports import concurrency_messages, log_messages
+from balancer.server.reports.lane_reports import LaneReports
+from balancer.server.reports.log_messages import (
+    UNLOGGED_REFUSALS,
+    LogMessage,
+    Throttle,
+    has_trouble,
+)
+from balancer.server.reports.open_attempts import OpenAttempts, count_neighbours
+
+
+class ActionLog:
+    """Turns actions into messages for the log and for event subscribers."""
+
+    def __init__(
+        self,
+        *,
+        request_name: Callable[[int], str],
+        names: Callable[[Sequence[RequestId]], str | None],
+        method_and_path: Callable[[int], str] | None,
+        attempts: OpenAttempts,
+        lanes: LaneReports,
+        has_access_log: bool,
+    ) -> None:
+        self.is_watched = False
+        """Events have subscribers, which also get messages that are not logged."""
+        self.has_access_log = has_access_log
+        self._request_name = request_name
+        self._names = names
+        self._method_and_path = method_and_path
+        self._attempts = attempts
+        self._lanes = lanes
+        self._throttle = Throttle()
+        self._watched_throttle = Throttle()
+        self._once_a_minute = LogThrottle()
+
+    def messages(self, now: float, action: Action, following: Sequence[Action]) -> list[LogMessage]:
+        """Return the messages about an action that the rate limits admit. ``following`` are the
+        later actions of the same event. ``OpenAttempts`` must know the action, and still know its
+        request."""
+        admitted: list[LogMessage] = []
+        for message in self._about(now, action, following):
+            admitted += self._throttled(now, message)
+        return admitted
+
+    def last_lines(self) -> list[LogMessage]:
+        """Return the final log lines at shutdown: how many messages the rate limit dropped."""
+        lines = []
+        for throttle, is_logged in ((self._throttle, True), (self._watched_throttle, False)):
+            if suppressed := throttle.take_suppressed():
+                lines.append(log_messages.suppressed(suppressed, is_logged=is_logged))
+        return lines
+
+    def _throttled(self, now: float, message: LogMessage) -> list[LogMessage]:
+        if message.is_logged and self.has_access_log:
+            return [message]
+        throttle = self._throttle if message.is_logged else self._watched_throttle
+        suppressed = throttle.admit(now)
+        if suppressed is None:
+            return []
+        if suppressed:
+            return [log_messages.suppressed(suppressed, is_logged=message.is_logged), message]
+        return [message]
+
+    def _about(self, now: float, action: Action, following: Sequence[Action]) -> list[LogMessage]:
+        match action:
+            case Answer():
+                return self._about_answer(now, action)
+            case TryFailed():
+                return self._about_failed_try(action, following)
+            case Refuse():
+                return self._about_refusal(now, action)
+            case Forget() if self.has_access_log:
+                name = self._request_name(action.request)
+                took_s = now - action.arrived_at
+                message = log_messages.dropped(name, took_s, is_cancelled=action.is_cancelled)
+                return [self._with_path(message, action.request)]
+            case Cancel(_, requests, is_unneeded=False, is_blocked=False):
+                return [concurrency_messages.cancelled(action, self._names(requests) or "")]
+            case Replace():
+                return [self._replacement_message(action)]
+            case Spoilt():
+                return [log_messages.spoilt(action)]
+            case Ejected(after_errors=False):
+                return [log_messages.ejected(action)]
+            case Readmitted(after_errors=False):
+                return [log_messages.readmitted(action)]
+        return []
+
+    def _about_answer(self, now: float, action: Answer) -> list[LogMessage]:
+        is_follower = self._attempts.is_follower(action.request) and action.reply.status == 200
+        is_counted = is_follower and self._attempts.is_lane_follower(action.request)
+        is_logged = (has_trouble(action) and not is_counted) or self.has_access_log
+        if not (is_logged or self.is_watched):
+            return []
+        message = self.reply_message(now, action, is_logged=is_logged)
+        return [_as_repeat(message) if is_follower else message]
+
+    def _about_failed_try(self, action: TryFailed, following: Sequence[Action]) -> list[LogMessage]:
+        is_logged = action.why is not Why.EMPTY
+        if not (is_logged or self.is_watched) or self._attempts.is_lane_follower(action.request):
+            return []
+        name = self._request_name(action.request)
+        message = log_messages.failed_try(name, action, following, is_logged=is_logged)
+        message = self._with_path(message, action.request)
+        message = concurrency_messages.with_neighbours(message, count_neighbours(action, following))
+        return [_as_repeat(message) if self._attempts.is_follower(action.request) else message]
+
+    def _about_refusal(self, now: float, action: Refuse) -> list[LogMessage]:
+        messages = []
+        is_logged = self.has_access_log or self._is_news(action, now)
+        if is_logged or self.is_watched:
+            name = self._request_name(action.request)
+            took_s = now - action.arrived_at
+            message = log_messages.refused(name, action, took_s, is_logged=is_logged)
+            messages.append(self._with_path(message, action.request))
+        if action.is_overload and self._once_a_minute.allows("overload", now):
+            messages.append(log_messages.overloaded())
+        return messages
+
+    def _replacement_message(self, action: Replace) -> LogMessage:
+        slot = action.worker.slot
+        if self._lanes.is_blocked(action.worker):
+            return concurrency_messages.still_blocked(slot)
+        names = self._names(action.requests) or ""
+        if self._lanes.ignores_cancel(action.worker):
+            return concurrency_messages.not_cancelled(slot, names)
+        return log_messages.overtime(slot, names)
+
+    def _is_news(self, refusal: Refuse, now: float) -> bool:
+        """Return True if the log has this refusal without ``access_log``. In an outage, every
+        request gets the same one."""
+        if refusal.reason is Reason.NO_WORKERS:
+            return self._once_a_minute.allows("no workers", now)
+        if refusal.reason is Reason.STREAM_OVER and self._attempts.is_lane_follower(
+            refusal.request
+        ):
+            return False
+        return refusal.reason not in UNLOGGED_REFUSALS
+
+    def reply_message(self, now: float, action: Answer, *, is_logged: bool) -> LogMessage:
+        name = self._request_name(action.request)
+        took_s = now - action.arrived_at
+        message = log_messages.answered(name, action, took_s, is_logged=is_logged)
+        return self._with_path(message, action.request)
+
+    def _with_path(self, message: LogMessage, request: RequestId) -> LogMessage:
+        """Add the method and the path to a message about a request for a web application."""
+        http = self._method_and_path(request) if self._method_and_path is not None else ""
+        if not http:
+            return message
+        fields = {**message.fields, "http": http}
+        return replace(message, text=f"{message.text} ({http})", fields=fields)
+
+
+def _as_repeat(message: LogMessage) -> LogMessage:
+    """Mark a log message as a repetition of the one for the first request of the same batch."""
+    return replace(message, fields={**message.fields, "is_repeat": True})
