@@ -4,15 +4,12 @@ Nothing else changes the core's state. The dispatcher passes each event to one p
 the table in its constructor says. The parts share one ``CoreState``, which collects their actions.
 Events that concern several parts, such as a reload or a drain, are handled at the end of this file.
 
-Four jobs may follow a handler:
+After each event, ``_follow`` looks at the requests that wait. No other code does that:
 
-1. The waiting requests are scheduled again. A handler that changes which workers there are usually
-   does that itself. Two flags put it off. With ``must_reschedule``, ``expire`` does it once, after
-   the last timer that is due. ``has_readmitted`` is set if scheduling itself has ended a worker's
-   pause early; ``step`` then does it when the handler has returned.
-2. If pools have a range, ``scaling.py`` starts workers for the requests that still wait.
-3. If pools have ``overflow``, these requests go to idle workers of their fallback pools meanwhile.
-4. If suspects wait for a process of their own, ``isolation.py`` reserves one and sends them to it.
+1. If a worker has come or gone, they are scheduled again.
+2. Suspects go whose turn has come (``suspects.py``).
+3. Pools with a range start workers for those that still wait (``scaling.py``).
+4. Pools with ``overflow`` send them to idle workers of their fallback pools meanwhile.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -21,12 +18,12 @@ from typing import Any
 from balancer.core import events as ev
 from balancer.core.core_state import CoreState
 from balancer.core.events import Action, Event, Reason
+from balancer.core.health.failing_workers import FailingWorkers
 from balancer.core.limits import Limits
 from balancer.core.outcomes.cancellation import Cancellation
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.lane_faults import LaneFaults
 from balancer.core.outcomes.replies import Replies
-from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
 from balancer.core.outcomes.streams import Streams
 from balancer.core.outcomes.timeouts import Timeouts
 from balancer.core.outcomes.workers import Workers
@@ -36,14 +33,15 @@ from balancer.core.pools.spare_slots import Spare
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
+from balancer.core.scaling import Scaling
 from balancer.core.scheduling.arrivals import Arrivals
 from balancer.core.scheduling.attempts import Attempts
-from balancer.core.scheduling.ended_waits import EndedWaits
 from balancer.core.scheduling.hedging import Hedging
-from balancer.core.scheduling.isolation import Isolation
 from balancer.core.scheduling.overflow import Overflow
-from balancer.core.scheduling.scaling import Scaling
+from balancer.core.scheduling.own_process import OwnProcess
 from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.scheduling.suspects import Suspects
+from balancer.core.scheduling.wait_timers import WaitTimers
 from balancer.core.timers import Alarm
 
 Handler = Callable[[Any, float], None]
@@ -63,31 +61,31 @@ class Dispatcher:
     ) -> None:
         core = CoreState(limits, Pools(pools, settings))
         requests = Requests(core)
-        spoilt = SpoiltWorkers(core)
-        attempts = Attempts(core, requests, spoilt)
-        scheduler = Scheduler(core, requests, attempts, spoilt)
+        failing = FailingWorkers(core)
+        attempts = Attempts(core, requests, failing)
+        scheduler = Scheduler(core, requests, attempts)
         arrivals = Arrivals(core, requests, scheduler)
-        waits = EndedWaits(core, requests, scheduler, attempts)
-        isolation = Isolation(core, requests, scheduler, attempts)
-        failover = Failover(core, requests, scheduler, isolation)
-        workers = Workers(core, requests, scheduler, failover, isolation)
-        replies = Replies(core, requests, scheduler, failover, workers, spoilt)
-        timeouts = Timeouts(core, requests, scheduler, failover, workers)
-        lane_faults = LaneFaults(core, scheduler, workers)
-        cancellation = Cancellation(core, requests, scheduler, workers)
+        waits = WaitTimers(core, requests, attempts)
+        own_process = OwnProcess(core, requests.queue, attempts)
+        suspects = Suspects(core, requests, scheduler, own_process)
+        failover = Failover(core, requests, suspects)
+        workers = Workers(core, requests, failover)
+        replies = Replies(core, requests, scheduler, failover, workers, failing)
+        timeouts = Timeouts(core, requests, failover, workers)
+        lane_faults = LaneFaults(core, workers)
+        cancellation = Cancellation(core, requests, workers)
         streams = Streams(core, requests, scheduler, attempts, replies)
         self._core = core
         self._requests = requests
-        self._spoilt = spoilt
         self._scheduler = scheduler
         self._workers = workers
         self._streams = streams
-        self._isolation = isolation
-        self._hedging = Hedging(core, requests, scheduler, attempts)
+        self._suspects = suspects
+        self._hedging = Hedging(core, requests, attempts)
         self._overflow = Overflow(core, requests.queue, attempts)
-        self._scaling = Scaling(core, requests.queue, scheduler, workers)
+        self._scaling = Scaling(core, requests.queue, workers, own_process)
         self._drain_alarm: Alarm | None = None
-        self._usual_handlers: dict[type[Event], Handler] = {
+        self._handlers: dict[type[Event], Handler] = {
             # From clients.
             ev.RequestArrived: arrivals.on_request,
             ev.RequestsArrived: arrivals.on_requests,
@@ -113,10 +111,10 @@ class Dispatcher:
             ev.DeadlinePassed: waits.on_deadline_passed,
             ev.QueueTimedOut: waits.on_queue_timed_out,
             ev.GraceEnded: waits.on_grace_ended,
-            ev.DeferralEnded: waits.on_deferral_ended,
+            ev.SuspectsDue: lambda event, now: None,  # ``_follow`` serves them
             ev.StickyWaitEnded: waits.on_sticky_wait_ended,
-            ev.BatchWaitEnded: waits.on_batch_wait_ended,
-            ev.RetryDue: failover.later.on_due,
+            ev.BatchWaitEnded: self._on_batch_wait_ended,
+            ev.RetryDue: failover.on_retry_due,
             ev.EjectionEnded: workers.on_ejection_ended,
             ev.HedgeDue: self._hedging.on_due,
             ev.DrainTimedOut: self._on_drain_timed_out,
@@ -132,22 +130,19 @@ class Dispatcher:
             ev.WorkerUnblocked: lane_faults.on_unblocked,
             ev.CancelIgnored: lane_faults.on_cancel_ignored,
             ev.WorkerClosing: lane_faults.on_closing,
-            ev.ReservationEnded: isolation.on_reservation_ended,
             # About pools with a range.
             ev.SlotSpare: self._on_slot_spare,
             ev.IdleDue: self._scaling.on_idle_due,
             ev.IdleAnswered: self._scaling.on_idle_answered,
             ev.IdleUnanswered: self._scaling.on_idle_unanswered,
         }
-        self._handlers = self._choose_handlers()
 
     # --- events in, actions out ----------------------------------------------------------------
 
     def step(self, event: Event, now: float) -> list[Action]:
         """Handle an event, such as a worker's reply, and return what the balancer must do."""
         self._handlers[type(event)](event, now)
-        if self._spoilt.has_readmitted or self._isolation.is_active:
-            self._reschedule(now)
+        self._follow(now)
         actions = self._core.actions
         self._core.actions = []
         return actions
@@ -155,62 +150,40 @@ class Dispatcher:
     def expire(self, now: float) -> list[Action]:
         """Handle all timers that are due, and return the actions that follow from them.
 
-        The timers are handled one at a time, because each may cancel the next. Waiting requests are
-        rescheduled only once, after the last timer: hundreds of workers may time out together.
+        The timers are handled one at a time, because each may cancel the next. Hundreds of workers
+        may time out together, so waiting requests are looked at only after the last of those.
         """
-        actions: list[Action] = []
-        scheduler = self._scheduler
         timers = self._core.timers
-        while (event := timers.pop_due(now)) is not None or scheduler.must_reschedule:
-            if event is not None:
-                actions += self.step(event, now)
-            else:
-                self._reschedule(now)
-                actions += self._core.actions
-                self._core.actions.clear()
+        while (event := timers.pop_due(now)) is not None:
+            self._handlers[type(event)](event, now)
+            if not timers.is_due_next(ev.TryTimedOut, now):
+                self._follow(now)
+        actions = self._core.actions
+        self._core.actions = []
         return actions
 
     def next_deadline(self) -> float | None:
         """Return when the next timer is due and ``expire`` must be called, or None."""
         return self._core.timers.next()
 
-    # --- the jobs that follow a handler -----------------------------------------------------------
-
-    def _reschedule(self, now: float) -> None:
-        """Schedule the waiting requests again. Each that begins may end the pause of a worker."""
-        self._isolation.serve(now)
-        while self._spoilt.has_readmitted or self._scheduler.must_reschedule:
-            self._spoilt.has_readmitted = False
-            self._scheduler.reschedule_all(now)
-            self._scale_and_overflow(now)
-            self._isolation.serve(now)
-        if self._core.pools.have_range:
-            self._scaling.follow(now)  # requests may wait because a process was reserved
-
-    def _scale_and_overflow(self, now: float) -> None:
-        # Scaling comes first, or a pool without workers would leave all to its fallback pool.
-        if self._core.pools.have_range:
-            self._scaling.follow(now)
-        if self._core.pools.have_overflow:
-            self._overflow.serve(now)
-            if self._core.pools.have_range:
-                self._scaling.follow(now)  # the fallback pool may have no idle worker left
-
-    def _choose_handlers(self) -> dict[type[Event], Handler]:
-        """Return the table of handlers. If pools have a range or ``overflow``, each handler also
-        serves those. Other clusters do not pay for the check."""
-        if not (self._core.pools.have_range or self._core.pools.have_overflow):
-            return self._usual_handlers
-        return {event: self._with_jobs(handle) for event, handle in self._usual_handlers.items()}
-
-    def _with_jobs(self, handle: Handler) -> Handler:
-        def handle_with_jobs(event: Any, now: float) -> None:
-            handle(event, now)
-            # If ``_reschedule`` is about to run, it does these jobs itself.
-            if not (self._scheduler.must_reschedule or self._spoilt.has_readmitted):
-                self._scale_and_overflow(now)
-
-        return handle_with_jobs
+    def _follow(self, now: float) -> None:
+        """Look at the waiting requests. Begin again if that has changed which workers there are."""
+        pools = self._core.pools
+        while True:
+            if pools.must_reschedule:
+                pools.must_reschedule = False
+                self._scheduler.reschedule_all(now)
+            if self._suspects.is_active and not pools.must_reschedule:
+                self._suspects.serve(now)
+            # Scaling comes first, or a pool without workers would leave all to its fallback pool.
+            if pools.have_range and not pools.must_reschedule:
+                self._scaling.follow(now)
+            if pools.have_overflow and not pools.must_reschedule:
+                self._overflow.serve(now)
+                if pools.have_range:
+                    self._scaling.follow(now)  # the fallback pool may have no idle worker left
+            if not pools.must_reschedule:
+                return
 
     # --- what the main loop and the status read ---------------------------------------------------
 
@@ -271,13 +244,16 @@ class Dispatcher:
             self._requests.drop(request)
         self._streams.on_client_gone(event, now)
 
+    def _on_batch_wait_ended(self, event: ev.BatchWaitEnded, now: float) -> None:
+        for member in reversed(list(self._core.pools.named(event.pool).idle.values())):
+            self._scheduler.serve(member, now)
+
     # --- slots and configuration ------------------------------------------------------------------
 
     def _on_slot_added(self, event: ev.SlotAdded, now: float) -> None:
         self._core.pools.add(event.slot, event.pool, is_ours=event.is_ours)
         if self._core.pools.update_order():
             self._reroute()
-        self._scheduler.reschedule_all(now)
 
     def _on_slot_removed(self, event: ev.SlotRemoved, now: float) -> None:
         if self._core.pools.update_order(leaving=event.slot):
@@ -291,14 +267,10 @@ class Dispatcher:
 
     def _on_slot_spare(self, event: ev.SlotSpare, now: float) -> None:
         pools = self._core.pools
-        had_range = pools.have_range
         if pools.update_order(leaving=event.slot):
             self._reroute()
         state = Spare.FREE if event.is_free else Spare.STOPPING
         self._workers.on_slot_spare(event.slot, pools.named(event.pool), state, now)
-        if not had_range:  # the pool had one under an earlier balancer
-            self._handlers = self._choose_handlers()
-            self._scale_and_overflow(now)
 
     def _on_reconfigured(self, event: ev.Reconfigured, now: float) -> None:
         """Use new limits and pools from now on. Open requests keep their timers."""
@@ -306,13 +278,11 @@ class Dispatcher:
         self._core.pools.arrange(event.pools, event.settings)
         self._reroute()
         self._hedging.reconfigure(now)
-        self._scheduler.reschedule_all(now)
         self._scaling.reconfigure()
-        self._handlers = self._choose_handlers()
-        self._scale_and_overflow(now)
 
     def _reroute(self) -> None:
         """Work out again which pools serve each open request, after the pools have changed."""
+        self._core.pools.must_reschedule = True
         self._requests.reroute()
         self._streams.keep_to_workers()
 

@@ -423,14 +423,6 @@ class GraceEnded:
 
 
 @record
-class DeferralEnded:
-    """Timer: a request that is suspected of killing workers need not let others go first any
-    more."""
-
-    request: RequestId
-
-
-@record
 class StickyWaitEnded:
     """Timer: a request has waited long enough for the usual worker of its session key."""
 
@@ -462,8 +454,8 @@ class CancelIgnored:
 
 
 @record
-class ReservationEnded:
-    """Timer: other requests have waited long enough for the process that suspects have."""
+class SuspectsDue:
+    """Timer: a suspect has let others go first for long enough, or they have waited for it."""
 
 
 @record
@@ -518,12 +510,11 @@ Timer = (
     | QueueTimedOut
     | GraceEnded
     | RetryDue
-    | DeferralEnded
     | StickyWaitEnded
     | TryTimedOut
     | HangConfirmed
     | CancelIgnored
-    | ReservationEnded
+    | SuspectsDue
     | EjectionEnded
     | BatchWaitEnded
     | HedgeDue

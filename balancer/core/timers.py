@@ -98,6 +98,13 @@ class Timers:
         self._requests = deque([entry for entry in self._requests if is_open(entry[1])])
         self._tidy_at = max(_TIDY_FROM, 2 * len(self._requests))
 
+    def is_due_next(self, kind: type[Timer], now: float) -> bool:
+        """Return True if an alarm of this kind is the next, and is due."""
+        when = self.next()
+        if when is None or when > now or not self._heap or self._heap[0][0] != when:
+            return False
+        return type(self._heap[0][2].event) is kind
+
     def pop_due(self, now: float) -> Timer | None:
         """Remove the earliest timer that is due and return its event, or None. Handle the event
         before the next call, because it may cancel the next timer."""

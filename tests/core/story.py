@@ -82,7 +82,7 @@ class Story:
         """All requests took so long lately."""
         for pool in self.core.pools:
             for _ in range(600):
-                pool.service.record(service_s, 1, service_s)
+                pool.service.record(service_s, 1)
 
     def at(self, now: float, *events: Event) -> list[str]:
         """Let the time pass until ``now``, then let the events happen; what the core does."""

@@ -147,30 +147,6 @@ def test_a_sample_without_a_reported_duration_counts_its_elapsed_time() -> None:
     assert story.core.pools.order[0].service.fit(0.001) == 1
 
 
-def test_a_suspect_does_not_wait_for_workers_with_a_long_round_trip() -> None:
-    """A suspect's next try does not wait for workers that are as busy as ever."""
-    story = Story(*"abcdefgh", batching=Batching.EACH, batch_max=8, try_timeout_s=1.0)
-    numbers = iter(range(1000, 9000))
-    for _ in range(100):
-        story.at(story.now, request(next(numbers)))
-        [is_asked] = asked(story)
-        [worker] = [m.slot for m in story.core.pools.members() if m.held]
-        story.at(story.now + 0.01, answer(worker, took_s=0.00001 if is_asked else None))
-    began_at = story.now
-    story.at(began_at, request(1))
-    suspect = story.core.requests()[0]
-    while suspect.runs.attempts < 2:
-        held = [(m.slot, m.held) for m in story.core.pools.members() if m.held]
-        ended = [
-            s
-            for s, h in held
-            if suspect.id not in h.requests and story.now > h.terms.started_at + 0.0095
-        ]
-        answers = [answer(slot, took_s=0.00001) for slot in ended]
-        story.at(story.now + 0.0025, *answers, request(next(numbers)))
-        assert story.now < began_at + 1.1
-
-
 @pytest.mark.parametrize(
     ("batching", "batch_max"), [(Batching.EACH, 1), (Batching.WHOLE, 8), (Batching.NONE, 8)]
 )
@@ -410,18 +386,6 @@ def test_a_request_too_near_its_deadline_is_refused_and_the_next_form_a_batch() 
         "1 <- 504 deadline",
         "2, 3 -> a together",
     ]
-
-
-def test_a_deferred_suspect_does_not_prolong_the_wait_for_a_batch() -> None:
-    story = Story(
-        *"abcde", batching=Batching.WHOLE, batch_max=3, batch_wait_s=0.5, try_timeout_s=2.0
-    )
-    story.at(START, request(1), request(2))
-    assert story.at(START + 0.5) == ["1, 2 -> a together"]
-    assert story.at(START + 2.5) == ["1 -> b (attempt 2)", "2 -> c (attempt 2)"]
-    assert story.at(START + 7.5)[-1] == "1 -> d (attempt 3)"  # 2 waits for how that ends
-    story.at(START + 8.0, request(3))
-    assert story.at(START + 8.5) == ["3 -> e (attempt 1)"]
 
 
 def test_a_request_that_could_not_join_a_batch_is_sent_when_its_own_wait_ends() -> None:

@@ -6,10 +6,12 @@ from balancer.core.events import (
     ChunkArrived,
     ReplyArrived,
     StreamArrived,
+    StreamClosed,
     WorkerBlocked,
     WorkerUnblocked,
 )
-from tests.core.story import Story, answer, connects, dies, ready, request, worker_id
+from tests.core.faulty_traffic import Call, FaultyTraffic, Kind, Setup
+from tests.core.story import Story, answer, connects, dies, expired, ready, request, worker_id
 
 
 def answer_in(worker: str, lane: int) -> ReplyArrived:
@@ -100,3 +102,36 @@ def test_the_search_leaves_the_last_running_process_of_several_to_other_requests
     story.at(1000.0, request(1), request(2), dies("a"), *successor("a#2"), dies("a#2"))
     assert story.at(1001.0, *successor("a#3"), request(3)) == ["3 -> a#3 (attempt 1)"]
     assert story.at(1002.0, *successor("b")) == ["2 -> b (attempt 3)"]
+
+
+@pytest.mark.parametrize("blocker", [0, 1])
+def test_a_request_that_a_blocked_process_has_read_too_late_runs_there_afterwards(blocker) -> None:
+    story = Story("a", lanes=4, overtime=True, keeps_slow_workers=True)
+    story.at(1000.0, request(1), request(2))
+    story.at(1002.0, blocked("a", blocker))
+    story.at(1015.0, WorkerUnblocked(worker_id("a")), answer_in("a", 1))
+    too_late = ReplyArrived(worker_id("a")._replace(lane=2), expired("a").reply)
+    assert story.at(1015.0, too_late)[-1] == "2 -> a (attempt 2)"
+
+
+@pytest.mark.parametrize(("job_s", "only_poison_fails"), [(0.2, True), (2.0, False)])
+def test_a_crash_among_41_calls_costs_at_most_its_slow_neighbours(job_s, only_poison_fails) -> None:
+    failed = []
+    for place in range(0, 41, 4):
+        calls = [Call(0.1, job_s) for _ in range(40)]
+        calls.insert(place, Call(0.1, job_s / 2, Kind.CRASH))
+        played = FaultyTraffic(Setup(2, lanes=64), calls).calls
+        failed += [one for one in played if one.status != 200 and one.kind is Kind.GOOD]
+    assert all(one.was_neighbour for one in failed)
+    assert (not failed) is only_poison_fails
+
+
+def test_a_suspect_waits_for_no_late_request_and_no_stream_that_has_ended() -> None:
+    story = Story("a", lanes=4, overtime=True)
+    story.at(1000.0, request(1), request(2), dies("a"), *successor("a#2"), dies("a#2"))
+    lane = worker_id("a#3")._replace(lane=1)
+    chunk, end = (ChunkArrived(lane, answer("a", status).reply) for status in (206, 204))
+    story.at(1000.0, StreamArrived(request(3), "s"), *successor("a#3"), chunk)
+    said = story.at(1001.0, StreamClosed(b"client", "s"), end)
+    assert said[-1] == "2 -> a#3 (attempt 3)"
+    assert story.at(1011.0) == ["1 -> a#3 (attempt 3)"]

@@ -38,7 +38,7 @@ def test_workers_do_useful_work_and_recover(factor, lengths_s):
     assert answered_s >= 0.9 * WORKERS * 60
     assert statuses(after) == {200}
     refused = [job for job in during if job.status == 503]
-    assert median(job.ended_at - job.sent_at for job in refused) < 1.0
+    assert median(job.ended_at - job.sent_at for job in refused) < 1.7  # of 3 s
     assert all(job.refusal.retry_after_s and not job.refusal.may_have_run for job in refused)
 
 

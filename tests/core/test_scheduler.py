@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from balancer.core.events import Batching, Outcome, RequestId, RequestsArrived
+from balancer.core.events import Batching, Outcome, RequestsArrived
 from tests.core.story import START, Story, answer, dies, garbled, replies, request
 
 FAST_S = 0.0001
@@ -74,16 +74,6 @@ def test_an_ejected_worker_gets_only_one_request_of_a_group() -> None:
     story.at(story.now + 0.1, garbled("a"))
     story.at(story.now + 0.1, dies("b"))
     assert story.at(story.now + 0.1, together(1, 2, 3))[0] == "1 -> a (attempt 1)"
-
-
-def test_a_deferred_suspect_does_not_keep_a_group_from_an_idle_worker() -> None:
-    story = Story(*"abcde", batching=Batching.EACH, batch_max=8, try_timeout_s=2.0)
-    story.know(0.00002)
-    story.at(START, request(1), request(2))
-    for seconds in (2.0, 4.0, 5.0, 9.0, 10.05, 10.5):
-        story.at(START + seconds)
-    assert RequestId(1) in story.core.queue  # and "e" is idle
-    assert story.at(START + 10.6, together(11, 12, 13)) == ["11 -> e (attempt 1)"]
 
 
 def test_two_requests_share_a_batch_if_only_one_worker_is_idle() -> None:

@@ -349,8 +349,7 @@ def test_only_first_tries_earn_budget() -> None:
     story.at(1000.0, request(1))
     assert story.at(1000.1, empty("a")) == ["1 -> b (attempt 2)"]
     assert story.at(1000.2, dies("b")) == ["1 -> c (attempt 3)"]
-    story.at(1000.3, dies("c"))
-    assert story.at(1003.3) == ["1 -> d (attempt 4)"]
+    assert story.at(1000.3, dies("c")) == ["1 -> d (attempt 4)"]
     assert story.at(1003.4, dies("d"))[0].startswith("1 <- 503 retry_budget")
 
 

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from tests.mutants.table_of_batches import BATCHES
+from tests.mutants.table_of_failing_workers import FAILING_WORKERS
 from tests.mutants.table_of_hedges import HEDGES
 from tests.mutants.table_of_lanes import LANES
 from tests.mutants.table_of_overflow import OVERFLOW
@@ -13,7 +14,6 @@ from tests.mutants.table_of_requests import REQUESTS
 from tests.mutants.table_of_scheduling import SCHEDULING
 from tests.mutants.table_of_sessions import SESSIONS
 from tests.mutants.table_of_slow_requests import SLOW_REQUESTS
-from tests.mutants.table_of_spoilt_workers import SPOILT_WORKERS
 from tests.mutants.table_of_workers import WORKERS
 
 
@@ -33,7 +33,7 @@ class Mutant:
 _TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOW)
 MUTANTS = tuple(
     Mutant(name, file, old, new, needs_lanes=table is LANES, needs_ranges=table is RANGES)
-    for table in (*_TABLES, OVERLOAD, SPOILT_WORKERS, SLOW_REQUESTS, LANES, RANGES)
+    for table in (*_TABLES, OVERLOAD, FAILING_WORKERS, SLOW_REQUESTS, LANES, RANGES)
     for file, slips in table.items()
     for name, (old, new) in slips.items()
 )

@@ -6,7 +6,7 @@ BATCHES: dict[str, Slips] = {
     "scheduling/batches.py": {
         "who must go alone is taken along": ("            or other.placement.must_run_alone\n", ""),
         "who must go alone takes others along": (" or first.placement.must_run_alone:\n", ":\n"),
-        "whoever is there gets a batch": (" or member.batching is _NONE", ""),
+        "whoever is there gets a batch": ("member.batching is _NONE or ", ""),
         "a batch may hold one more": ("len(found) + 1 >= most", "len(found) >= most"),
         "the bytes of a batch are not counted": (
             "        size_bytes += other.arrival.size_bytes\n",
@@ -17,7 +17,7 @@ BATCHES: dict[str, Slips] = {
             "",
         ),
         "the impatient travel with the patient": (
-            "            or other.runs.try_timeout_s != try_timeout_s\n",
+            "            or other.runs.own_try_timeout_s != own_try_timeout_s\n",
             "",
         ),
         "who has no time left is taken along": (
@@ -42,20 +42,21 @@ BATCHES: dict[str, Slips] = {
         ),
         "of whole batches one worker takes all": ("_share(waiting, len(pool.idle))", "waiting"),
         "whoever waits for company waits for ever": (
-            "        and now < batch_wait_deadline(request, limits)\n",
-            "",
+            " or now >= _wait_ends_at(request, limits):",
+            ":",
         ),
         "who takes one after another is waited for": (
-            "        member.batching is Batching.WHOLE\n        and now",
-            "        member.batching is not Batching.NONE\n        and now",
+            "is_open = member.batching is _WHOLE",
+            "is_open = member.batching is not _NONE",
         ),
-        "a full batch is waited for": (
-            "        and queue.count_in(member.pool) < limits.batch_max\n",
-            "",
-        ),
+        "a full batch is waited for": (" and self._queue.count_in(pool) < limits.batch_max", ""),
         "who must go alone waits for company": (
             "return is_whole and not request.placement.must_run_alone\n",
             "return is_whole\n",
+        ),
+        "nobody looks when the wait for company is over": (
+            "self._core.timers.set(ends_at, BatchWaitEnded(pool.name))",
+            "None",
         ),
     },
     "requests/queue.py": {
@@ -68,26 +69,10 @@ BATCHES: dict[str, Slips] = {
         "a batch is over with its first deadline": ("max(requests, key=", "min(requests, key="),
         "company is forgotten": ("len(held.requests) > 1)", "request.id != held.requests[0])"),
     },
-    "scheduling/wait_timers.py": {
-        "nobody looks when the wait for company is over": (
-            "pool.batch_wait_alarm = core.timers.set(ends_at, BatchWaitEnded(pool.name))",
-            "pool.batch_wait_alarm = None",
-        ),
-    },
     "scheduling/scheduler.py": {
         "whoever goes with others stays in the queue": (
             "queue.take_batch(batch, pool)",
             "queue.take_batch(batch[:-1], pool)",
-        ),
-        "a suspect holds up those who wait for company": (
-            "            if request.waits.is_deferred:\n                continue\n",
-            "            if request.waits.is_deferred:\n                break\n",
-        ),
-    },
-    "scheduling/ended_waits.py": {
-        "the end of a wait for company is told to one worker": (
-            "._scheduler.serve(member, now, skip_deferred=True)\n",
-            "._scheduler.serve(member, now, skip_deferred=True)\n                    return\n",
         ),
     },
     "requests/request_lifecycle.py": {
@@ -103,8 +88,8 @@ BATCHES: dict[str, Slips] = {
             "is_strike = why in STRIKES",
         ),
         "a timeout in company makes a suspect": (
-            "history.has_hung or (is_to_blame and why is Why.TIMEOUT)",
-            "history.has_hung or why is Why.TIMEOUT",
+            "(is_to_blame and why is Why.TIMEOUT)",
+            "why is Why.TIMEOUT",
         ),
         "a timeout in company excludes the slot": (
             "(is_to_blame and not history.overrun)",
@@ -153,5 +138,11 @@ BATCHES: dict[str, Slips] = {
     },
     "pools/batch_budget.py": {
         "hardly anybody is to be told": ("(23, 29, 37)", "(23, 29, 41)"),
+    },
+    "dispatcher.py": {
+        "the end of a wait for company is told to one worker": (
+            "            self._scheduler.serve(member, now)\n",
+            "            self._scheduler.serve(member, now)\n            return\n",
+        ),
     },
 }

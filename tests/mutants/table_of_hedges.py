@@ -30,18 +30,12 @@ HEDGES: dict[str, Slips] = {
             "                pool.hedge_rules = None\n",
             "            if pool.hedge_rules is not None:\n                continue\n",
         ),
-        "a once request is hedged": (
-            "or history.has_hung or arrival.once or",
-            "or history.has_hung or",
-        ),
+        "a once request is hedged": ("is_risky or arrival.once or", "is_risky or"),
         "a request with a key is hedged": (
             "is_harmless and placement.affinity is None and",
             "is_harmless and",
         ),
-        "a request that has killed a worker is hedged": (
-            "not (history.strikes or history.has_hung",
-            "not (history.has_hung",
-        ),
+        "a request that has killed a worker is hedged": (" or request.suspicion.strikes > 0", ""),
         "a third worker gets a slow request": (
             "not request.runs.overdue and all(one.why is not Why.HEDGED for one in history.tried)",
             "not request.runs.overdue",

@@ -27,10 +27,6 @@ LANES: dict[str, Slips] = {
             "elif state is _IDLE and member.lanes is not None:",
             "elif False:",
         ),
-        "lanes: a lane that had a stream keeps that mark": (
-            "            lane.is_streaming = False\n",
-            "",
-        ),
         "lanes: one late lane has its process replaced": (
             "self.load == self.lanes.limit or",
             "self.load > 0 or",
@@ -39,78 +35,38 @@ LANES: dict[str, Slips] = {
     "pools/policies.py": {
         "lanes: requests do not spread": ("if pool.concurrency > 1:", "if False:"),
     },
-    "scheduling/isolation.py": {
-        "lanes: a shared death is a strike": ("was_shared = is_shared", "was_shared = False"),
-        "lanes: a death alone is no strike": ("len(lanes.running) > 1 and", "True and"),
-        "lanes: a timeout behind a blocked loop is a strike": (
-            " or (why is Why.TIMEOUT and lanes.is_blocked)",
-            "",
-        ),
-        "lanes: one death makes a suspect": ("\nSUSPECT_FROM = 2\n", "\nSUSPECT_FROM = 1\n"),
-        "lanes: two deaths make no suspect": ("\nSUSPECT_FROM = 2\n", "\nSUSPECT_FROM = 3\n"),
-        "lanes: an unknown blocker makes no suspects": ("max(lost + 1, SUSPECT_FROM)", "lost"),
-        "lanes: suspects stay alone when the cause is found": (
-            "self._release_all_but(request)",
-            "pass",
-        ),
-        "lanes: a known cause shares again": (
-            "request is not culprit and not _is_proven(request)",
-            "request is not culprit",
-        ),
+    "scheduling/own_process.py": {
         "lanes: a suspect does not wait for the process to be empty": (
-            "member.load > _count_late(member) or ",
+            " or len(member.at_work()) > _count_late(member)",
             "",
         ),
-        "lanes: a suspect waits for a request that never ends": (
-            "member.load > _count_late(member)",
-            "member.load > 0",
-        ),
-        "lanes: a known cause joins a late request": ("1 if _is_proven(request) else ", ""),
+        "lanes: a known cause joins a late request": ("0 if request.suspicion.is_proven else ", ""),
         "lanes: a process stays reserved": ("before.lanes.is_reserved = False", "pass"),
         "lanes: nothing goes to a process that was reserved": (
-            "update_room(before)\n            self._scheduler.must_reschedule = True",
+            "update_room(before)\n            self._core.pools.must_reschedule = True",
             "update_room(before)",
         ),
         "lanes: a process is given back while its suspect runs": (
-            "not self._runs_suspect(pool) and ",
-            "",
+            "if member not in self.running.values():",
+            "if True:",
         ),
-        "lanes: a block ends the reservation": (
-            "if member is None or member.lanes is None:",
-            "if member is None or member.lanes is None or member.state not in IN_ROTATION:",
-        ),
-        "lanes: the fullest process is reserved": (" one.load, one is", " -one.load, one is"),
-        "lanes: a blocker shares the next process": (
-            "lanes.blocker in (None, lane)",
-            "lanes.blocker is None",
+        "lanes: the fullest process is reserved": (
+            " len(one.at_work()), one is",
+            " -len(one.at_work()), one is",
         ),
         "lanes: the search takes the last process of several": (
             "if pool.serving == 1 < _count_processes(pool):",
             "if False:",
         ),
-        "lanes: the search never gives way": ("min(ends, default=inf)", "inf"),
-        "lanes: the search gives way at once": ("min(ends, default=inf)", "-inf if ends else inf"),
-    },
-    "scheduling/worker_choice.py": {
-        "lanes: a suspect takes any process with room": ("idle = _without_lanes(idle)", "pass"),
-        "lanes: a suspect does not wait for a process with room": (
-            "member.state in IN_ROTATION for",
-            'member.state == "busy" for',
+        "lanes: the search never gives way": (
+            "for arrived_at, half_at in halves]",
+            "for arrived_at, half_at in halves[:0]]",
         ),
-        "lanes: a suspect shares its last resort": ("if is_shared else", "if False else"),
-    },
-    "scheduling/overflow.py": {
-        "lanes: a suspect overflows": (" or placement.needs_own_process", ""),
+        "lanes: the search gives way at once": ("(arrived_at + half_at) / 2", "arrived_at"),
     },
     "scheduling/hedging.py": {
         "lanes: a hedge goes to the slow process": (" if one is not slow.process", ""),
-        "lanes: a suspect is hedged": (" and not placement.needs_own_process", ""),
-    },
-    "requests/request_parts.py": {
-        "lanes: a free lane takes a suspect from the queue": (
-            "if self.needs_own_process and member.lanes is not None:",
-            "if False:",
-        ),
+        "lanes: a suspect is hedged": ("request.suspicion.is_suspect or ", ""),
     },
     "outcomes/workers.py": {
         "lanes: a timeout kills the process": (
@@ -178,19 +134,37 @@ LANES: dict[str, Slips] = {
             "request.placement.is_final = True",
             "pass",
         ),
+        "lanes: a shared death is a strike": ("was_shared = is_shared", "was_shared = False"),
+        "lanes: a death alone is no strike": ("len(lanes.running) > 1 and", "True and"),
+        "lanes: a timeout behind a blocked loop is a strike": (
+            "why is Why.DIED or is_blocked",
+            "why is Why.DIED",
+        ),
+        "lanes: an unknown blocker makes no suspects": (
+            "lanes.blocker in (None, lane)",
+            "lanes.blocker is lane",
+        ),
+        "lanes: suspects stay alone when the cause is found": (
+            "self._suspects.clear_all_but(request)",
+            "pass",
+        ),
+        "lanes: a blocker shares the next process": (
+            "lanes.blocker in (None, lane)",
+            "lanes.blocker is None",
+        ),
     },
     "outcomes/replies.py": {
         "lanes: the reply of a cancelled lane counts": (
             "if member.state is _CANCELLED:",
             "if False:",
         ),
-        "lanes: a closing process excludes its slot": ("and lanes.is_closing)", "and False)"),
+        "lanes: a closing process excludes its slot": ("lanes.is_closing or ", ""),
         "lanes: a cancelled lane gets no next request": (
-            "        self._serve_next(lane.process, held, is_late, now)\n",
+            "        self._serve_next(lane.process, now)\n",
             "",
         ),
     },
-    "outcomes/spoilt_workers.py": {
+    "health/failing_workers.py": {
         "lanes: a retired process is put on probation": (
             "member.state in LEAVING",
             "member.state is State.DOWN",
@@ -207,5 +181,13 @@ LANES: dict[str, Slips] = {
             "if any(lane.try_alarm is not None for lane in member.at_work()):",
             "if False:",
         ),
+    },
+    "requests/suspicion.py": {
+        "lanes: one death makes a suspect": ("\nSUSPECT_FROM = 2\n", "\nSUSPECT_FROM = 1\n"),
+        "lanes: two deaths make no suspect": ("\nSUSPECT_FROM = 2\n", "\nSUSPECT_FROM = 3\n"),
+    },
+    "scheduling/suspects.py": {
+        "lanes: a known cause shares again": ("and not suspicion.is_proven", ""),
+        "lanes: a suspect takes any process with room": (" and pool.has_lanes:", " and False:"),
     },
 }

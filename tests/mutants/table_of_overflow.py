@@ -8,10 +8,7 @@ OVERFLOW: dict[str, Slips] = {
             " and affinity.may_wait and ",
             " and affinity.may_wait is None and ",
         ),
-        "a deferred suspect overflows": (
-            "request.waits.is_deferred or ",
-            "",
-        ),
+        "a deferred suspect overflows": (" and not request.suspicion.is_suspect", ""),
         "a request overflows to a pool that has declined it": (
             "pool.name not in placement.excluded_pools and ",
             "",
@@ -26,19 +23,16 @@ OVERFLOW: dict[str, Slips] = {
         ),
     },
     "dispatcher.py": {
-        "nothing overflows after an event": (
-            "if not (self._scheduler.must_reschedule or",
-            "if (self._scheduler.must_reschedule or",
-        ),
+        "nothing overflows after an event": ("if pools.have_overflow and not", "if False and not"),
         "nothing overflows after a timeout": (
-            "            self._scale_and_overflow(now)\n            self._isolation.serve(now)\n",
-            "            self._isolation.serve(now)\n",
+            "if not timers.is_due_next(ev.TryTimedOut, now):",
+            "if type(event) is not ev.TryTimedOut:",
         ),
     },
     "scheduling/scheduler.py": {
         "a full queue refuses a request that could overflow": (
-            "member = idle_elsewhere(request, choice) if isinstance(choice, Pool) else None",
-            "member = None",
+            "idle_elsewhere(request, choice) if",
+            "None if",
         ),
     },
 }

@@ -8,22 +8,12 @@ OVERLOAD: dict[str, Slips] = {
             "waited_s <= backlog.share *",
             "waited_s <=",
         ),
-        "the last request of a priority gives way": (
-            "any(one.arrival.priority == request.arrival.priority for one in others)",
-            "any(others)",
-        ),
+        "the last request of a priority gives way": (" and one.arrival.priority == priority", ""),
         "a request that may have run gives way": (
             "if request.history.may_have_run or waited_s",
             "if waited_s",
         ),
-        "a pool stays behind beside an idle worker": (
-            " and pool.idle:",
-            " and not pool.members:",
-        ),
-        "a pool that is behind refuses a short queue": (
-            "backlog.has_begun_fewer(queue.count_ahead(request, pool), since)",
-            "queue.count_ahead(request, pool) > 0",
-        ),
+        "a pool stays behind beside an idle worker": (" and pool.idle:", " and not pool.members:"),
     },
     "pools/backlog.py": {
         "a job that is too long puts its pool behind": ("<= self.share / 2 * timeout_s:", "< 0:"),

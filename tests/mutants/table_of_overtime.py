@@ -53,22 +53,16 @@ OVERTIME: dict[str, Slips] = {
             "replace(request.history, may_have_run=True)",
         ),
         "a request is refused for want of budget while its first run goes on": (
-            "            if not request.runs.overdue:\n",
-            "            if request.runs.attempts:\n",
+            "elif request.runs.overdue:",
+            "elif False:",
         ),
         "the budget is not asked for a second run": (
-            "            request.runs.limit = len(request.runs.overdue)\n",
-            "",
+            "request.runs.limit = len(request.runs.overdue)",
+            "pass",
         ),
         "the last late death does not stop poison": (
             "is_strike = is_late_strike(request.history, why)",
             "is_strike = why is Why.TIMEOUT or request.history.overrun is not None",
-        ),
-    },
-    "scheduling/scheduler.py": {
-        "a request that is waited for is refused for a full queue": (
-            " and not request.runs.overdue and not self",
-            " and not self",
         ),
     },
     "scheduling/wait_timers.py": {
@@ -179,6 +173,12 @@ OVERTIME: dict[str, Slips] = {
         "a retired worker is replaced": (
             "member.state is State.DRAINING or member.is_replaced",
             "member.is_replaced",
+        ),
+    },
+    "requests/queue.py": {
+        "a request that is waited for is refused for a full queue": (
+            "if request.runs.overdue:",
+            "if False:",
         ),
     },
 }

@@ -3,7 +3,7 @@
 from tests.mutants.table_of_requests import Slips
 
 RANGES: dict[str, Slips] = {
-    "scheduling/scaling.py": {
+    "scaling.py": {
         "range: a slot starts while its last process exits": (
             "if pool.spares[one] is Spare.FREE]",
             "if pool.spares[one] is not Spare.STARTING]",
@@ -33,10 +33,6 @@ RANGES: dict[str, Slips] = {
             "places = len(coming)",
         ),
         "range: a started worker has one lane": ("places = bounds.concurrency - 1", "places = 0"),
-        "range: a started worker has a lane too many": (
-            "places = bounds.concurrency - 1",
-            "places = bounds.concurrency",
-        ),
         "range: a fallback pool does not grow": ("if not full.spares:", "if False:"),
         "range: a fallback pool grows before the full one": ("if not full.spares:", "if True:"),
         "range: each request of one key starts a worker": (
@@ -48,19 +44,13 @@ RANGES: dict[str, Slips] = {
             "if False:",
         ),
         "range: a request that waits for its key starts a worker": (
-            "if not (waits_for_key or request",
-            "if not (request",
+            "if not waits_for_key:",
+            "if True:",
         ),
         "range: requests of different keys count as one": (
             "elif affinity.key_hash not in keys:",
             "elif not keys:",
         ),
-        "range: a deferred suspect starts a worker": (" or request.waits.is_deferred or ", " or "),
-        "range: a suspect starts no worker in an empty pool": (
-            "return not any(one.state in IN_ROTATION for one in usable)",
-            "return False",
-        ),
-        "range: a suspect with lanes starts a worker": (" or placement.needs_own_process", ""),
         "range: the idle timer ignores who is idle already": (
             "max(now, min(since, now) + self",
             "max(now, now + self",
@@ -97,10 +87,6 @@ RANGES: dict[str, Slips] = {
             "            self._keep(member, now)\n            self._core.pools.move",
             "            self._core.pools.move",
         ),
-        "range: a worker that stays gets no waiting request": (
-            "Signal.READY)\n            self._scheduler.reschedule_all(now)",
-            "Signal.READY)",
-        ),
         "range: a stopped slot is free at once": ("pool, Spare.STOPPING,", "pool, Spare.FREE,"),
         "range: a silent worker is killed without need": (
             "if self._is_awaited(member) and Spare",
@@ -108,10 +94,7 @@ RANGES: dict[str, Slips] = {
         ),
     },
     "scheduling/worker_choice.py": {
-        "range: a pool at zero is skipped": (
-            "[*pool.spares, *asked]",
-            "asked",
-        ),
+        "range: a pool at zero is skipped": ("[*pool.spares, *asked]", "asked"),
     },
     "requests/queue.py": {
         "range: the queue has no room for spare slots": ("if pools.have_range:", "if False:"),
@@ -127,7 +110,10 @@ RANGES: dict[str, Slips] = {
             "if state is _IDLE and pool.spares:",
             "if False:",
         ),
-        "range: a removed slot stays spare": ("pool.spares.pop(slot, None)", "pass"),
+        "range: a removed slot stays spare": (
+            "pool.spares.pop(slot, None) is not None",
+            "slot in pool.spares",
+        ),
     },
     "outcomes/replies.py": {
         "range: the reply of a cancelled lane does not end the idle time": (
@@ -148,14 +134,14 @@ RANGES: dict[str, Slips] = {
             "pass",
         ),
         "range: a pool at zero leaves its requests to the fallback pool": (
-            "if self._core.pools.have_range:\n            self._scaling.follow(now)\n",
-            "if not self._core.pools.have_overflow:\n            self._scaling.follow(now)\n",
+            "if pools.have_range and not pools.must_reschedule:",
+            "if not pools.have_overflow and not pools.must_reschedule:",
         ),
     },
 }
 
 RARE_IN_RANGES: dict[str, Slips] = {
-    "scheduling/scaling.py": {
+    "scaling.py": {
         "range: a slot starts that the request will not use": (
             "[one for one in free if one not in request.placement.excluded]:",
             "list(free):",
@@ -182,6 +168,10 @@ RARE_IN_RANGES: dict[str, Slips] = {
         "range: a silent worker is never killed": (
             "if self._is_awaited(member) and Spare",
             "if False and Spare",
+        ),
+        "range: a started worker has a lane too many": (
+            "places = bounds.concurrency - 1",
+            "places = bounds.concurrency",
         ),
     },
     "scheduling/worker_choice.py": {

@@ -12,10 +12,7 @@ REQUESTS: dict[str, Slips] = {
             "return int(not patterns or NO_ROUTE in patterns)",
             "return 1",
         ),
-        "a pool with a weight gets all requests": (
-            "        credits[first] -= sum(weights)\n",
-            "",
-        ),
+        "a pool with a weight gets all requests": ("        credits[first] -= sum(weights)\n", ""),
         "an open request loses its turn when the configuration changes": (
             "if affinity is None and pools and pools[0] in match.sharing:",
             "if False:",
@@ -38,10 +35,7 @@ REQUESTS: dict[str, Slips] = {
             "        elif self.is_draining:\n",
             "        elif self.is_draining and 0:\n",
         ),
-        "a client may have one more": (
-            ">= limits.client_limit:",
-            "> limits.client_limit:",
-        ),
+        "a client may have one more": (">= limits.client_limit:", "> limits.client_limit:"),
         "a body may be one byte too large": (
             "event.size_bytes > limits.max_body_bytes",
             "event.size_bytes > limits.max_body_bytes + 1",
@@ -69,36 +63,6 @@ REQUESTS: dict[str, Slips] = {
             "and self._ids.get(id) != request.id:",
         ),
     },
-    "requests/suspect_requests.py": {
-        "a suspect goes beside another": (
-            "        self._open.add(request.id)\n",
-            "        self._open.discard(request.id)\n",
-        ),
-        "a suspect gives way for ever": (
-            "        else:\n            self.stop_deferring(request)\n",
-            "        else:\n            request.waits = request.waits._replace(is_deferred=True)\n",
-        ),
-        "a suspect leaves no time for its try": (
-            "        if request.last_chance_at > now:\n",
-            "        if request.deadline > now:\n",
-        ),
-        "a suspect waits behind all for ever": (
-            "_replace(is_deferred=False, is_last=False)",
-            "_replace(is_deferred=False)",
-        ),
-        "a suspect's patience does not begin anew": (
-            "        for deferral in self.waiting.values():\n",
-            "        for deferral in []:\n",
-        ),
-        "a suspect that goes does not change what was seen": (
-            "        self.clear_troubles()\n        deferral = self.waiting.pop",
-            "        deferral = self.waiting.pop",
-        ),
-        "a suspect does not wait for those who are away": (
-            "return troubled >= max(1, len(pool.members) // SHARE)",
-            "return troubled > max(1, len(pool.members) // SHARE)",
-        ),
-    },
     "requests/failed_attempts.py": {
         "a death excludes the slot": (
             "EXCLUDES_SLOT = {Why.EMPTY, Why.GARBLED, Why.TIMEOUT}",
@@ -116,10 +80,7 @@ REQUESTS: dict[str, Slips] = {
             "MAY_HAVE_RUN = {Why.GARBLED, Why.TIMEOUT, Why.DIED}",
             "MAY_HAVE_RUN = {Why.TIMEOUT, Why.DIED}",
         ),
-        "a timeout is no strike": (
-            "STRIKES = {Why.TIMEOUT, Why.DIED}",
-            "STRIKES = {Why.DIED}",
-        ),
+        "a timeout is no strike": ("STRIKES = {Why.TIMEOUT, Why.DIED}", "STRIKES = {Why.DIED}"),
         "a death in a request's past is forgotten": (
             "history.may_have_run or why in MAY_HAVE_RUN",
             "why in MAY_HAVE_RUN",
@@ -135,7 +96,7 @@ REQUESTS: dict[str, Slips] = {
             "return None",
         ),
         "a low priority starves": (
-            "orders[SHARE - 1] = parts[4:6] + parts[:4] + parts[6:]",
+            "orders[SHARE - 1] = parts[4:6] + parts[:4]",
             "orders[SHARE - 1] = parts",
         ),
         "a low priority has every other turn": ("\nSHARE = 16\n", "\nSHARE = 2\n"),
@@ -186,21 +147,17 @@ REQUESTS: dict[str, Slips] = {
         ),
     },
     "requests/retry_budget.py": {
-        "company costs budget": (
-            "    if request.runs.was_shared:\n        return False\n",
-            "",
-        ),
+        "company costs budget": ("    if request.runs.was_shared:\n        return False\n", ""),
         "a first death costs budget": (
-            "why in STRIKES and request.history.strikes > 1",
+            "why in STRIKES and request.suspicion.strikes > 1",
             "why in STRIKES",
         ),
-        "the budget's window never ends": (
-            "if n > oldest}",
-            "if n > oldest - 5}",
-        ),
-        "the budget is not written down": (
-            "        self._second(now)[1] += 1\n",
-            "",
-        ),
+        "the budget's window never ends": ("if n > oldest}", "if n > oldest - 5}"),
+        "the budget is not written down": ("        self._second(now)[1] += 1\n", ""),
+    },
+    "scheduling/suspects.py": {
+        "a suspect goes beside another": ("taken[pool] < _share_of(pool) and ", ""),
+        "a suspect gives way for ever": ("now >= until or ", ""),
+        "a suspect takes the last idle worker": ("len(pool.idle) > 1 or", "len(pool.idle) > 0 or"),
     },
 }

@@ -16,30 +16,17 @@ SCHEDULING: dict[str, Slips] = {
     },
     "scheduling/scheduler.py": {
         "who joins a line waits without a date": (
-            "            set_wait_timers(self._core, request, now, is_patient=True)\n",
+            "            set_wait_timers(self._core, request, pool, now)\n",
             "            if request.placement.affinity or request.waits.grace_alarm:\n"
-            "                set_wait_timers(self._core, request, now, is_patient=True)\n",
+            "                set_wait_timers(self._core, request, pool, now)\n",
         ),
         "whoever waits stays where he was when a worker comes": (
-            "left = dict.fromkeys(queue.take_all())",
-            "left = dict[Request, None]()",
+            "dict.fromkeys(self._queue.take_all())",
+            "dict[Request, None]()",
         ),
         "a free worker takes one request and no more": (
             "while queue.places and member.state is _IDLE:",
             "while not queue.size_bytes:",
-        ),
-        "the end of a suspect's try is no news to the next suspect": (
-            "if self._requests.suspects.waiting and not skip_deferred:\n",
-            "if self._requests.suspects.waiting and member.state is not State.IDLE:\n",
-        ),
-        "who waits behind a suspect waits for it": (
-            "if request.id in queue and self._may_run_now(",
-            "if request.waits.is_deferred and self._may_run_now(",
-        ),
-        "what was seen of a pool is believed when all are placed": (
-            "        self.must_reschedule = False\n"
-            "        self._requests.suspects.clear_troubles()\n",
-            "        self.must_reschedule = False\n",
         ),
     },
     "scheduling/wait_timers.py": {
@@ -54,28 +41,15 @@ SCHEDULING: dict[str, Slips] = {
         ),
     },
     "outcomes/failover_and_retry.py": {
-        "a failed try strands its request": (
-            "            self._scheduler.schedule(request, now, is_new_to_queue=True)\n"
-            "\n"
-            "    def answer_if_done",
-            "            self._requests.queue.add(request, member.pool)\n\n    def answer_if_done",
-        ),
-        "a suspect whose patience begins anew keeps its place": (
-            "                if other.id in self._requests.queue:\n",
-            "                if other.id not in self._requests.queue:\n",
-        ),
         "poison is never stopped": (
-            "elif request.history.strikes >= limits.strikes:",
-            "elif request.history.strikes > limits.strikes:",
+            "elif request.suspicion.strikes >= self",
+            "elif request.suspicion.strikes > self",
         ),
         "replicas are asked after an empty reply": (
             "if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):",
             "if why is Why.GARBLED and member.pool.settings.is_left_after_empty(limits):",
         ),
-        "the retry budget is not asked": (
-            "not is_silent\n            and costs_budget(request, why)",
-            "False",
-        ),
+        "the retry budget is not asked": ("is_free = is_silent or", "is_free = True or"),
     },
     "requests/queue.py": {
         "a group may hold one more than the queue": (
@@ -113,6 +87,16 @@ SCHEDULING: dict[str, Slips] = {
         "a try may outlive its request": (
             "limit_at if limit_at < deadline else deadline",
             "limit_at",
+        ),
+    },
+    "scheduling/suspects.py": {
+        "the end of a suspect's try is no news to the next suspect": (
+            "request.phase is Phase.TRYING or request.id in self._requests.queue",
+            "True",
+        ),
+        "a failed try strands its request": (
+            "            self._scheduler.schedule(request, now)\n",
+            "            self._requests.queue.add(request, None)\n",
         ),
     },
 }

@@ -24,26 +24,12 @@ SESSIONS: dict[str, Slips] = {
             "for member in members if member.state in IN_ROTATION]",
             "for member in members]",
         ),
-        "every answer comes from home": (
-            "Sticky.HIT if is_home else Sticky.MOVED",
-            "Sticky.HIT",
-        ),
-    },
-    "scheduling/ended_waits.py": {
-        "who has waited for his worker is not sent to another": (
-            "            self._requests.queue.remove(request)\n"
-            "            self._attempts.start(request, choice, now)\n",
-            "            pass\n",
-        ),
-        "who has waited for his worker among batches is not looked at": (
-            "self._scheduler.must_reschedule = True",
-            "pass",
-        ),
+        "every answer comes from home": ("Sticky.HIT if is_home else Sticky.MOVED", "Sticky.HIT"),
     },
     "scheduling/scheduler.py": {
         "who could have another worker is refused by a full queue": (
-            "self.schedule(request, now, is_new_to_queue=True)",
-            "self._requests.refuse(request, Reason.QUEUE_FULL, now)",
+            "self.schedule(request, now)\n",
+            "self._requests.refuse(request, Reason.QUEUE_FULL, now)\n",
         ),
         "a full queue moves who is to wait for ever": (
             " or self._core.limits.sticky_wait_s is None:\n",
@@ -64,6 +50,15 @@ SESSIONS: dict[str, Slips] = {
         "the wait for a worker begins anew with every event": (
             "    if affinity.may_wait and affinity.alarm is None:\n",
             "    if affinity.may_wait:\n        core.timers.cancel(affinity.alarm)\n",
+        ),
+        "who has waited for his worker is not sent to another": (
+            "            self._requests.queue.remove(request)\n"
+            "            self._attempts.start(request, choice, now)\n",
+            "            pass\n",
+        ),
+        "who has waited for his worker among batches is not looked at": (
+            "self._core.pools.must_reschedule = True",
+            "pass",
         ),
     },
     "scheduling/attempts.py": {

@@ -11,11 +11,6 @@ WORKERS: dict[str, Slips] = {
             "        )",
             "pass",
         ),
-        "an ejection ends without anybody hearing of it": (
-            "        self._core.pools.move(member, Signal.READMITTED)\n"
-            "        self._scheduler.reschedule_all(now)",
-            "        self._core.pools.move(member, Signal.READMITTED)",
-        ),
         "a ready worker is still waited for": (
             "self._core.timers.cancel(member.alarm)\n        member.alarm = None\n        member.i",
             "member.i",
@@ -23,10 +18,6 @@ WORKERS: dict[str, Slips] = {
         "an idle retired worker is not released": (
             "        else:\n            self.release(member)\n",
             "",
-        ),
-        "a death is not told to those who wait": (
-            "(event.worker.slot)\n        self._scheduler.reschedule_all(now)\n",
-            "(event.worker.slot)\n",
         ),
         "a removed slot's request is forgotten": (
             "self._lose(member, Why.DIED, now)",
@@ -61,32 +52,22 @@ WORKERS: dict[str, Slips] = {
     },
     "outcomes/replies.py": {
         "who refused in time is asked again": (
-            "if not (reply.outcome is",
-            "if reply.outcome is not Outcome.EXPIRED and not (reply.outcome is",
+            "Outcome.EXPIRED and is_turned_away:",
+            "Outcome.EXPIRED:",
         ),
         "an empty reply does not exclude the slot": (
-            "if not (reply.outcome is",
-            "if reply.outcome is not Outcome.EMPTY and not (reply.outcome is",
+            "        else:\n            request.placement.excluded |=",
+            "        elif reply.outcome is not Outcome.EMPTY:\n"
+            "            request.placement.excluded |=",
         ),
         "a late bad reply fails the try of another": (
             "        if request.runs.is_tried_by(worker):\n",
             "        if request.runs.worker is not None:\n",
         ),
-        "a busy retired worker is never released": (
-            "State.DOWN:\n            self._workers.release(member)",
-            "State.OVERDUE:\n            self._workers.release(member)",
-        ),
+        "a busy retired worker is never released": ("self._workers.release(member)", "pass"),
         "a late reply is never the answer": (
             "elif reply.outcome is _ANSWER:",
             "elif reply.outcome is _ANSWER and request.runs.worker == member.worker:",
-        ),
-        "a late worker is free, and those who wait do not hear of it": (
-            "is _IDLE and not is_late and not held.is_last_resort:",
-            "is _IDLE and not held.is_last_resort:",
-        ),
-        "a last resort serves its own pool alone": (
-            "is _IDLE and not is_late and not held.is_last_resort:",
-            "is _IDLE and not is_late:",
         ),
         "each ejection is as long as the first": (
             "            member.ejections += 1\n",
@@ -103,7 +84,7 @@ WORKERS: dict[str, Slips] = {
             "IN_ROTATION = {State.IDLE, State.BUSY, State.OVERDUE}",
         ),
     },
-    "pools/worker_ejection.py": {
+    "health/worker_ejection.py": {
         "the last that serves may be ejected": ("and pool.serving > 1", "and pool.serving > 0"),
         "more than half may be ejected": (
             "2 * (pool.ejected + 1) <= len(pool.members)",
@@ -115,15 +96,11 @@ WORKERS: dict[str, Slips] = {
         ),
         "a good reply leaves the record as it is": ("        member.bad_tries = 0\n", ""),
         "ejections have no cap": (
-            "min(limits.ejection_max_s, limits.ejection_s * factor)",
-            "limits.ejection_s * factor",
+            "min(limits.ejection_max_s, first_s * factor)",
+            "first_s * factor",
         ),
     },
     "outcomes/timeouts.py": {
-        "a timeout leaves those who wait where they are": (
-            "is_overdue=is_overdue)\n        self._scheduler.must_reschedule = True\n",
-            "is_overdue=is_overdue)\n",
-        ),
         "a reply does not stop its timeout": ("if now < held.instants.move_on_at:", "if False:"),
         "a short try counts against the worker": ("if had_full_timeout and not", "if not"),
         "a hanging static worker is killed": (
@@ -163,12 +140,15 @@ WORKERS: dict[str, Slips] = {
             "self._in_state(State.CONNECTING,",
         ),
         "who comes back is still said to be away": (
-            "        pool.invalidate_unavailable()\n        if before in",
-            "        if before in",
+            "        self._note_change(pool)\n        if before in",
+            "        self.must_reschedule = True\n        if before in",
         ),
-        "who is new is not said to be away": ("            pool.invalidate_unavailable()\n", ""),
+        "who is new is not said to be away": (
+            "keep up\n            self._note_change(pool)\n",
+            "keep up\n",
+        ),
         "who is forgotten is still said to be away": (
-            "        member.pool.invalidate_unavailable()\n",
+            "        self._note_change(member.pool)\n",
             "",
         ),
         "a new process keeps the old record": (
@@ -216,12 +196,26 @@ WORKERS: dict[str, Slips] = {
             "for request in self._requests.all()[1:]:",
         ),
         "actions come out twice": (
-            "        self._core.actions = []\n",
-            "        self._core.actions = [*actions]\n",
+            "        self._follow(now)\n"
+            "        actions = self._core.actions\n"
+            "        self._core.actions = []\n"
+            "        return actions\n"
+            "\n"
+            "    def expire",
+            "        self._follow(now)\n        return [*self._core.actions]\n\n    def expire",
         ),
         "a reload leaves the old limits in place": (
             "        self._core.limits = event.limits\n",
             "",
+        ),
+        "a late worker is free, and those who wait do not hear of it": (
+            "if pools.must_reschedule:\n"
+            "                pools.must_reschedule = False\n"
+            "                self",
+            "if pools.must_reschedule:\n"
+            "                pools.must_reschedule = False\n"
+            "                if not self._core.actions:\n"
+            "                    self",
         ),
     },
     "time_limits.py": {

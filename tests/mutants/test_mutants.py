@@ -12,9 +12,7 @@ from tests.simulation.simulator import play
 
 pytestmark = pytest.mark.system
 
-NOTHING = Mutant(
-    "nothing", "requests/suspect_requests.py", "\nUNUSUAL = 10\n", "\nUNUSUAL = 5 + 5\n"
-)
+NOTHING = Mutant("nothing", "scheduling/suspects.py", "\nSHARE = 4\n", "\nSHARE = 2 + 2\n")
 
 
 def in_each_expiry(statement):

@@ -17,7 +17,7 @@ def test_each_mutant_has_a_name_of_its_own_and_a_seed():
     assert names == sorted(known_seeds()), "run: python -m tests.mutants --remember"
 
 
-@pytest.mark.parametrize("old", ["no such text", "return", "\nUNUSUAL = 10\n"])
+@pytest.mark.parametrize("old", ["no such text", "return", "\nSHARE = 4\n"])
 def test_a_mutant_that_does_not_apply_is_told(old):
     with pytest.raises(DoesNotApply):
-        planted(Mutant("it", "requests/suspect_requests.py", old, "\nUNUSUAL = = 10\n"))
+        planted(Mutant("it", "scheduling/suspects.py", old, "\nSHARE = = 4\n"))

@@ -1,8 +1,8 @@
-"""The transcripts of ranges catch the planted bugs that few seeds reach."""
+"""Transcripts and stories catch the planted bugs that few seeds reach."""
 
 import pytest
 
-from tests.core import story
+from tests.core import story, test_lane_time_limits
 from tests.mutants.planting import planted
 from tests.mutants.table import Mutant
 from tests.mutants.table_of_ranges import RARE_IN_RANGES
@@ -23,3 +23,16 @@ def test_a_transcript_differs(mutant, monkeypatch):
     assert all(play(text) == text for text in texts)
     monkeypatch.setattr(story, "Dispatcher", planted(mutant))
     assert any(play(text) != text for text in texts)
+
+
+@pytest.mark.parametrize(
+    ("file", "old", "new"),
+    [
+        ("pools/pool.py", "            lane.is_streaming = False\n", ""),
+        ("scheduling/own_process.py", "len(member.at_work()) > _count_late(member)", "member.load"),
+    ],
+)
+def test_a_story_of_suspects_differs(file, old, new, monkeypatch):
+    monkeypatch.setattr(story, "Dispatcher", planted(Mutant("it", file, old, new)))
+    with pytest.raises(AssertionError):
+        test_lane_time_limits.test_a_suspect_waits_for_no_late_request_and_no_stream_that_has_ended()

@@ -62,7 +62,7 @@ def _check_company(case: Case, first: Case) -> None:
         raise Violation("P6 once", f"{case} goes in company")
     if case.must_go_alone or case.is_suspect:
         raise Violation("batch company", f"{case} must go alone")
-    if case.try_timeout_s != first.try_timeout_s:
+    if case.own_try_timeout_s != first.own_try_timeout_s:
         raise Violation("batch company", f"{case} has less or more time than {first}")
 
 

@@ -12,6 +12,7 @@ from tests.simulation.batch_checks import check_forward_batch, check_lone_forwar
 from tests.simulation.cancel_checks import check_forget_or_cancel, check_kill_or_cancel
 from tests.simulation.demand_checks import check_growing, check_start, check_stop
 from tests.simulation.end_checks import check_answer, check_refuse
+from tests.simulation.failing_worker_checks import SpoiltWatch
 from tests.simulation.hedge_checks import HedgeWatch, check_hedge
 from tests.simulation.ledger import Ledger
 from tests.simulation.overload_checks import OverloadWatch
@@ -19,7 +20,6 @@ from tests.simulation.overtime_checks import check_replace
 from tests.simulation.records import State, Violation
 from tests.simulation.scenario import Scenario
 from tests.simulation.situations import Observer
-from tests.simulation.spoilt_checks import SpoiltWatch
 from tests.simulation.try_checks import (
     check_ejected,
     check_readmitted,
@@ -122,7 +122,7 @@ class Checkers:
         state_checks.check_dates(ledger, now, next_deadline)
         self._hedges.check(now)
         self._overload.on_end_of_step()
-        self._spoilt.on_end_of_step(now, next_deadline)
+        self._spoilt.on_end_of_step()
         self._check_counts(open_requests, is_drained)
 
     def _goes_on(self, action: Action) -> bool:

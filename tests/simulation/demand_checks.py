@@ -27,8 +27,7 @@ def _may_need_start(ledger: Ledger, now: float, case: Case, pool: str) -> bool:
         return False
     if ledger.event is not None:  # while dates pass, nobody can tell which of these waits are over
         up_in, workers = up_for(ledger, case)
-        is_held_back = case.is_sticky or case.gives_way_until is not None
-        if is_held_back and (up_in != pool or workers):
+        if case.is_sticky and (up_in != pool or workers):
             return False
     full = [one for one in _overflowing_into(ledger, pool) if not _has_spare(ledger, one)]
     return any(may_wait_for(ledger, now, case, one) for one in (pool, *full))
@@ -61,7 +60,7 @@ def _certainly_waiting(ledger: Ledger, pool: str, free: list[str]) -> Iterator[C
     full = [one for one in _overflowing_into(ledger, pool) if not _has_spare(ledger, one)]
     for case in ledger.waiting[Prospect.BUSY]:
         is_open = pool not in case.excluded_pools and case.excluded_slots.isdisjoint(free)
-        if is_open:
+        if is_open and not case.is_suspect:
             waits_in, workers = up_for(ledger, case)
             is_alone = waits_in == pool and not workers
             if is_alone or (_is_plain(case) and waits_in in (pool, *full)):

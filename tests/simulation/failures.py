@@ -1,10 +1,10 @@
-"""What a failed try means for its request, and for the suspects that wait."""
+"""What a failed try means for its request."""
 
 from typing import TYPE_CHECKING
 
 from balancer.core import events as ev
 from balancer.core.events import FailedTry, Why
-from tests.simulation.records import Attempt, Case, grace_s
+from tests.simulation.records import Attempt, Case
 
 if TYPE_CHECKING:
     from tests.simulation.ledger import Ledger
@@ -36,14 +36,11 @@ def note_try_failed(ledger: "Ledger", now: float, action: ev.TryFailed) -> None:
     _note_harm(ledger, case, attempt, action)
     if why is Why.EMPTY and ledger.limits.on_empty_next_pool:
         case.declined_pools |= {attempt.pool}
-    is_granted = False
     if case.holder is None:
         ledger.unplaced[action.request] = case
-        is_granted = _is_granted(ledger, now, case)
-    if case.is_suspect:
-        _note_suspect(ledger, now, case, attempt, why)
-        is_patient = is_granted and case.last_chance_at > now
-        case.gives_way_until = case.last_chance_at if is_patient else None
+        _note_budget(ledger, now, case)
+        if case.is_suspect:
+            case.gives_way_until = now + min(ledger.limits.try_timeout_s, (case.deadline - now) / 2)
     worker = ledger.roster.find(action.worker)
     if why is Why.TIMEOUT and attempt.times_out_at <= now and worker is not None:
         ledger.roster.be_overdue(worker, attempt, now)
@@ -66,51 +63,22 @@ def _note_harm(ledger: "Ledger", case: Case, attempt: Attempt, action: ev.TryFai
     if is_alone and why is Why.TIMEOUT:
         case.excluded_slots |= {action.worker.slot}
     if is_alone and why is Why.DIED:
-        case.killed_at = attempt.started_at + action.took_s
+        case.deaths += 1
 
 
-def _is_granted(ledger: "Ledger", now: float, case: Case) -> bool:
+def _note_budget(ledger: "Ledger", now: float, case: Case) -> None:
     """Whether another worker may get the request now. If the budget does not allow that, those that
     are overdue with it are waited for."""
     case.has_cost = case.is_unsure = False
-    if case.awaits_overdue:
-        return False
-    if not costs_budget(case):
-        return True
+    if case.awaits_overdue or not costs_budget(case):
+        return
     retries, allowed = ledger.retries, ledger.retries_allowed(now)
     spent = retries.within_window(retries.again, now)
     if case.overdue and spent + 1 > allowed:
         case.runs_max = len(case.overdue)
-        return False
-    if case.overdue and spent + retries.within_window(retries.unused, now) + 1 > allowed:
+    elif case.overdue and spent + retries.within_window(retries.unused, now) + 1 > allowed:
         case.is_unsure = True
         retries.unused[int(now)] += 1
-        return False
-    case.has_cost = True
-    retries.again[int(now)] += 1
-    return True
-
-
-def _note_suspect(ledger: "Ledger", now: float, case: Case, attempt: Attempt, why: Why) -> None:
-    """One more worker is away because of a suspect: the patience of all of them begins anew."""
-    _begin_patience(ledger, case, now)
-    # Cut short by the end of its own time, it says nothing of its worker.
-    is_cut = attempt.times_out_at >= case.deadline
-    for other in ledger.queued.values():
-        if other.gives_way_until is not None and not (is_cut and why is Why.TIMEOUT):
-            _begin_patience(ledger, other, now)
-
-
-def renew_patience(ledger: "Ledger", case: Case, now: float) -> None:
-    """A worker that was overdue with a waiting suspect has ended: the suspect has other dates."""
-    if case.gives_way_until is not None:
-        case.waits_last, case.gives_way_until = False, None
-        if case.last_chance_at > now:
-            _begin_patience(ledger, case, now)
-            case.gives_way_until = case.last_chance_at
-
-
-def _begin_patience(ledger: "Ledger", case: Case, now: float) -> None:
-    patience_s = ledger.limits.hang_kill_after_s + grace_s(ledger.limits)
-    case.waits_last = True
-    case.patient_until = min(now + patience_s, case.last_chance_at)
+    else:
+        case.has_cost = True
+        retries.again[int(now)] += 1

@@ -37,7 +37,7 @@ _NEVER_S = 10_000.0
 _UNLIMITED = {"queue_limit": 100_000, "client_limit": 100_000, "deadline_max_s": _NEVER_S}
 _NO_SHEDDING = Mutant(
     "no shedding",
-    "scheduling/ended_waits.py",
+    "scheduling/wait_timers.py",
     "record_missed_deadline(request, self._core, self._requests.queue, now)",
     "pass",
 )

@@ -23,7 +23,9 @@ def check_hedge(ledger: Ledger, now: float, action: ev.Hedge) -> None:
         raise Violation("hedge", f"{action} after {now - attempt.started_at} s")
     if not ledger.hedges.allows_one(attempt.pool):
         raise Violation("hedge budget", f"{action}: too many")
-    waiting = [*_waiting_for(ledger, now, attempt.pool)]
+    waiting = [
+        id for id in _waiting_for(ledger, now, attempt.pool) if not ledger.cases[id].is_suspect
+    ]
     if waiting and not _has_timeout_now(ledger, now):
         raise Violation("hedge", f"{action}, and {waiting} wait")
     worker = ledger.roster.workers.get(forward.worker.slot)

@@ -119,7 +119,8 @@ class Case:
     """Another request may be the cause of its latest failure."""
     strikes_min: int = 0
     strikes_max: int = 0
-    lost_processes: int = 0
+    deaths_min: int = 0
+    deaths_max: int = 0
     has_blocked: bool = False
     is_suspect: bool = False
     """It certainly needs a process of its own."""
@@ -151,6 +152,8 @@ class LaneBooks:
         self.drain_ends_at = NEVER
         self.may_wait_for_batch = scenario.limits.batch_wait_s > 0
         self._scenario = scenario
+        self._has_only_lanes = True
+        """False once a plain worker was ready. A suspect may wait in the queue for such a one."""
         self._static: set[str] = set()
         self._replaced_in: set[str] = set()
         """The pools in which a process has gone on beside its slot."""
@@ -307,6 +310,10 @@ class LaneBooks:
             owner.is_retired = True
             self._owners[worker.id.slot] = worker
         worker.lanes = event.lanes
+        if event.lanes == 1:
+            self._has_only_lanes = False
+            for case in self.cases.values():
+                case.is_suspect = False
         self.spares.forget(worker.id.slot)
         worker.task_timeout_s = (event.task_timeouts_s or {}).get("", NEVER)
 
@@ -345,7 +352,13 @@ class LaneBooks:
         self._end_overdue(run, may_be_strike=False)
         replies = replies_in(event)
         worker.errors += [reply.status for reply in replies].count(500)
-        is_turned_away = worker.is_closing and replies[0].outcome is Outcome.EXPIRED
+        is_expired = replies[0].outcome is Outcome.EXPIRED
+        for case in (
+            self.cases_of(run) if is_expired and (run.is_doubtful(now) or worker.is_closing) else ()
+        ):
+            case.is_suspect &= case.deaths_min >= 2  # it has not blocked the loop
+            case.has_blocked = False
+        is_turned_away = worker.is_closing and is_expired
         for case in self.cases_of(run) if not is_turned_away else ():
             case.avoided.add(worker.id.slot)
             case.is_usual &= all(reply.outcome is Outcome.EXPIRED for reply in replies)
@@ -436,6 +449,8 @@ class LaneBooks:
             self._note_lane_failure(now, case, worker, action)
         else:
             case.strikes_max += 1
+            case.deaths_max += why is Why.DIED
+            case.may_be_suspect |= case.deaths_max >= 2
 
     def _note_lane_failure(
         self, now: float, case: Case, worker: Worker, action: ev.TryFailed
@@ -453,24 +468,27 @@ class LaneBooks:
             case.strikes_max += 1
         if not case.was_shared and (action.why is Why.TIMEOUT or case.strikes_max > 1):
             case.is_usual = False  # second runs get only a quarter of the lanes
-        if worker.is_blocked and (is_blocker or worker.blocker is None):
+        if action.why is Why.DIED:
+            self._note_death(case)
+        elif worker.is_blocked and (is_blocker or worker.blocker is None):
             case.has_blocked |= not case.was_shared
-            case.is_usual &= self.count_own_slots(worker.pool) > 1  # else it gets no other process
-            self._note_lost_process(case, max(case.lost_processes + 1, 2))
-        elif action.why is Why.DIED:
-            self._note_lost_process(case, case.lost_processes + 1)
+            case.is_usual = False  # it does not get a pool's only process
+            case.is_suspect = self._has_only_lanes
+            case.may_be_suspect = True
 
-    def _note_lost_process(self, case: Case, count: int) -> None:
-        case.lost_processes = count
-        if count >= 2:
-            case.is_suspect = case.may_be_suspect = True
+    def _note_death(self, case: Case) -> None:
+        case.deaths_max += 1
+        case.deaths_min += 1
+        case.is_suspect |= case.deaths_min >= 2 and self._has_only_lanes
+        case.may_be_suspect |= case.deaths_max >= 2
 
     def _note_culprit(self, culprit: Case, *, is_certain: bool) -> None:
         """A suspect has failed alone, so those share again against which nothing is known."""
         for case in self.cases.values():
             if case is not culprit and not case.strikes_min and not case.has_blocked:
                 case.is_suspect = False
-                if is_certain and not case.strikes_max:
+                case.deaths_min = min(1, case.deaths_min)
+                if is_certain and not (case.strikes_max or case.current) and case.is_usual:
                     case.may_be_suspect = False
 
     def note_needs(self, now: float) -> None:

@@ -289,7 +289,6 @@ def _check_waiting(books: LaneBooks, now: float) -> None:
         is_needed = case.is_suspect and any(
             books.may_be_needed(pool, now) for pool in books.pools_for(case)
         )
-        is_needed |= case.may_be_proven and len(waiting) > 1
         if case.is_suspect and not is_needed and _has_empty_process(books, case):
             raise Violation("suspects", f"{case} waits, and a process is empty")
 

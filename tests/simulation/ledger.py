@@ -17,7 +17,7 @@ from balancer.core.events import (
 )
 from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
-from tests.simulation import failures, overtime, sessions
+from tests.simulation import overtime, sessions
 from tests.simulation.failures import note_try_failed
 from tests.simulation.hedges import HedgeBook
 from tests.simulation.records import Attempt, Case, Prospect, RetryBook, State, grace_s
@@ -49,6 +49,7 @@ class Ledger:
         self._without_turn: list[Case] = []
         """New requests. Those that are refused at the door take no turn."""
         self.limits = limits
+        self.has_first_limits = True
         self.roster = roster = Roster(limits, pools, SpareBook(ranges or {}))
         self.has_ranges = bool(ranges)
         self.cases: dict[RequestId, Case] = {}
@@ -198,8 +199,6 @@ class Ledger:
             for case in cases:
                 is_queued = case.arrived.request in self.queued
                 case.is_poison = is_queued and case.strikes >= self.limits.strikes
-        for case in cases:
-            failures.renew_patience(self, case, now)
 
     def note_action(self, now: float, item: ev.Event | ev.Action) -> None:
         if type(item) not in _NEWCOMERS:  # they change nothing for the others
@@ -211,11 +210,6 @@ class Ledger:
         """All dates up to now have passed and been acted upon."""
         if self.roster.note_time(now) | (self.has_keys and sessions.note_time(self, now)):
             self._outdate()
-        for case in self.queued.values():
-            if case.waits_last and case.patient_until <= now:
-                case.waits_last = False
-            if case.gives_way_until is not None and case.gives_way_until <= now:
-                case.gives_way_until = None
 
     def _outdate(self) -> None:
         self._is_stale = True
@@ -374,6 +368,7 @@ class Ledger:
 
     def _note_reconfigured(self, now: float, event: ev.Reconfigured) -> None:
         self.limits = self.roster.limits = event.limits
+        self.has_first_limits = False
         self.roster.arrange(event.pools)
         self.roster.spares.note_reconfigured(event)
         self.hedges = HedgeBook(event.limits)
@@ -390,8 +385,6 @@ class Ledger:
                 pool = self.roster.released.pool if self.roster.released is not None else ""
                 pools = {pool, *self._copies_of(pool, case)}
                 overtime.note_in_vain(case, event.worker, pools, reply.outcome)
-                if reply.outcome is Outcome.DONE:
-                    failures.renew_patience(self, case, now)
 
     # --- actions ------------------------------------------------------------------------------
 

@@ -54,7 +54,7 @@ def is_preferred(ledger: Ledger, case: Case, other: Worker, chosen: Worker) -> b
         is_just_back = bool(ledger.roster.replies) and other.id in ledger.roster.readmitted
         return chosen.host in case.lost_hosts and not is_just_back
     if max(other.errors, chosen.errors) >= PROBATION_FROM:
-        return False  # see ``spoilt_checks``
+        return False  # see ``failing_worker_checks``
     match ledger.policy_of(chosen.pool):
         case Policy.RECENT:
             return other.idle_order > chosen.idle_order
@@ -86,6 +86,8 @@ def check_turn(
 ) -> None:
     """The most urgent first, but now and then a lower priority; of these who comes back from a
     failed try, then the clients in turn."""
+    if case.is_suspect:
+        return  # it has its turn outside the queue
     is_lower, rank = False, rank_of(case)
     # With these, a client's next request may be for another pool or worker, or wait for others.
     has_no_turn = case.failed or ledger.has_routes or ledger.has_keys or ledger.limits.batch_wait_s
@@ -143,54 +145,22 @@ def _may_be_overtaken(
     pool, _ = up_for(ledger, other)
     if pool and pool != worker.pool:
         return True
-    if other.killed_at and _is_last_up(ledger, worker) and any(_are_spared(ledger, other, worker)):
-        return True
     goes_alone = is_alone and (case.must_go_alone or worker.batching is not Batching.WHOLE)
     return goes_alone and waits_in(ledger, now, other) is not None
 
 
-def _is_last_up(ledger: Ledger, worker: Worker) -> bool:
-    of_pool = [ledger.roster.workers.get(slot) for slot in ledger.roster.slots[worker.pool]]
-    return sum(one is not None and one.state in (State.IDLE, State.BUSY) for one in of_pool) <= 1
+def check_way(ledger: Ledger, case: Case, worker: Worker) -> None:
+    """A suspect that goes at once keeps to the quarter of its pool, and leaves an idle worker if
+    others are busy. Of one that has waited, nobody can tell since when it was in the queue."""
+    slots = ledger.roster.slots[worker.pool]
+    workers = [one for one in map(ledger.roster.workers.get, slots) if one is not None]
+    running = [one for one in ledger.cases.values() if one.is_suspect and one.holder is not None]
+    if len(ledger.roster.slots) == 1 and len(running) >= share_of_suspects(ledger, worker.pool):
+        raise Violation("suspects", f"{case} goes while {running} run")
+    states = [one.state for one in workers]
+    if states.count(State.IDLE) == 1 and State.BUSY in states and case.gives_way_until > ledger.now:
+        raise Violation("suspects", f"{case} takes the last idle worker")
 
 
-def _are_spared(ledger: Ledger, killer: Case, worker: Worker) -> Iterator[Case]:
-    """Those that wait for the worker, and did so when the request killed its own. Later ones count,
-    too, while our launcher starts another worker for the pool."""
-    is_starting = ledger.roster.is_starting(worker.pool)
-    for other in (*ledger.queued.values(), *ledger.unplaced.values()):
-        if (
-            not other.killed_at
-            and (other.arrived_at < killer.killed_at or is_starting)
-            and worker.id.slot not in other.excluded_slots
-            and worker.pool not in other.excluded_pools
-            and other.gives_way_until is None
-            and ledger.prospect(other) in AT_ONCE
-            and up_for(ledger, other)[0] == worker.pool
-        ):
-            yield other
-
-
-def _may_finish_another(worker: Worker, case: Case) -> bool:
-    """The worker is overdue with another request, and keeps its slot."""
-    attempt = worker.attempt
-    is_other = attempt is not None and case.arrived.request not in attempt.requests
-    return worker.is_ours and is_other and attempt is not None and attempt.may_run_over
-
-
-def check_way(ledger: Ledger, now: float, case: Case, worker: Worker) -> None:
-    """A suspect goes only where less than a quarter of the pool is in trouble, or nobody."""
-    if case.gives_way_until is None:
-        return
-    slots, trouble = ledger.roster.slots[worker.pool], 0
-    for slot in slots:
-        other = ledger.roster.workers.get(slot)
-        is_own = case.strikes + len(case.overdue) == 1 and slot in case.excluded_slots
-        if other is None or other.state in (State.CONNECTING, State.OVERDUE):
-            is_kept = other is not None and _may_finish_another(other, case)
-            trouble += not is_own if now < case.patient_until else is_kept
-        elif other.state in (State.BUSY, State.LAST_RESORT) and other.attempt is not None:
-            beside = ledger.cases.get(other.attempt.requests[0])
-            trouble += beside is not None and beside.is_suspect
-    if trouble >= max(1, len(slots) // 4):
-        raise Violation("suspects", f"{case} goes while {trouble} workers are in trouble")
+def share_of_suspects(ledger: Ledger, pool: str) -> int:
+    return max(1, len(ledger.roster.slots[pool]) // 4)

@@ -6,7 +6,7 @@ from itertools import chain
 from tests.simulation.batch_rules import fill_until, up_for
 from tests.simulation.ledger import Ledger
 from tests.simulation.order_checks import is_preferred
-from tests.simulation.records import TINY_S, Case, Prospect, State, Violation, Worker
+from tests.simulation.records import Case, Prospect, State, Violation, Worker
 from tests.simulation.session_checks import has_no_room, may_leave
 from tests.simulation.sessions import could_take
 from tests.simulation.turns import rank_of
@@ -50,11 +50,10 @@ def _just_overdue(ledger: Ledger, now: float, case: Case) -> Iterator[str]:
 
 def is_overflow(ledger: Ledger, now: float, case: Case, chosen: Worker) -> bool:
     """Return True if the worker may have the request because the request's own pool is full."""
-    gives_way_until = case.gives_way_until or 0.0
     return (
         ledger.has_overflow
         and chosen.state is State.IDLE
-        and (not gives_way_until or (ledger.event is None and gives_way_until <= now + TINY_S))
+        and not case.is_suspect
         and may_leave(ledger, now, case)
         and any(
             ledger.overflow_of(pool) == chosen.pool
@@ -80,7 +79,6 @@ def check_overflow(ledger: Ledger, now: float, case: Case, chosen: Worker) -> No
         if (
             other is case
             or other.gives_way_until is not None
-            or other.killed_at  # it may have to leave the last worker to others
             or chosen.id.slot in other.excluded_slots
             or chosen.pool in other.declined_pools
             or other.awaits_overdue

@@ -1,7 +1,5 @@
 """P11: a request is shed only while its pool is behind, and only if it waits for too long."""
 
-from collections import defaultdict
-
 from balancer.core import events as ev
 from tests.simulation.ledger import Ledger
 from tests.simulation.records import TINY_S, Attempt, Case, State, Violation, Worker
@@ -25,7 +23,6 @@ class OverloadWatch:
         """The longest one, for the pools that may be behind."""
         self._shares: dict[str, float] = {}
         """How much of its timeout a request may wait there, at least."""
-        self._starts: defaultdict[str, list[float]] = defaultdict(list)
         self._surely_missed_s = 0.0
         """Of an only pool that is certainly behind: the latest missed timeout."""
 
@@ -41,12 +38,9 @@ class OverloadWatch:
             case ev.Refuse() if is_shed(action):
                 self._check_shed(self._ledger.cases[action.request], action, now)
             case ev.Forward() if self._missed_s:
-                self._note_start(action, now)
                 self._check_start(self._ledger.cases[action.request], action, now)
             case ev.ForwardBatch() if self._missed_s:
                 self._surely_missed_s = 0.0
-                for one in action.tries:
-                    self._note_start(one, now)
 
     def _is_open_at_deadline(self, request: ev.RequestId, now: float) -> bool:
         case = self._ledger.cases.get(request)
@@ -80,14 +74,10 @@ class OverloadWatch:
             ):
                 self._surely_missed_s = timeout_s
 
-    def _note_start(self, action: ev.Forward, now: float) -> None:
-        self._starts[self._ledger.roster.find(action.worker).pool].append(now)
-
     def _check_start(self, case: Case, action: ev.Forward, now: float) -> None:
         """A pool that is behind begins no late request while another of its priority waits. A
-        worker that waits for a batch, or stands by for a suspect, counts as idle."""
-        cases = self._ledger.queued.values()
-        if self._ledger.limits.batch_wait_s or any(one.gives_way_until for one in cases):
+        worker that waits for a batch counts as idle."""
+        if self._ledger.limits.batch_wait_s:
             self._surely_missed_s = 0.0
         if _timeout_s(case) > 2 * self._surely_missed_s - TINY_S:
             self._surely_missed_s = 0.0
@@ -107,11 +97,7 @@ class OverloadWatch:
         if not rivals:
             raise Violation(_PROMISE, f"{action}, and it is the last of its priority")
         share = min(self._shares[pool] for pool in pools)
-        if _is_late(case, now + TINY_S, share):
-            return
-        since = now - share * timeout_s + TINY_S
-        begun = min(sum(at > since for at in self._starts[pool]) for pool in pools)
-        if case.arrived_at != now or case.attempts or rivals <= begun:
+        if not _is_late(case, now + TINY_S, share):
             raise Violation(_PROMISE, f"{action}, and it need not wait too long")
 
     def _rivals_of(self, case: Case) -> list[Case]:

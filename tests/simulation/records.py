@@ -140,8 +140,8 @@ class Case:
     """The second try at the same time, if the first was slow."""
     overdue: list[Attempt] = field(default_factory=list)
     """The tries whose time has passed and whose workers may still answer."""
-    killed_at: float = 0.0
-    """When a worker died that had nothing else."""
+    deaths: int = 0
+    """Workers that died while they had nothing else."""
     runs_max: int = 2
     """Workers that may be busy with it at the same time."""
     done_by: WorkerId | None = None
@@ -169,13 +169,10 @@ class Case:
     """Its strikes were too many when it got the last one."""
     may_have_run: bool = False
     is_final: bool = False
-    waits_last: bool = False
     waits_since: int = 0
     """How many tries there had been of all requests when it was queued."""
-    patient_until: float = 0.0
-    """Until then a suspect waits for workers that are away, too."""
     gives_way_until: float | None = None
-    """It may be the cause of its failures: until then others may go first, idle workers or not."""
+    """Set while it waits as a suspect. Until then it leaves the last idle worker to others."""
     grace_ends_at: float | None = None
     """While nobody untried is alive: until when it waits for somebody to come back."""
     is_sticky: bool = False
@@ -203,12 +200,7 @@ class Case:
 
     @property
     def is_suspect(self) -> bool:
-        return self.strikes > 1 or self.has_hung
-
-    @property
-    def last_chance_at(self) -> float:
-        """When a whole try must begin, if no worker is overdue with it."""
-        return self.deadline if self.overdue else self.deadline - self.try_timeout_s
+        return self.deaths > 1 or self.has_hung
 
     @property
     def awaits_overdue(self) -> bool:

@@ -128,9 +128,21 @@ class Simulation:
             if wake_at is None:
                 self._check_at_rest()
                 return
+            if self._has_ended_with_streams():
+                return
             self._world.advance(wake_at)
             self._turn()
         raise Violation("liveness", f"the world has not come to rest after {STEPS_MAX} steps")
+
+    def _has_ended_with_streams(self) -> bool:
+        """A real balancer exits when it has drained. Here a range would wait for ever for workers
+        whose streams were open then."""
+        core = self._dispatcher
+        is_over = bool(self._scenario.ranges) and core.drained and self._world.next_at() is None
+        busy = (
+            [one for member in core.pools.members() for one in member.at_work()] if is_over else []
+        )
+        return bool(busy) and all(one.try_alarm is None for one in busy)
 
     def _finish(self) -> Result:
         result, world = self.result, self._world

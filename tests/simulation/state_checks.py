@@ -4,8 +4,9 @@ from collections import defaultdict
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome
-from tests.simulation.batch_rules import fill_until, is_due, waits_in
+from tests.simulation.batch_rules import fill_until, is_due, up_for, waits_in
 from tests.simulation.ledger import Ledger, arrivals_of
+from tests.simulation.order_checks import share_of_suspects
 from tests.simulation.overflow_checks import check_overflowing
 from tests.simulation.overtime_checks import check_replaced, next_date, note_late_workers
 from tests.simulation.records import AT_ONCE, NEVER, TINY_S, Case, Prospect, State, Violation
@@ -30,15 +31,16 @@ def check_placing(ledger: Ledger, now: float, slots_before: int) -> None:
 
 def _check_room(ledger: Ledger, joining: list[Case], slots_before: int) -> None:
     limits = ledger.limits
-    # Those that a worker is overdue with are not refused: they are as few as the workers.
-    joining = [case for case in joining if not case.overdue]
+    # Those that a worker is overdue with are not refused: they are as few as the workers. Suspects
+    # wait outside the queue.
+    joining = [case for case in joining if not (case.overdue or case.is_suspect)]
     if not joining:
         return
     is_again = any(case.attempts for case in joining)
     extra = slots_before * limits.batch_max if is_again else 0
     extra += max(map(ledger.extra_room, joining))
-    waiting = len(ledger.queued) + len(joining)
-    size_bytes = ledger.queued_bytes + sum(case.arrived.size_bytes for case in joining)
+    cases = [*joining, *[case for case in ledger.queued.values() if not case.is_suspect]]
+    waiting, size_bytes = len(cases), sum(case.arrived.size_bytes for case in cases)
     if waiting > limits.queue_limit + extra:
         raise Violation("P8 bounded", f"{waiting} wait, the limit is {limits.queue_limit}")
     if size_bytes > limits.queue_limit_bytes + extra * limits.max_body_bytes:
@@ -96,7 +98,7 @@ def check_waiting(ledger: Ledger, now: float) -> None:
                 if pool is None:
                     raise Violation("P4 failover", f"{case} waits though {prospect}")
                 company[pool].append(case)
-            elif _is_at_ease(ledger, case):
+            elif _has_its_turn(ledger, now, case):
                 raise Violation("suspects", f"{case} waits and nothing is wrong")
     if ledger.has_overflow:
         check_overflowing(ledger, now)
@@ -114,18 +116,17 @@ def check_waiting(ledger: Ledger, now: float) -> None:
             raise Violation("batch", f"{cases} wait for more in {pool}, and somebody is idle")
 
 
-def _is_at_ease(ledger: Ledger, case: Case) -> bool:
-    """Whether the first pool with somebody idle that is untried has nobody busy or away."""
-    for pool, slots in ledger.pools_of(case):
-        workers = [ledger.roster.workers.get(slot) for slot in slots]
-        is_open = pool not in case.excluded_pools and any(
-            slot not in case.excluded_slots and worker is not None and worker.state is State.IDLE
-            for slot, worker in zip(slots, workers, strict=True)
-        )
-        resting = (State.IDLE, State.EJECTED)
-        if is_open:
-            return all(worker is not None and worker.state in resting for worker in workers)
-    return False
+def _has_its_turn(ledger: Ledger, now: float, case: Case) -> bool:
+    """Whether a suspect must go: its pool has room for one more, and can spare a worker or has been
+    spared for long enough."""
+    pool, untried = up_for(ledger, case)
+    if not any(worker.state is State.IDLE for worker in untried):
+        return False
+    others = [one for one in ledger.cases.values() if one.is_suspect and one is not case]
+    states = [worker.state for worker in ledger.roster.workers.values() if worker.pool == pool]
+    can_spare = states.count(State.IDLE) > 1 or State.BUSY not in states
+    has_waited = now >= case.gives_way_until + TINY_S
+    return len(others) < share_of_suspects(ledger, pool) and (can_spare or has_waited)
 
 
 def _check_patience(ledger: Ledger, now: float, case: Case) -> None:
@@ -161,9 +162,6 @@ def _soonest_date(ledger: Ledger, now: float) -> float:
         if waits_in(ledger, now, case) is not None:
             soonest = min(soonest, fill_until(ledger.limits, case))
     for case in ledger.queued.values():
-        if case.gives_way_until is not None:
-            is_patient = case.patient_until > now
-            soonest = min(soonest, case.patient_until if is_patient else case.gives_way_until)
         if case.sticky_until and case.sticky_until < soonest:
             soonest = case.sticky_until
     for worker in ledger.roster.all():

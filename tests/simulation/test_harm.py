@@ -17,13 +17,13 @@ HARMFUL = [
 HARMFUL_RANGES = [
     Mutant(
         "grows late",
-        "scheduling/scaling.py",
+        "scaling.py",
         "places = len(coming) *",
         "places = 3 + len(coming) *",
     ),
     Mutant(
         "grows one by one",
-        "scheduling/scaling.py",
+        "scaling.py",
         "or not free:",
         "or not free or Spare.STARTING in pool.spares.values():",
     ),
@@ -67,12 +67,12 @@ HARMFUL_LIMITS = {
     ): fault_harm.lost_to_lanes,
     Mutant(
         "second runs take all lanes",
-        "requests/suspect_requests.py",
+        "scheduling/suspects.py",
         "\nSHARE = 4\n",
         "\nSHARE = 1\n",
     ): fault_harm.lost_to_lanes,
     Mutant(
-        "the search never gives way", "scheduling/isolation.py", "min(ends, default=inf)", "inf"
+        "the search never gives way", "scheduling/own_process.py", "in halves]", "in halves[:0]]"
     ): fault_harm.lost_to_search,
 }
 

@@ -53,11 +53,12 @@ def check_forward(
             check_overflow(ledger, now, case, worker)
         else:
             check_turn(ledger, now, case, worker, earlier)
-        check_way(ledger, now, case, worker)
+    elif case.is_suspect and ledger.event is not None:
+        check_way(ledger, case, worker)
     if action.request in ledger.queued:
         # Who must go alone passes by those that wait for company, and may take no turn by that.
         passes_by = case.must_go_alone and ledger.limits.batch_wait_s > 0
-        ledger.turns.note_served(case, worker.pool, is_turn=not passes_by)
+        ledger.turns.note_served(case, worker.pool, is_turn=not (passes_by or case.is_suspect))
     is_usual = worker.state is State.IDLE and isinstance(
         ledger.event, ev.ReplyArrived | ev.BatchReplied
     )
@@ -184,7 +185,7 @@ def check_released(ledger: Ledger, now: float, action: ev.Released) -> None:
 
 def check_ejected(ledger: Ledger, now: float, action: ev.Ejected) -> None:
     if action.after_errors:
-        return  # see ``spoilt_checks``
+        return  # see ``failing_worker_checks``
     duration_s = ledger.roster.to_eject.get(action.worker)
     if duration_s is None or abs(action.duration_s - duration_s) > TINY_S:
         raise Violation("ejection", f"{action} because of {ledger.event}, not for {duration_s} s")

@@ -81,6 +81,4 @@ def is_of_same(one: Case, other: Case) -> bool:
 
 def rank_of(case: Case) -> Rank:
     """By priority, and who comes back from a failed try first."""
-    if case.gives_way_until is not None and case.waits_last:
-        return _LAST, False
     return case.arrived.priority, not case.failed

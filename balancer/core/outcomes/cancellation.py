@@ -11,18 +11,14 @@ from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
-from balancer.core.scheduling.scheduler import Scheduler
 
 
 class Cancellation:
     """Handle the requests that their clients cancel."""
 
-    def __init__(
-        self, core: CoreState, requests: Requests, scheduler: Scheduler, workers: Workers
-    ) -> None:
+    def __init__(self, core: CoreState, requests: Requests, workers: Workers) -> None:
         self._core = core
         self._requests = requests
-        self._scheduler = scheduler
         self._workers = workers
 
     def on_cancelled(self, event: RequestCancelled, now: float) -> None:
@@ -35,8 +31,6 @@ class Cancellation:
         self._requests.drop(request, is_cancelled=event.stops_work)
         for member in holders:
             self._workers.kill(member, Why.DIED, now, is_unneeded=True)
-        if holders:
-            self._scheduler.reschedule_all(now)
 
     def _holders(self, request: Request) -> list[Member]:
         """Return the killable workers that run the cancelled request and no other. There are

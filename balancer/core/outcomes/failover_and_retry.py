@@ -4,8 +4,8 @@ Three events lead to ``fail_try``: an empty or invalid reply (``replies.py``), a
 (``timeouts.py``) and the death of the worker (``workers.py``). The failure is recorded in the
 request, with the workers that it must now avoid (``requests/failed_attempts.py``).
 
-The request then takes the same path as a new one: ``choose`` decides where it goes. If it has to
-wait, it is queued ahead of the untried requests of its priority, unless it is a deferred suspect.
+The request then takes the same path as a new one, unless it is held back as a suspect. If it has to
+wait, it is queued ahead of the untried requests of its priority.
 """
 
 from collections.abc import Set
@@ -23,8 +23,7 @@ from balancer.core.requests.failed_attempts import (
 from balancer.core.requests.request_lifecycle import Phase, Request, Step
 from balancer.core.requests.requests import Requests
 from balancer.core.requests.retry_budget import costs_budget
-from balancer.core.scheduling.isolation import Isolation
-from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.scheduling.suspects import Suspects
 from balancer.core.scheduling.worker_choice import GiveUp, choose
 
 FIRST_DELAY_S = 0.1
@@ -35,14 +34,10 @@ DELAY_MAX_S = 5.0
 class Failover:
     """Retry, answer or refuse requests after a failed attempt."""
 
-    def __init__(
-        self, core: CoreState, requests: Requests, scheduler: Scheduler, isolation: Isolation
-    ) -> None:
+    def __init__(self, core: CoreState, requests: Requests, suspects: Suspects) -> None:
         self._core = core
         self._requests = requests
-        self._scheduler = scheduler
-        self._isolation = isolation
-        self.later = LaterRetries(core, requests, scheduler)
+        self._suspects = suspects
 
     def fail_try(
         self,
@@ -63,7 +58,7 @@ class Failover:
         """
         limits = self._core.limits
         if member.is_lane and not is_silent:
-            self._isolation.record_failure(request, member, why, now)
+            self._share_out_blame(request, member, why)
         self._requests.record_failed_try(
             request, member.worker, why, now, is_overdue=is_overdue, is_silent=is_silent
         )
@@ -71,51 +66,50 @@ class Failover:
             _avoid_running_lane(request, member, is_overdue=is_overdue)
         if request.runs.worker is None:
             request.move(Step.TRY_FAILED)
-        if request.history.is_suspect:
-            for other in self._requests.suspects.record_failure(request, now):
-                if other.id in self._requests.queue:
-                    self._requests.queue.reorder(other)
         if why in MAY_HAVE_RUN and member.pool.name not in request.placement.excluded_pools:
             # Another handler has failed, not another copy of the one whose work is done.
             request.history = replace(request.history, done=None)
         if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):
             request.placement.excluded_pools |= {member.pool.name}
         if request.runs.worker is None:
-            self._fail_over(request, member, why, now, is_silent)
+            self._fail_over(request, why, now, is_silent)
 
-    def _fail_over(
-        self, request: Request, member: Member, why: Why, now: float, is_silent: bool
-    ) -> None:
+    def _share_out_blame(self, request: Request, lane: Member, why: Why) -> None:
+        """Note whether another request may be the cause of this failure in a lane. A death concerns
+        all lanes, and so does a timeout while the event loop is blocked."""
+        lanes = lane.process.lanes
+        assert lanes is not None
+        is_blocked = why is Why.TIMEOUT and lanes.is_blocked
+        concerns_all = why is Why.DIED or is_blocked
+        is_shared = concerns_all and len(lanes.running) > 1 and lane is not lanes.blocker
+        request.runs.was_shared = is_shared
+        suspicion = request.suspicion
+        is_found = concerns_all and not is_shared and suspicion.endangers_neighbours
+        if is_found and not suspicion.strikes:
+            self._suspects.clear_all_but(request)
+        if is_blocked and lanes.blocker in (None, lane):
+            request.suspicion = replace(suspicion, may_have_blocked=True)
+
+    def _fail_over(self, request: Request, why: Why, now: float, is_silent: bool) -> None:
         """Schedule a request for its next attempt. End it instead if no worker is left, if it has
         killed too many, or if too many attempts have failed lately."""
-        limits = self._core.limits
-        choice = choose(request)
-        if isinstance(choice, GiveUp):
+        is_free = is_silent or request.awaits_overdue or not costs_budget(request, why)
+        if isinstance(choose(request), GiveUp):
             self._requests.give_up(request, now)
-        elif request.history.strikes >= limits.strikes:
+        elif request.suspicion.strikes >= self._core.limits.strikes:
             self._requests.refuse(request, Reason.POISONED, now)
-        elif request.awaits_overdue:
-            self._scheduler.apply_choice(choice, request, now, is_new_to_queue=True)
-        elif (
-            not is_silent
-            and costs_budget(request, why)
-            and not self._requests.budget.spend(now, len(self._core.pools))
-        ):
-            if not request.runs.overdue:
-                self._requests.refuse(request, Reason.RETRY_BUDGET, now)
-                return
-            request.runs.limit = len(request.runs.overdue)
-            self._scheduler.schedule(request, now, is_new_to_queue=True)
+        elif is_free or self._requests.budget.spend(now, len(self._core.pools)):
+            self._suspects.schedule(request, now)
+        elif request.runs.overdue:
+            request.runs.limit = len(request.runs.overdue)  # it waits for their answers
+            self._suspects.schedule(request, now)
         else:
-            if request.history.is_suspect and not request.placement.needs_own_process:
-                self._requests.suspects.add(request, now)
-            self._scheduler.schedule(request, now, is_new_to_queue=True)
+            self._requests.refuse(request, Reason.RETRY_BUDGET, now)
 
     def answer_if_done(self, request: Request, pools: Set[str], now: float) -> bool:
         """Answer a request with None after a handler that never returns a value has run it. Return
         False instead if a pool other than ``pools`` may still give a result."""
         self._requests.recall_overdue(request, pools)
-        self._requests.suspects.restart_deferral(request, now)
         worker = request.runs.worker
         holder = self._core.pools.find(worker) if worker is not None else None
         if holder is not None and holder.pool.name not in pools:
@@ -128,28 +122,17 @@ class Failover:
     def end_overdue(
         self, request: Request, worker: WorkerId, why: Why, now: float, *, is_alone: bool
     ) -> None:
-        """Record that a worker whose attempt had timed out will not answer this request any more.
-        The caller must then reschedule all waiting requests."""
+        """Record that a worker whose attempt had timed out will not answer the request any more."""
+        self._core.pools.must_reschedule = True
         record_overdue_ended(request, worker, why, is_alone=is_alone)
         is_strike = is_late_strike(request.history, why)
         is_queued = request.phase is Phase.QUEUED
-        if is_strike and is_queued and request.history.strikes >= self._core.limits.strikes:
+        if is_strike and is_queued and request.suspicion.strikes >= self._core.limits.strikes:
             self._requests.refuse(request, Reason.POISONED, now)
-        else:
-            self._requests.suspects.restart_deferral(request, now)
 
-
-class LaterRetries:
-    """Delays the requests whose handlers raised ``Retry``. They wait outside the queue."""
-
-    def __init__(self, core: CoreState, requests: Requests, scheduler: Scheduler) -> None:
-        self._core = core
-        self._requests = requests
-        self._scheduler = scheduler
-
-    def add(self, request: Request, member: Member, reply: RetryLater, now: float) -> None:
-        """End an attempt whose handler raised ``Retry``, and set the time of the next one. Refuse
-        the request if that would be too late, or if it must not run twice."""
+    def retry_later(self, request: Request, member: Member, reply: RetryLater, now: float) -> None:
+        """End an attempt whose handler raised ``Retry``, and set the time of the next one. The
+        request waits outside the queue. Refuse it if that is too late, or it must not run twice."""
         self._requests.record_failed_try(request, member.worker, Why.RETRY, now)
         if request.runs.worker is not None:
             return  # it was hedged, and the other attempt goes on
@@ -165,11 +148,11 @@ class LaterRetries:
             alarm = self._core.timers.set(due_at, RetryDue(request.id))
             request.waits = request.waits._replace(grace_alarm=alarm)
 
-    def on_due(self, event: RetryDue, now: float) -> None:
+    def on_retry_due(self, event: RetryDue, now: float) -> None:
         """Schedule a request again when the delay after its handler's ``Retry`` is over."""
         request = self._requests[event.request]
         request.waits = request.waits._replace(grace_alarm=None)
-        self._scheduler.schedule(request, now, is_new_to_queue=True)
+        self._suspects.schedule(request, now)
 
 
 def _avoid_running_lane(request: Request, lane: Member, *, is_overdue: bool) -> None:

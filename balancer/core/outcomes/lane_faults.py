@@ -24,15 +24,13 @@ from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.lanes import Lanes
 from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal, State
-from balancer.core.scheduling.scheduler import Scheduler
 
 
 class LaneFaults:
     """Takes workers with lanes out of the rotation, and has them replaced or killed."""
 
-    def __init__(self, core: CoreState, scheduler: Scheduler, workers: Workers) -> None:
+    def __init__(self, core: CoreState, workers: Workers) -> None:
         self._core = core
-        self._scheduler = scheduler
         self._workers = workers
 
     def on_blocked(self, event: WorkerBlocked, now: float) -> None:
@@ -47,7 +45,6 @@ class LaneFaults:
         if member.can_be_killed:  # background work may block a process that has no request
             ends_at = now + self._core.limits.first_ping_timeout_s
             member.alarm = self._core.timers.set(ends_at, HangConfirmed(event.worker))
-        self._scheduler.reschedule_all(now)
 
     def on_unblocked(self, event: WorkerUnblocked, now: float) -> None:
         """Let the worker take requests again."""
@@ -58,7 +55,6 @@ class LaneFaults:
         member.lanes.is_blocked = False
         member.lanes.blocker = None
         self._core.pools.update_room(member)
-        self._scheduler.reschedule_all(now)
 
     def on_cancel_ignored(self, event: CancelIgnored, now: float) -> None:
         """Kill the process if that costs no other request its work. Until then, have it replaced.
@@ -79,12 +75,11 @@ class LaneFaults:
             lane.try_alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
         else:
             self._workers.kill(member, Why.DIED, now, is_unneeded=event.is_unneeded)
-            self._scheduler.must_reschedule = True
 
     def _set_stuck(self, member: Member, lanes: Lanes[Member]) -> None:
-        lanes.is_stuck = True
-        self._withdraw(member)
-        self._scheduler.must_reschedule = True
+        if not lanes.is_stuck:
+            lanes.is_stuck = True
+            self._withdraw(member)
 
     def on_closing(self, event: WorkerClosing, now: float) -> None:
         member = self._core.pools.find(event.worker)
@@ -92,7 +87,6 @@ class LaneFaults:
             member.lanes.is_closing = True
             member.lanes.limit_streams(now + self._core.limits.deadline_s)
             self._withdraw(member)
-            self._scheduler.reschedule_all(now)
 
     def _withdraw(self, member: Member) -> None:
         if member.state is not State.OVERDUE:

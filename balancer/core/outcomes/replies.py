@@ -18,16 +18,16 @@ from balancer.core.events import (
     Why,
     WorkerReply,
 )
+from balancer.core.health.failing_workers import FailingWorkers
+from balancer.core.health.worker_ejection import eject, ejection_s, update_record
 from balancer.core.outcomes.failover_and_retry import Failover
-from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pool_settings import Policy
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.policies import record_speed
 from balancer.core.pools.pool import Member
-from balancer.core.pools.worker_ejection import eject, ejection_s, update_record
 from balancer.core.pools.worker_states import Signal, State
-from balancer.core.requests.failed_attempts import record_returned_none
+from balancer.core.requests.failed_attempts import record_not_begun, record_returned_none
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.scheduler import Scheduler
@@ -44,7 +44,7 @@ _GARBLED = WorkerReply(Outcome.GARBLED)
 _SUCCESS = WorkerReply(Outcome.ANSWER)
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_IDLE = State.IDLE
+_DOWN = State.DOWN
 _OVERDUE = State.OVERDUE
 _CANCELLED = State.CANCELLED
 _REPLIED = Signal.REPLIED
@@ -62,14 +62,14 @@ class Replies:
         scheduler: Scheduler,
         failover: Failover,
         workers: Workers,
-        spoilt: SpoiltWorkers,
+        failing: FailingWorkers,
     ) -> None:
         self._core = core
         self._requests = requests
         self._scheduler = scheduler
         self._failover = failover
         self._workers = workers
-        self._spoilt = spoilt
+        self._failing = failing
 
     def on_reply(self, event: ReplyArrived, now: float) -> None:
         """Handle the reply to one request. As the reply to a batch it is invalid."""
@@ -99,22 +99,18 @@ class Replies:
         """Handle the reply of a worker that has closed a stream for which no client waits."""
         held = member.held
         assert held is not None
-        is_late = member.state is _OVERDUE
         self._free(member, held, None, now)
-        self._spoilt.judge(member.process, (_SUCCESS,), now)
-        self._serve_next(member.process, held, is_late, now)
+        self._failing.judge(member.process, (_SUCCESS,), now)
+        self._serve_next(member.process, now)
 
     def on_cancelled(self, lane: Member, now: float) -> None:
         """Free a lane whose request was cancelled. Its reply may be that of unfinished work."""
-        held = lane.held
-        assert held is not None
         self._core.timers.cancel(lane.try_alarm)
         lane.try_alarm = None
-        is_late = lane.process.state is _OVERDUE
         lane.held = None
         lane.process.idle_since = now
         self._core.pools.move(lane, _REPLIED)
-        self._serve_next(lane.process, held, is_late, now)
+        self._serve_next(lane.process, now)
 
     def _handle(
         self,
@@ -137,7 +133,7 @@ class Replies:
                 self._requests.answer(request, member.worker, reply, held.terms.started_at)
             else:
                 self._fail_attempt(request, member, held, reply, now)
-        self._serve_next(member.process, held, is_late, now)
+        self._serve_next(member.process, now)
 
     def _free(self, member: Member, held: Assignment, took_s: float | None, now: float) -> None:
         """Mark the worker as free, and record how long it took."""
@@ -146,11 +142,10 @@ class Replies:
         self._core.pools.move(member, _REPLIED)
         pool = member.pool
         elapsed_s = now - held.terms.started_at
-        needed_s = None
         if held.counts_as_sample:
             # A worker that is not our own program may report a wrong time.
             needed_s = elapsed_s if took_s is None or took_s > elapsed_s else took_s
-        pool.service.record(needed_s, len(held.requests), elapsed_s)
+            pool.service.record(needed_s, len(held.requests))
         pool.longest_job.record(held.terms, now)
         if pool.hedge_rules is not None and len(held.requests) == 1:
             pool.hedge_rules.record(elapsed_s)
@@ -172,7 +167,7 @@ class Replies:
             if duration_s is not None:
                 member.ejections += 1
                 eject(self._core, member, duration_s, now)
-        self._spoilt.judge(member, replies, now)
+        self._failing.judge(member, replies, now)
 
     def _fail_attempt(
         self, request: Request, member: Member, held: Assignment, reply: WorkerReply, now: float
@@ -181,10 +176,13 @@ class Replies:
         retry."""
         worker = member.worker
         if isinstance(reply, RetryLater) and request.runs.is_tried_by(worker):
-            self._failover.later.add(request, member, reply, now)
+            self._failover.retry_later(request, member, reply, now)
             return
         lanes = member.process.lanes
-        if not (reply.outcome is Outcome.EXPIRED and lanes is not None and lanes.is_closing):
+        is_turned_away = lanes is not None and (lanes.is_closing or held.late_s is not None)
+        if reply.outcome is Outcome.EXPIRED and is_turned_away:
+            record_not_begun(request, worker)
+        else:
             request.placement.excluded |= {member.slot}  # it would only reply the same again
         same = pools_with_same_work(member.pool, request.placement.pools)
         is_done = reply.outcome is Outcome.DONE
@@ -201,12 +199,9 @@ class Replies:
         else:
             self._core.actions.append(ReplyDropped(worker, request.id, held.terms.started_at))
 
-    def _serve_next(self, member: Member, held: Assignment, is_late: bool, now: float) -> None:
+    def _serve_next(self, member: Member, now: float) -> None:
         """Send waiting requests to the worker, or release it if it was retired."""
-        if member.state is _IDLE and not is_late and not held.is_last_resort:
-            self._scheduler.serve(member, now)
-            return
-        if member.state is State.DOWN:
+        if member.state is _DOWN:
             self._workers.release(member)
-        # It has entered or left the rotation, so waiting requests may belong elsewhere now.
-        self._scheduler.reschedule_all(now)
+        elif not self._core.pools.must_reschedule:  # else the dispatcher does that
+            self._scheduler.serve(member, now)

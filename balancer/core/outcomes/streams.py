@@ -26,10 +26,10 @@ from balancer.core.events import (
     StreamKept,
     WorkerReply,
 )
+from balancer.core.health.worker_ejection import update_record
 from balancer.core.outcomes.replies import Replies
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member
-from balancer.core.pools.worker_ejection import update_record
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
@@ -93,7 +93,7 @@ class Streams:
         if request is not None:
             request.stream = event.stream
             request.placement.must_run_alone = True
-            self._scheduler.schedule(request, now, is_new_to_queue=True)
+            self._scheduler.schedule(request, now)
 
     def on_chunk_asked(self, event: ChunkAsked, now: float) -> None:
         """Pass a client's request for the next chunk to the stream's worker, or refuse it."""
@@ -191,7 +191,6 @@ class Streams:
         elif event.reply.status == END_STATUS:
             self._on_ended(member, request, event, now)
         else:
-            enters_rotation = member.state in (State.OVERDUE, State.LAST_RESORT)
             self._keep_worker(member, held, now)
             self._note_progress(member, event, now)
             if request is None or stream is None:
@@ -201,8 +200,6 @@ class Streams:
                     (request.arrival.client, stream), HeldStream(member, held), now
                 )
                 self._requests.answer(request, event.worker, event.reply, held.terms.started_at)
-            if enters_rotation:  # waiting requests may belong elsewhere now
-                self._scheduler.reschedule_all(now)
 
     def _on_ended(
         self, member: Member, request: Request | None, event: ChunkArrived, now: float
@@ -256,7 +253,7 @@ class Streams:
         before = member.held
         assert before is not None
         terms = terms_of_closing(self._core.limits, now)
-        held = Assignment(before.requests, terms, instants(terms), before.is_last_resort, False)
+        held = Assignment(before.requests, terms, instants(terms), counts_as_sample=False)
         held.is_replaced = before.is_replaced
         self._attempts.hold(member, held)
         remaining_s = terms.timeout_s if terms.is_of_app else None

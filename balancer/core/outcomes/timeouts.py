@@ -24,7 +24,6 @@ from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal
 from balancer.core.requests.request_parts import Overrun
 from balancer.core.requests.requests import Requests
-from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.time_limits import instants
 
 LOOK_AGAIN_S = 1.0
@@ -35,16 +34,10 @@ class Timeouts:
     """Fails the attempts that take too long, and replaces or kills their workers."""
 
     def __init__(
-        self,
-        core: CoreState,
-        requests: Requests,
-        scheduler: Scheduler,
-        failover: Failover,
-        workers: Workers,
+        self, core: CoreState, requests: Requests, failover: Failover, workers: Workers
     ) -> None:
         self._core = core
         self._requests = requests
-        self._scheduler = scheduler
         self._failover = failover
         self._workers = workers
 
@@ -63,7 +56,7 @@ class Timeouts:
         if exceeds_task_limit:
             self._record_overrun(member, held)
         if exceeds_task_limit and member.can_be_killed:
-            self._end(member, Why.TIMEOUT, now)
+            self._workers.kill(member, Why.TIMEOUT, now)
             return
         if held.late_s is None:
             self._move_on(member, held, now)
@@ -90,7 +83,6 @@ class Timeouts:
         for request in self._requests.tried_by(member.worker, held):
             is_overdue = may_answer and now < request.deadline
             self._failover.fail_try(request, member, Why.TIMEOUT, now, is_overdue=is_overdue)
-        self._scheduler.must_reschedule = True
 
     def _replace_or_end(self, member: Member, held: Assignment, now: float) -> None:
         """Judge a late run by what is known now: whether a client still waits for it, and how long
@@ -101,7 +93,8 @@ class Timeouts:
         if now >= due.end_at and not is_awaited:
             # Other jobs have taken as long, so the log does not call this one a hang.
             is_usual = now - held.terms.started_at <= longest_s and not held.terms.is_of_app
-            self._end(member, Why.DIED, now, is_unneeded=held.terms.has_overtime and is_usual)
+            is_unneeded = held.terms.has_overtime and is_usual
+            self._workers.kill(member, Why.DIED, now, is_unneeded=is_unneeded)
             return
         due_at = due.replace_at
         if now >= due.replace_at:
@@ -119,8 +112,4 @@ class Timeouts:
         if any(lane.try_alarm is not None for lane in member.at_work()):
             member.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
         else:
-            self._end(member, Why.DIED, now)
-
-    def _end(self, member: Member, why: Why, now: float, *, is_unneeded: bool = False) -> None:
-        self._workers.kill(member, why, now, is_unneeded=is_unneeded)
-        self._scheduler.must_reschedule = True
+            self._workers.kill(member, Why.DIED, now)

@@ -14,8 +14,6 @@ the slot when it is ready, which retires the older one, or as soon as the older 
 A process with lanes is lost with all of them. Where another worker is killed for one request, only
 that lane is cancelled.
 
-Each of these events changes which workers there are, and so does the end of an ejection. So each
-handler ends by scheduling the waiting requests again; after ``kill`` its caller does that.
 ``pools/worker_states.py`` has the states, and ``replies.py`` handles the replies.
 """
 
@@ -45,8 +43,6 @@ from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.spare_slots import Spare
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.requests import Requests
-from balancer.core.scheduling.isolation import Isolation
-from balancer.core.scheduling.scheduler import Scheduler
 
 
 class Workers:
@@ -54,19 +50,10 @@ class Workers:
     slot's process, and is reused for the next one. A successor has its own. Its ``held`` says which
     requests the process runs."""
 
-    def __init__(
-        self,
-        core: CoreState,
-        requests: Requests,
-        scheduler: Scheduler,
-        failover: Failover,
-        isolation: Isolation,
-    ) -> None:
+    def __init__(self, core: CoreState, requests: Requests, failover: Failover) -> None:
         self._core = core
         self._requests = requests
-        self._scheduler = scheduler
         self._failover = failover
-        self._isolation = isolation
 
     # --- a worker comes ---------------------------------------------------------------------------
 
@@ -91,7 +78,6 @@ class Workers:
         if member.is_ours:
             ends_at = now + self._core.limits.first_ping_timeout_s
             member.alarm = self._core.timers.set(ends_at, HangConfirmed(event.worker))
-        self._scheduler.reschedule_all(now)
 
     def on_ready(self, event: WorkerReady, now: float) -> None:
         """Let a process take requests. If it is a successor, retire the older one."""
@@ -113,8 +99,6 @@ class Workers:
         lanes = [one.lanes for one in member.pool.members.values()]
         member.pool.concurrency = max([one.limit for one in lanes if one is not None], default=1)
         self._core.pools.move(member, Signal.READY)
-        self._isolation.serve(now)  # before the process is filled, perhaps with streams
-        self._scheduler.reschedule_all(now)
 
     def on_ejection_ended(self, event: EjectionEnded, now: float) -> None:
         """Let a worker take requests again that got none for a while because of its failures."""
@@ -122,7 +106,6 @@ class Workers:
         assert member is not None
         self._core.actions.append(Readmitted(event.worker, event.after_errors))
         self._core.pools.move(member, Signal.READMITTED)
-        self._scheduler.reschedule_all(now)
 
     # --- a worker is retired ----------------------------------------------------------------------
 
@@ -130,13 +113,11 @@ class Workers:
         """Remove a slot, and let its process finish its requests."""
         for member in self._core.pools.remove(slot):
             self._retire(member, now)
-        self._scheduler.reschedule_all(now)
 
     def on_slot_spare(self, slot: str, pool: Pool, state: Spare, now: float) -> None:
         """Do the same as for a retired slot, but let this one get a worker on demand."""
         for member in self._core.pools.make_spare(slot, pool, state):
             self._retire(member, now)
-        self._scheduler.reschedule_all(now)
 
     def _retire(self, member: Member, now: float) -> None:
         """Send a worker no new requests. Release it now if it has none, else after its reply."""
@@ -161,7 +142,7 @@ class Workers:
         for lane in member.at_work():
             assert lane.held is not None
             for request in self._requests.open_of(lane.held):
-                if lane.worker in request.runs.overdue and not request.history.has_hung:
+                if lane.worker in request.runs.overdue and not request.suspicion.has_hung:
                     request.placement.excluded -= {member.slot}
 
     def replace(self, holder: Member) -> None:
@@ -197,17 +178,15 @@ class Workers:
         why = Why.UNDELIVERED if event.undelivered else Why.DIED
         self._lose(member, why, now, is_silent=event.is_silent, undelivered=event.undelivered_lanes)
         self._promote_successor(event.worker.slot)
-        self._scheduler.reschedule_all(now)
 
     def on_slot_removed(self, slot: str, now: float) -> None:
         """Remove a slot at once, and treat its process as dead."""
         for member in self._core.pools.remove(slot):
             self._lose(member, Why.DIED, now)
-        self._scheduler.reschedule_all(now)
 
-    def kill(self, member: Member, why: Why, now: float, *, is_unneeded: bool) -> None:
+    def kill(self, member: Member, why: Why, now: float, *, is_unneeded: bool = False) -> None:
         """Have the worker killed, and treat it as dead from now on. If it is a lane, cancel only
-        its request. The caller must then schedule the waiting requests again."""
+        its request."""
         held = member.held
         requests = held.requests if held is not None else ()
         is_of_task = held is not None and held.terms.exceeds_task_limit(now)

@@ -14,12 +14,8 @@ class Assignment:
     """One request, or those of a batch in their order."""
     terms: Terms
     instants: Instants
-    is_last_resort: bool
-    """True if the worker was ejected when it got the requests."""
     counts_as_sample: bool = True
     """True if the time that this takes counts for the estimated time per request."""
-    is_suspect: bool = False
-    """True if the request has hung or killed other workers before."""
     late_s: float | None = None
     """Set when the attempt has timed out: how late the balancer has noticed that."""
     is_replaced: bool = False

@@ -30,7 +30,6 @@ class ServiceTime:
     """
 
     __slots__ = (
-        "_busy_s",
         "_deviation_s",
         "_latest_s",
         "_slowest_s",
@@ -42,7 +41,7 @@ class ServiceTime:
     def __init__(self) -> None:
         self.mean_s = 0.0
         """0 until the first reply."""
-        self._deviation_s = self._latest_s = self._slowest_s = self._busy_s = 0.0
+        self._deviation_s = self._latest_s = self._slowest_s = 0.0
         self._turn = self._until_sample = 0
 
     def should_sample(self, budget_s: float) -> bool:
@@ -55,13 +54,9 @@ class ServiceTime:
         self._until_sample = _SAMPLE_EVERY[self._turn % len(_SAMPLE_EVERY)]
         return True
 
-    def record(self, took_s: float | None, requests: int, elapsed_s: float) -> None:
-        """Update the average: this many requests took the handler ``took_s`` together (None if
-        unknown), and their reply came ``elapsed_s`` after they were sent."""
+    def record(self, took_s: float, requests: int) -> None:
+        """Update the average: this many requests took the handler ``took_s`` together."""
         gain = _GAIN
-        self._busy_s += (elapsed_s - self._busy_s) * (gain if self._busy_s else 1.0)
-        if took_s is None:
-            return
         # This runs for every request, and a comparison takes a fifth of the time of max().
         warm_s = took_s - WARM_UP_S if took_s > 2 * WARM_UP_S else took_s / 2
         if requests > 1:
@@ -83,11 +78,6 @@ class ServiceTime:
         0 if unknown. It assumes the slowest recent request, so that none waits behind a long
         one."""
         return int(DISPATCH_S / self._slowest_s) if self._slowest_s else 0
-
-    def expected_busy_s(self, requests: int) -> float:
-        """Return how long a worker is busy with this many requests, from dispatch to reply; 0 if
-        nothing is known."""
-        return max(self.mean_s * requests + DISPATCH_S, self._busy_s) if self.mean_s else 0.0
 
     def fit(self, budget_s: float) -> int:
         """Return how many requests a worker is expected to finish in ``budget_s``, at least one.

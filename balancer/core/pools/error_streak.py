@@ -1,11 +1,14 @@
-"""A worker's handler errors in a row, and its probation. ``outcomes/spoilt_workers.py`` has the
-rule."""
+"""A worker's handler errors in a row, and the tests of its probation.
+
+``health/failing_workers.py`` has the rule.
+"""
 
 PROBATION_FROM = 3
 """After this many errors in a row, a worker is on probation."""
 CLEAN_ROUND, MIXED_ROUND, SPOILT_FROM = 3, 1, 18
 """What a failed test counts if no other request of its round failed, and if at most half did. The
-sum makes a worker spoilt."""
+sum makes a worker spoilt. If both counted the same, bad requests would cost workers. If the second
+counted nothing, bad requests would hide a spoilt worker."""
 
 
 class ErrorStreak:
@@ -13,22 +16,18 @@ class ErrorStreak:
 
     def __init__(self) -> None:
         self.length = self.rounds = self.points = 0
-        self.others_lead = 0
-        """The successes of other workers, less the errors of those that are not on probation."""
-        self.lone_errors = 0
-        """Its errors since that number was last below 0."""
         self.passes_left = 0
         """How many requests go to other workers before this one gets the next as a test."""
         self.round_successes = self.round_errors = 0
-        """In the whole pool. The tests of other workers are no errors here."""
+        """Of the other workers. Their tests are no errors here."""
         self.key_hash: bytes | None = None
         """The session key of its latest request."""
         self._tested_hash: bytes | None = None
         self.has_own_session = False
         """True if that key prefers this worker."""
-        self.may_pause = True
-        """False from a pause until another worker has taken a request in its place."""
-        self.was_paused = self.is_replaced = False
+        self.pauses_end_at = 0.0
+        """From then on it is not paused in this round. The others may all have long jobs."""
+        self.is_replaced = False
         self.ejections = 0
         """Since the worker is spoilt."""
 
@@ -44,18 +43,16 @@ class ErrorStreak:
     def is_spoilt(self) -> bool:
         return self.points >= SPOILT_FROM
 
-    def record_error(self) -> None:
-        """Count an error of this worker. After a test, begin a round that is longer than the last,
-        so that bad requests in a steady rhythm do not fall on every test."""
+    def record_error(self, now: float, ejection_s: float) -> None:
+        """Count an error of this worker. After a test, begin a longer round."""
         # A worker may get the requests of only one session, and these may all be bad.
         is_same_session = self.key_hash is not None and self.key_hash == self._tested_hash
         errors_max = 0 if is_same_session else self.round_successes
         if self.is_test_due and self.round_errors <= errors_max:
             self.points += MIXED_ROUND if self.round_errors else CLEAN_ROUND
         self.length += 1
-        self.lone_errors += 1
-        self.round_errors += 1
         if self.is_test_due:
             self.passes_left = self.rounds = self.rounds + 1
+            self.pauses_end_at = now + ejection_s * self.rounds
             self.round_successes = self.round_errors = 0
             self._tested_hash = self.key_hash

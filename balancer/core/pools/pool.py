@@ -178,8 +178,6 @@ class Pool:
         """How many requests a worker takes at once; the highest number if they differ."""
         self.streaks: dict[Member, ErrorStreak] = {}
         """The workers whose latest answers were errors of the handler."""
-        self.needless_pauses = 0
-        self.successes_in_row = 0
         self.replaced_slots: set[str] = set()
         """The slots that have had no success since their worker was replaced as spoilt."""
         self.service = ServiceTime()
@@ -190,19 +188,25 @@ class Pool:
         """None while hedging is off."""
         self.batch_wait_alarm: Alarm | None = None
         """Due when the first request that waits to share a batch has waited long enough."""
-        self._unavailable: OutOfRotation | None = None
+        self.out_of_rotation: OutOfRotation | None = None
+        """The cache of ``unavailable``."""
 
     def unavailable(self) -> OutOfRotation:
         """Return the workers that get no requests now. The result is cached until one comes or
         goes."""
-        if self._unavailable is None:
-            self._unavailable = OutOfRotation(
+        if self.out_of_rotation is None:
+            self.out_of_rotation = OutOfRotation(
                 self._in_state(State.DOWN),
                 self._in_state(State.OVERDUE, State.CONNECTING, State.ASKED),
                 self._in_state(State.EJECTED),
                 self._in_state(State.LAST_RESORT),
             )
-        return self._unavailable
+        return self.out_of_rotation
+
+    @property
+    def has_lanes(self) -> bool:
+        bounds = self.settings.range
+        return self.concurrency > 1 or (bounds is not None and bounds.concurrency > 1)
 
     def count_spare_lanes(self) -> int:
         """Return how many requests the workers of the spare slots will take at once."""
@@ -216,10 +220,6 @@ class Pool:
 
     def _in_state(self, *states: State) -> tuple[Member, ...]:
         return tuple(member for member in self.members.values() if member.state in states)
-
-    def invalidate_unavailable(self) -> None:
-        """Clear the cached list of workers that get no requests, after one has changed state."""
-        self._unavailable = None
 
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
@@ -243,6 +243,9 @@ class Pools:
         """True if some pool overflows into another."""
         self.have_range = False
         """True if some pool has a range, or has had one."""
+        self.must_reschedule = False
+        """True if waiting requests may belong elsewhere now. Each change of the pools sets this,
+        except that of a worker between idle and busy. The dispatcher acts on it after the event."""
         self.arrange(names, settings)
         self._members: dict[str, Member] = {}
         self._newest: dict[str, int] = {}
@@ -282,12 +285,17 @@ class Pools:
         order = dict.fromkeys([*wanted, *known])
         self._pools = {name: known.get(name) or Pool(name) for name in order}
         self._configured = wanted
+        self.must_reschedule = True
         self.update_order()
         for pool in [self._pools[name] for name in wanted]:
             pool.settings = settings.get(pool.name) or PoolSettings()
             pool.overflow = self._pools.get(pool.settings.overflow or "")
         self.have_overflow = any(pool.overflow is not None for pool in self.order)
         self.have_range |= any(pool.settings.range is not None for pool in self.order)
+
+    def _note_change(self, pool: Pool) -> None:
+        pool.out_of_rotation = None
+        self.must_reschedule = True
 
     def named(self, name: str) -> Pool:
         return self._pools[name]
@@ -314,19 +322,20 @@ class Pools:
             if slot in pool.spares:
                 pool.spares[slot] = Spare.STARTING
                 pool.backlog = None  # with one more worker it may keep up
-            pool.invalidate_unavailable()
+            self._note_change(pool)
 
     def remove(self, slot: str) -> list[Member]:
         """Remove a worker from its pool. Return it and its replacements for the caller to end."""
         if self.have_range:
             for pool in self._pools.values():
-                pool.spares.pop(slot, None)
+                if pool.spares.pop(slot, None) is not None:
+                    self._note_change(pool)
         member = self._members.pop(slot, None)
         if member is None:
             return []
         del member.pool.members[slot]
         member.pool.replaced_slots.discard(slot)
-        member.pool.invalidate_unavailable()
+        self._note_change(member.pool)
         self._newest.pop(slot, None)
         successors = list(self.successors(slot))
         for successor in successors:
@@ -337,6 +346,7 @@ class Pools:
         """Do the same as ``remove``, but let the slot get a worker on demand."""
         members = self.remove(slot)
         pool.spares[slot] = state
+        self._note_change(pool)
         self.have_range = True
         return members
 
@@ -383,7 +393,7 @@ class Pools:
         del self._aside[successor.worker]
         self._members[older.slot] = successor
         older.pool.members[older.slot] = successor
-        older.pool.invalidate_unavailable()
+        self._note_change(older.pool)
         return older
 
     def keep_aside(self, member: Member) -> None:
@@ -480,7 +490,7 @@ class Pools:
         """Update the pool's counts of usable and paused workers after a worker changed state. A
         change between idle and busy does not need this."""
         pool = member.pool
-        pool.invalidate_unavailable()
+        self._note_change(pool)
         if before in IN_ROTATION:
             pool.serving -= 1
         elif before is State.EJECTED:

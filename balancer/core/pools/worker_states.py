@@ -29,7 +29,7 @@ to those. A worker in these two states is *in rotation*: requests wait for it. :
 - DRAINING: the worker finishes what it has, because the launcher has replaced its process, or has
   drained or retired its slot.
 - ASKED: in a pool with a range, an IDLE worker is asked whether it can stop
-  (``scheduling/scaling.py``). It is RETIRED if so, and else READY again.
+  (``scaling.py``). It is RETIRED if so, and else READY again.
 
 YIELDED is a chunk of a stream. It makes the worker BUSY until the stream ends, unless it is
 DRAINING.
@@ -41,7 +41,7 @@ makes it OVERDUE while its event loop is blocked, or because it is closing.
 
 ``outcomes/workers.py`` gives the signals for processes that come and go, ``scheduling/attempts.py``
 gives FORWARDED, ``outcomes/replies.py`` REPLIED and ``outcomes/timeouts.py`` TIMED_OUT. EJECTED
-comes from ``worker_ejection.py``, READMITTED when the pause ends, and YIELDED from
+comes from ``health/``, READMITTED when the pause ends, and YIELDED from
 ``outcomes/streams.py``.
 
 Each request has a state machine of its own (``requests/request_lifecycle.py``). FORWARDED makes the

@@ -37,14 +37,18 @@ def record_failure(
     # In a batch or beside other lanes, another request may be the cause.
     is_to_blame = not runs.was_shared and not is_silent
     is_strike = is_to_blame and why in STRIKES and not is_overdue
-    has_killed = is_to_blame and why is Why.DIED
+    is_death = why is Why.DIED and not is_silent and (is_to_blame or worker.lane > 0)
+    suspicion = request.suspicion
+    request.suspicion = replace(
+        suspicion,
+        deaths=suspicion.deaths + int(is_death),
+        has_hung=suspicion.has_hung or (is_to_blame and why is Why.TIMEOUT),
+        strikes=suspicion.strikes + int(is_strike),
+    )
     request.history = replace(
         history,
         tried=(*_without_hedge(history.tried, worker.slot), FailedTry(worker.slot, why, took_s)),
         may_have_run=history.may_have_run or why in MAY_HAVE_RUN,
-        strikes=history.strikes + 1 if is_strike else history.strikes,
-        has_hung=history.has_hung or (is_to_blame and why is Why.TIMEOUT),
-        killed_at=runs.started_at + took_s if has_killed else history.killed_at,
     )
 
     placement.must_run_alone = placement.must_run_alone or request.history.may_have_run
@@ -65,6 +69,13 @@ def record_slow(request: Request, worker: WorkerId, slow_s: float) -> None:
     request.runs.beside = RunningTry(worker, request.runs.started_at)
     tried = (*request.history.tried, FailedTry(worker.slot, Why.HEDGED, slow_s))
     request.history = replace(request.history, tried=tried)
+
+
+def record_not_begun(request: Request, worker: WorkerId) -> None:
+    """Record that a process with lanes has turned the request away, because it closes or has read
+    the request too late. So the request has not blocked it, and may go to its slot again."""
+    request.placement.excluded -= {worker.slot}
+    request.suspicion = replace(request.suspicion, may_have_blocked=False)
 
 
 def record_returned_none(
@@ -91,7 +102,7 @@ def record_overdue_ended(request: Request, worker: WorkerId, why: Why, *, is_alo
     if is_alone:
         request.placement.excluded -= {worker.slot}  # as after any death: a new process may succeed
     if is_alone and is_late_strike(request.history, why):
-        request.history = replace(request.history, strikes=request.history.strikes + 1)
+        request.suspicion = replace(request.suspicion, strikes=request.suspicion.strikes + 1)
     if why is Why.DIED:
         tried = tuple([_died(one, worker.slot) for one in request.history.tried])
         request.history = replace(request.history, tried=tried)

@@ -16,8 +16,6 @@ SHARE = 16
 """Each lower priority goes first once in so many times, so that none waits for ever."""
 
 _PRIORITIES = 3
-_LAST = 2 * _PRIORITIES
-"""The urgency of those that wait behind all others."""
 
 
 class PoolQueue:
@@ -26,12 +24,12 @@ class PoolQueue:
     __slots__ = ("by_urgency", "length", "order", "orders")
 
     def __init__(self) -> None:
-        parts = tuple([RoundRobin() for _ in range(_LAST + 1)])
+        parts = tuple([RoundRobin() for _ in range(2 * _PRIORITIES)])
         self.by_urgency = parts
-        """The retries and the untried requests of each priority, then the deferred suspects."""
+        """The retries and the untried requests of each priority."""
         orders = [parts] * SHARE
         orders[SHARE // 2 - 1] = parts[2:4] + parts[:2] + parts[4:]
-        orders[SHARE - 1] = parts[4:6] + parts[:4] + parts[6:]
+        orders[SHARE - 1] = parts[4:6] + parts[:4]
         self.orders = cycle(orders)
         self.order = next(self.orders)
         """The same parts, in the order in which the next idle worker looks for a request."""
@@ -63,9 +61,7 @@ class PoolQueue:
 
 def urgency(request: Request) -> int:
     """Return a request's rank in the queue, lowest first: by priority, and retries before new
-    requests. Requests that are held back because they may kill workers come last."""
-    if request.waits.is_last:
-        return _LAST
+    requests."""
     rank_of_retries = 2 * request.arrival.priority
     return rank_of_retries if request.runs.attempts else rank_of_retries + 1
 
@@ -100,15 +96,6 @@ class RoundRobin:
         """Yield one sender's waiting requests from ``first`` on, if the worker may take them."""
         own = chain((first,), self._further.get((first.arrival.client, first.arrival.sender), ()))
         return own if member is None else _allowed(own, member)
-
-    def count_ahead(self, request: Request) -> int:
-        """Return how many requests would have their turn before a new one, at least."""
-        senders = self.clients.get(request.arrival.client, {})
-        turns = len(senders) + len(
-            self._further.get((request.arrival.client, request.arrival.sender), ())
-        )
-        others = [one for one in self.clients.values() if one is not senders]
-        return turns + sum([min(len(one), turns + 1) for one in others])
 
     def add(self, request: Request) -> None:
         """Queue a request behind the other waiting requests of the same sender."""

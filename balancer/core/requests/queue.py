@@ -1,15 +1,16 @@
 """Queue the waiting requests by pool and priority, and check the queue's limits.
 
-A retry waits ahead of the untried requests of its priority, but a deferred suspect waits behind
-all. The limits are checked when a request joins.
+A retry waits ahead of the untried requests of its priority. The limits are checked when a request
+joins.
 """
 
 from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 
+from balancer.core.core_state import CoreState
 from balancer.core.events import RequestId
 from balancer.core.limits import Limits
-from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.pool import Member, Pool
 from balancer.core.requests.fair_order import PoolQueue, RoundRobin, urgency
 from balancer.core.requests.request_lifecycle import Request
 
@@ -83,14 +84,6 @@ class Queue:
         if queue is not None:
             queue.order = next(queue.orders)
 
-    def reorder(self, request: Request) -> None:
-        """Move a queued request whose urgency has changed behind the others of that urgency."""
-        part = self.places[request.id]
-        part.remove(request, False)
-        part = self._holder(part).by_urgency[urgency(request)]
-        part.add(request)
-        self.places[request.id] = part
-
     def _holder(self, part: RoundRobin) -> PoolQueue:
         return next(queue for queue in self._queues.values() if part in queue.by_urgency)
 
@@ -113,8 +106,12 @@ class Queue:
                 return requests[:fitting]
         return requests
 
-    def has_room_for(self, request: Request, limits: Limits, pools: Pools) -> bool:
+    def has_room_for(self, request: Request, core: CoreState) -> bool:
         """Return True if the queue's limits leave room for this request."""
+        if request.runs.overdue:
+            return True  # a worker may still answer, and such requests are as few as the workers
+        limits = core.limits
+        pools = core.pools
         size_bytes = self.size_bytes + request.arrival.size_bytes
         # Retries may exceed the limits by what the workers can hold, so that a few deaths cause no
         # refusals. Without a bound, a worker that declines everything would fill the queue forever.
@@ -141,11 +138,6 @@ class Queue:
         queue = self._queues.get(pool.name if pool is not None else None)
         return queue.length if queue is not None else 0
 
-    def count_ahead(self, request: Request, pool: Pool) -> int:
-        """Return how many requests of its priority would go before a new one, at least."""
-        queue = self._queues.get(pool.name)
-        return queue.by_urgency[urgency(request)].count_ahead(request) if queue is not None else 0
-
     def take_all(self) -> list[Request]:
         """Empty the queue, and return its requests in the order in which to schedule them again."""
         queues = [queue for queue in self._queues.values() if queue.length]
@@ -153,8 +145,7 @@ class Queue:
         if len(queues) > 1:
             requests = self._merge(requests)
         else:  # only the first has its turn now, which may be that of a lower priority
-            turns = 1 if requests and not requests[0].waits.is_last else 0
-            requests[turns:] = sorted(requests[turns:], key=urgency)
+            requests[1:] = sorted(requests[1:], key=urgency)
         for queue in queues:
             queue.clear()
         self.places.clear()

@@ -16,9 +16,9 @@ and it ends in exactly one of three::
 
 QUEUED means that no attempt is running within its time. The request waits for a busy worker, for
 the replacement of a dead one, or for the delay after a handler's ``Retry``. It takes an idle worker
-at once, unless it waits for a batch to fill or is deferred as a suspect. TRYING means that a worker
-has the request, and that its attempt has not timed out. A hedged request stays TRYING until both of
-its attempts have failed.
+at once, unless it waits for a batch to fill or is held back as a suspect. TRYING means that a
+worker has the request, and that its attempt has not timed out. A hedged request stays TRYING until
+both of its attempts have failed.
 
 The steps, and who takes them:
 
@@ -50,6 +50,7 @@ from balancer.core.limits import Limits
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.session_affinity import Affinity
 from balancer.core.requests.request_parts import NO_FAILURES, NO_WAITS, Placement, Runs
+from balancer.core.requests.suspicion import NO_SUSPICION
 
 
 class Phase(StrEnum):
@@ -91,7 +92,7 @@ _FORWARDED = Step.FORWARDED
 
 class Request:
     """A client's request, and what has happened to it so far. Its parts are defined in
-    ``request_parts.py``."""
+    ``request_parts.py`` and ``suspicion.py``."""
 
     __slots__ = (
         "arrival",
@@ -103,6 +104,7 @@ class Request:
         "placement",
         "runs",
         "stream",
+        "suspicion",
         "waits",
     )
 
@@ -131,6 +133,8 @@ class Request:
         """Its attempts, and which workers have it now."""
         self.history = NO_FAILURES
         """What went wrong in earlier attempts."""
+        self.suspicion = NO_SUSPICION
+        """What harm it may have done to workers."""
 
     def move(self, step: Step) -> None:
         """Change the phase as TRANSITIONS says."""
@@ -163,12 +167,6 @@ class Request:
         has ended: it must not run twice, or as many workers run it as may."""
         overdue = self.runs.overdue
         return bool(overdue) and (self.placement.is_final or len(overdue) >= self.runs.limit)
-
-    @property
-    def last_chance_at(self) -> float:
-        """Return the latest instant at which an attempt can start and still get its full timeout.
-        Return the deadline if a worker may still answer late."""
-        return self.deadline if self.runs.overdue else self.deadline - self.runs.try_timeout_s
 
     def wait_ends_at(self, since: float, wait_s: float) -> float:
         """Return when an optional wait ends, such as for a batch or a preferred worker. The wait

@@ -23,7 +23,6 @@ class Placement:
         "is_final",
         "lost_hosts",
         "must_run_alone",
-        "needs_own_process",
         "pools",
     )
 
@@ -37,8 +36,6 @@ class Placement:
         self.must_run_alone = must_run_alone
         """True if the request must not share a batch: it is marked ``once`` or ``exclusive``, it
         begins a stream, or its next failure must certainly be its own."""
-        self.needs_own_process = False
-        """True if a worker with lanes may run no other request beside it (``isolation.py``)."""
         self.excluded = _NONE
         """Slots that would only fail or decline again."""
         self.excluded_pools = _NONE
@@ -50,9 +47,7 @@ class Placement:
 
     def may_go_to(self, member: Member) -> bool:
         """Return True if this worker may take the request from the queue: it has not failed or
-        declined it, and the request waits neither for its session's worker nor to run alone."""
-        if self.needs_own_process and member.lanes is not None:
-            return False
+        declined it, and the request does not wait for its session's worker."""
         is_allowed = self.affinity is None or self.affinity.allows(member.slot)
         return is_allowed and member.slot not in self.excluded
 
@@ -64,11 +59,6 @@ class Waits(NamedTuple):
     """Ends the wait for a first worker, after ``queue_timeout_s``."""
     grace_alarm: Alarm | None = None
     """Ends the wait for a dead worker to come back, or the delay after a ``Retry``."""
-    is_deferred: bool = False
-    """True while the request lets others go first, because it may kill or hang workers."""
-    is_last: bool = False
-    """True while it is also queued behind all others. When this ends, the request is again ahead of
-    the untried ones of its priority, like any retry."""
 
 
 NO_WAITS = Waits()
@@ -83,8 +73,7 @@ class RunningTry(NamedTuple):
 
 
 class Runs:
-    """A request's attempts: how long each may take, and which workers have the request now. There
-    are several after a hedge or a timeout."""
+    """A request's attempts, and which workers have it now: several after a hedge or a timeout."""
 
     __slots__ = (
         "attempts",
@@ -93,14 +82,12 @@ class Runs:
         "overdue",
         "own_try_timeout_s",
         "started_at",
-        "try_timeout_s",
         "was_shared",
         "worker",
     )
 
     def __init__(self, usual_s: float, own_s: float | None) -> None:
         """``usual_s`` is the cluster's timeout for an attempt, and ``own_s`` the client's."""
-        self.try_timeout_s = own_s or usual_s
         self.own_try_timeout_s = own_s if own_s and own_s != usual_s else None
         """Set if the client asked for another timeout than the cluster's."""
         self.attempts = 0
@@ -166,16 +153,6 @@ class History:
     tried: tuple[FailedTry, ...] = ()
     """The client gets this list."""
     may_have_run: bool = False
-    strikes: int = 0
-    """How many workers the request has killed or hung while they had no other request."""
-    has_hung: bool = False
-    """True if an attempt has timed out at a worker that had no other request."""
-    killed_at: float = 0.0
-    """When a worker died that had no other request; 0.0 if none did."""
-    lost_processes: int = 0
-    """How many workers with lanes have died with the request, whatever the cause."""
-    has_blocked: bool = False
-    """True if the request has blocked the event loop of a worker with lanes."""
     overrun: Overrun | None = None
     """The latest attempt that the limit of a task has ended. Its process ends with it, so the
     request then has the same retries as after a death."""
@@ -184,12 +161,6 @@ class History:
     handler that is asked later returns a value."""
     returned_nothing: tuple[str, ...] = ()
     """The slots that returned None, though their handlers return values for others."""
-
-    @property
-    def is_suspect(self) -> bool:
-        """Return True if the request may be the cause of its workers' failures. One timeout or two
-        deaths are enough for that."""
-        return self.strikes > 1 or self.has_hung
 
 
 NO_FAILURES = History()

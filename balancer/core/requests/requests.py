@@ -29,7 +29,6 @@ from balancer.core.requests.once_ids import OnceIds
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Phase, Request, Step
 from balancer.core.requests.retry_budget import RetryBudget
-from balancer.core.requests.suspect_requests import Suspects
 
 _NIL = WorkerReply(Outcome.ANSWER, 200, b"\xc0")
 """The answer if the work was done by a handler that returns nothing."""
@@ -50,7 +49,6 @@ class Requests:
         self.routes = Routes(core.pools.order)
         self.budget = RetryBudget(core)
         self.once_ids = OnceIds(core)
-        self.suspects = Suspects(core)
         self.is_draining = False
         """True if new requests are refused."""
         self.must_read_clients = False
@@ -241,8 +239,6 @@ class Requests:
         if arrival.once and not (step is _ANSWERED or request.history.may_have_run or was_trying):
             self.once_ids.forget(request)
         del self._core.open_requests[request.id]
-        if request.history.is_suspect:
-            self.suspects.forget(request)
         of_client = self._clients[arrival.client]
         del of_client[request.id]
         if not of_client:

@@ -65,4 +65,4 @@ def costs_budget(request: Request, why: Why) -> bool:
         return False
     if why is Why.TIMEOUT and request.history.overrun is None:
         return True
-    return why in STRIKES and request.history.strikes > 1
+    return why in STRIKES and request.suspicion.strikes > 1

@@ -32,7 +32,7 @@ class Arrivals:
         """Accept and schedule a new request, or refuse it."""
         request = self._requests.admit(event, now)
         if request is not None:
-            self._scheduler.schedule(request, now, is_new_to_queue=True)
+            self._scheduler.schedule(request, now)
 
     def on_requests(self, event: RequestsArrived, now: float) -> None:
         """Accept and schedule requests that arrived together.
@@ -61,7 +61,7 @@ class Arrivals:
             pool = self._shared_queue_for(left, choice)
             joining = queue.first_with_room(left, self._core.limits) if pool is not None else []
             if pool is None or not joining:
-                self._scheduler.apply_choice(choice, left.pop(0), now, is_new_to_queue=True)
+                self._scheduler.schedule(left.pop(0), now)
                 continue
             self._scheduler.enqueue(pool, joining, now)
             if pool is not choice:
@@ -72,7 +72,7 @@ class Arrivals:
         """Return the pool in whose queue these new requests can all wait, or None if the first
         request must be scheduled separately."""
         if isinstance(choice, Pool):
-            return choice if choice.backlog is None else None
+            return choice
         if isinstance(choice, Member) and choice.state is _IDLE:
             return choice.pool if may_share(requests, choice.pool, self._core.limits) else None
         return None

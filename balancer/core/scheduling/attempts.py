@@ -16,7 +16,7 @@ from balancer.core.events import (
     TryTimedOut,
     Why,
 )
-from balancer.core.outcomes.spoilt_workers import SpoiltWorkers
+from balancer.core.health.failing_workers import FailingWorkers
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import Signal, State
@@ -37,9 +37,9 @@ _WITHOUT_WORK = {Why.UNDELIVERED, Why.EMPTY, Why.RETRY}
 class Attempts:
     """Starts attempts: creates the action that sends requests to a worker, and sets their timer."""
 
-    def __init__(self, core: CoreState, requests: Requests, spoilt: SpoiltWorkers) -> None:
+    def __init__(self, core: CoreState, requests: Requests, failing: FailingWorkers) -> None:
         self._core = core
-        self._spoilt = spoilt
+        self._failing = failing
         self._requests = requests
 
     def start(self, request: Request, member: Member, now: float) -> None:
@@ -58,7 +58,7 @@ class Attempts:
         if forward.attempt == 1:
             self._requests.budget.record_first_tries(now, 1)
         self._core.actions.append(forward)
-        self._occupy(member, held, now)
+        self._occupy(member, held)
         if member.pool.hedge_rules is not None:
             member.pool.hedge_rules.begin_try(member.pool.name, now, self._core.timers)
 
@@ -72,14 +72,13 @@ class Attempts:
         forward = self._begin(request, member, held)
         request.runs.select_try(slow.worker)  # if both fail, it is listed first
         self._core.actions.append(Hedge(forward, slow.worker, slow_s, request.arrived_at))
-        self._occupy(member, held, now)
+        self._occupy(member, held)
 
     def ask_next(self, request: Request, member: Member, now: float) -> None:
         """Ask the worker for the next chunk of its stream."""
         before = member.held
         assert before is not None
         held = self._assignment((request,), member, now, before.counts_as_sample)
-        held.is_last_resort = before.is_last_resort
         held.is_replaced = before.is_replaced
         self._core.actions.append(Continue(self._begin(request, member, held)))
         self.hold(member, held)
@@ -91,13 +90,13 @@ class Attempts:
         tries = tuple([self._begin(request, member, held) for request in requests])
         self._requests.budget.record_first_tries(now, [one.attempt for one in tries].count(1))
         self._core.actions.append(ForwardBatch(member.worker, tries))
-        self._occupy(member, held, now)
+        self._occupy(member, held)
 
     def _lane_of(self, member: Member) -> Member:
         """Return the lane for a new attempt. A process that is the last resort of a request returns
         to the rotation, because that request may be a stream that never ends."""
         if member.state is _EJECTED:
-            self._spoilt.readmit(member)
+            self._failing.readmit(member)
         return self._core.pools.free_lane(member)
 
     def _assignment(
@@ -124,10 +123,7 @@ class Attempts:
             is_next_chunk,
         )
         due = instants(terms, member.pool.longest_job.took_s(now))
-        held = Assignment(ids, terms, due, member.state is _EJECTED, counts_as_sample)
-        if request.runs.attempts:
-            held.is_suspect = request.history.is_suspect
-        return held
+        return Assignment(ids, terms, due, counts_as_sample)
 
     def _begin(
         self, request: Request, member: Member, held: Assignment, wants_time: bool = False
@@ -158,21 +154,16 @@ class Attempts:
         if affinity is not None:
             self._core.timers.cancel(affinity.alarm)
             affinity.reset(may_wait=False)
-        if waits.is_deferred:
-            self._requests.suspects.stop_deferring(request)
 
-    def _occupy(self, member: Member, held: Assignment, now: float) -> None:
+    def _occupy(self, member: Member, held: Assignment) -> None:
         """Mark the worker as busy."""
         if member.alarm is not None:
             self._core.timers.cancel(member.alarm)
             member.alarm = None
         self.hold(member, held)
         self._core.pools.move(member, _FORWARDED)
-        pool = member.pool
-        if pool.streaks:
-            self._spoilt.record_attempt(self._requests[held.requests[0]], member.process)
-        if pool.backlog is not None:
-            pool.backlog.starts.extend([now] * len(held.requests))
+        if member.pool.streaks:
+            self._failing.record_attempt(self._requests[held.requests[0]], member.process)
 
     def hold(self, member: Member, held: Assignment) -> None:
         """Record what the worker runs now, and set the timer for its first instant."""

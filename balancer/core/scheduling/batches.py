@@ -15,7 +15,8 @@ arrive together, 0.2 ms of work are not divided further, even if other workers a
 from collections.abc import Sequence
 from math import inf
 
-from balancer.core.events import Batching
+from balancer.core.core_state import CoreState
+from balancer.core.events import Batching, BatchWaitEnded
 from balancer.core.limits import Limits
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import State
@@ -29,6 +30,63 @@ _WHOLE = Batching.WHOLE
 _GROUP_MIN = 3
 """Only groups of this size share a worker while another is idle. Two requests are done sooner by
 two workers, with a processor each: measured, a fifth more requests."""
+
+
+class Batches:
+    """Decides which waiting requests an idle worker gets now, and which wait for more."""
+
+    def __init__(self, core: CoreState, queue: Queue) -> None:
+        self._core = core
+        self._queue = queue
+
+    def may_wait(self, request: Request, member: Member) -> bool:
+        """Return True if the request is to be queued for a batch, although this worker is idle."""
+        limits = self._core.limits
+        if not limits.batch_wait_s or limits.batch_max == 1:
+            return False
+        is_whole = member.batching is _WHOLE and member.state is State.IDLE
+        return is_whole and not request.placement.must_run_alone
+
+    def next_for(self, member: Member, now: float) -> list[Request]:
+        """Return the requests whose turn it is at this worker, if any. They stay in the queue."""
+        limits = self._core.limits
+        queue = self._queue
+        first = (
+            self._first_after_wait(member, now) if limits.batch_wait_s else queue.first_for(member)
+        )
+        if first is None:
+            return []
+        if limits.batch_max == 1:
+            return [first]
+        return [first, *_rest_of_batch(first, member, queue, limits, now)]
+
+    def _first_after_wait(self, member: Member, now: float) -> Request | None:
+        """Return the first request for this worker once a batch is full or a wait is over. Until
+        then, return None and set the timer for that."""
+        limits = self._core.limits
+        pool = member.pool
+        is_open = member.batching is _WHOLE and self._queue.count_in(pool) < limits.batch_max
+        first: Request | None = None
+        for request in self._queue.all_for(member):
+            first = first or request
+            if request.placement.must_run_alone:
+                return request
+            if not is_open or now >= _wait_ends_at(request, limits):
+                return first
+            self.set_timer(request, pool)
+        return None
+
+    def set_timer(self, request: Request, pool: Pool) -> None:
+        """Have the pool's queue checked when the request has waited long enough for a batch."""
+        ends_at = _wait_ends_at(request, self._core.limits)
+        alarm = pool.batch_wait_alarm
+        if alarm is None or not alarm.is_set or ends_at < alarm.when:
+            self._core.timers.cancel(alarm)
+            pool.batch_wait_alarm = self._core.timers.set(ends_at, BatchWaitEnded(pool.name))
+
+
+def _wait_ends_at(request: Request, limits: Limits) -> float:
+    return request.wait_ends_at(request.arrived_at, limits.batch_wait_s)
 
 
 def may_share(requests: Sequence[Request], pool: Pool, limits: Limits) -> bool:
@@ -45,7 +103,7 @@ def may_share(requests: Sequence[Request], pool: Pool, limits: Limits) -> bool:
     )
 
 
-def rest_of_batch(
+def _rest_of_batch(
     first: Request, member: Member, queue: Queue, limits: Limits, now: float
 ) -> list[Request]:
     """Return the waiting requests that join ``first`` in one batch for a worker, in order.
@@ -53,7 +111,7 @@ def rest_of_batch(
     The queue is not searched. The batch ends before the first request that cannot join it, so no
     request overtakes another.
     """
-    if limits.batch_max == 1 or member.batching is _NONE or first.placement.must_run_alone:
+    if member.batching is _NONE or first.placement.must_run_alone:
         return []
     if member.batching is _EACH and not member.pool.service.fits_two(limits.batch_budget_s):
         return []
@@ -68,7 +126,7 @@ def rest_of_batch(
         return []
     found: list[Request] = []
     size_bytes = first.arrival.size_bytes
-    try_timeout_s = first.runs.try_timeout_s
+    own_try_timeout_s = first.runs.own_try_timeout_s
     line = queue.all_for(member)
     for other in line:
         if other is first:
@@ -79,7 +137,7 @@ def rest_of_batch(
             len(found) + 1 >= most
             or size_bytes > limits.max_body_bytes
             or other.placement.must_run_alone
-            or other.runs.try_timeout_s != try_timeout_s
+            or other.runs.own_try_timeout_s != own_try_timeout_s
             or other.is_too_late_to_try(now, limits)
             or (has_tasks and member.task_timeout_s(other.arrival.route) < inf)
         ):
@@ -111,28 +169,3 @@ def _requests_max(member: Member, waiting: int, limits: Limits) -> int:
 
 def _share(waiting: int, workers: int) -> int:
     return -(-waiting // workers)
-
-
-def may_wait_for_batch(request: Request, member: Member, limits: Limits) -> bool:
-    """Return True if the request is to be queued for a batch, although this worker is idle."""
-    if not limits.batch_wait_s or limits.batch_max == 1:
-        return False
-    is_whole = member.batching is _WHOLE and member.state is State.IDLE
-    return is_whole and not request.placement.must_run_alone
-
-
-def should_wait_for_batch(
-    request: Request, member: Member, queue: Queue, limits: Limits, now: float
-) -> bool:
-    """Return True if this queued request should wait for others to share a batch."""
-    return (
-        member.batching is Batching.WHOLE
-        and now < batch_wait_deadline(request, limits)
-        and not request.placement.must_run_alone
-        and queue.count_in(member.pool) < limits.batch_max
-    )
-
-
-def batch_wait_deadline(request: Request, limits: Limits) -> float:
-    """Return when a queued request stops waiting for others to fill a batch."""
-    return request.wait_ends_at(request.arrived_at, limits.batch_wait_s)

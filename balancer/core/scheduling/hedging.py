@@ -13,18 +13,14 @@ from balancer.core.pools.pool import Member, Pool
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
-from balancer.core.scheduling.scheduler import Scheduler
 
 
 class Hedging:
     """Finds slow attempts in all pools, and sends their requests to a second worker."""
 
-    def __init__(
-        self, core: CoreState, requests: Requests, scheduler: Scheduler, attempts: Attempts
-    ) -> None:
+    def __init__(self, core: CoreState, requests: Requests, attempts: Attempts) -> None:
         self._core = core
         self._requests = requests
-        self._scheduler = scheduler
         self._attempts = attempts
         self.reconfigure(0.0)
 
@@ -40,8 +36,6 @@ class Hedging:
                 self._look(pool, pool.hedge_rules, now)
 
     def on_due(self, event: HedgeDue, now: float) -> None:
-        if self._scheduler.must_reschedule:
-            self._scheduler.reschedule_all(now)  # what waits goes first
         for pool in self._core.pools:
             if pool.name == event.pool and pool.hedge_rules is not None:
                 self._look(pool, pool.hedge_rules, now)
@@ -94,8 +88,8 @@ def _may_be_hedged(request: Request) -> bool:
     arrival = request.arrival
     placement = request.placement
     is_first = not request.runs.overdue and all(one.why is not Why.HEDGED for one in history.tried)
-    is_harmless = not (history.strikes or history.has_hung or arrival.once or arrival.exclusive)
-    is_harmless = is_harmless and not placement.needs_own_process
+    is_risky = request.suspicion.is_suspect or request.suspicion.strikes > 0
+    is_harmless = not (is_risky or arrival.once or arrival.exclusive)
     return is_first and is_harmless and placement.affinity is None and len(placement.pools) > 0
 
 

@@ -68,5 +68,4 @@ def may_overflow(request: Request, pool: Pool) -> bool:
     affinity = placement.affinity
     if affinity is not None and affinity.may_wait and not request.runs.attempts:
         return False
-    is_suspect = request.waits.is_deferred or placement.needs_own_process
-    return pool.name not in placement.excluded_pools and not is_suspect
+    return pool.name not in placement.excluded_pools and not request.suspicion.is_suspect

@@ -6,11 +6,9 @@ A pool is behind from the moment that work is wasted: a request waited for more 
 time, and its deadline passed while a worker ran it. That lasts until a free worker finds no request
 with a similar timeout: up to twice the missed one. Meanwhile no such request is to wait for more
 than half of its time. If one waits for most of that and still misses its deadline in a worker, the
-share is halved again.
+share is halved again, or jobs that need more than half of their time would never finish.
 
 - A free worker refuses the requests that have waited longer, but never the last one of a priority.
-- A new request is refused at once if more of its priority wait ahead of it than the workers have
-  just begun in such a time, provided that this was one for each worker or more.
 - A request that may have run is never refused like this.
 - With a ``sticky_wait`` above half of the timeout, a pool stays behind while any request waits.
 
@@ -38,7 +36,7 @@ def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now:
         return
     if Spare.STARTING in member.pool.spares.values():
         return  # the pool grows before it sheds
-    backlog = member.pool.backlog or Backlog(now)
+    backlog = member.pool.backlog or Backlog()
     if backlog.record_miss(request.runs.started_at - request.arrived_at, request.timeout_s):
         member.pool.backlog = backlog
     end_backlog_if_idle(member.pool, queue, core.limits)
@@ -54,11 +52,11 @@ def end_backlog_if_idle(pool: Pool, queue: Queue, limits: Limits) -> None:
             pool.backlog = None
 
 
-def has_waited_too_long(
-    request: Request, pool: Pool, waiting: Iterable[Request], now: float
+def sheds(
+    request: Request, pool: Pool, waiting: Iterable[Request], requests: Requests, now: float
 ) -> bool:
-    """Return True if this request is to be shed, so that a free worker takes another of its
-    priority. ``waiting`` are the requests that the worker could take."""
+    """Refuse the request and return True if it has waited too long, so that a free worker takes
+    another of its priority. ``waiting`` are the requests that the worker could take."""
     backlog = pool.backlog
     if backlog is None:
         return False
@@ -69,24 +67,8 @@ def has_waited_too_long(
     waited_s = now - request.arrived_at
     if request.history.may_have_run or waited_s <= backlog.share * request.timeout_s:
         return False
-    others = (one for one in waiting if one is not request and not one.waits.is_deferred)
-    return any(one.arrival.priority == request.arrival.priority for one in others)
-
-
-def is_too_far_back(request: Request, pool: Pool, queue: Queue, now: float) -> bool:
-    """Return True if more requests wait ahead of this new one than the workers have lately begun in
-    the time that it may wait."""
-    backlog = pool.backlog
-    if backlog is None or not backlog.concerns(request.timeout_s):
+    priority = request.arrival.priority
+    if not any(one is not request and one.arrival.priority == priority for one in waiting):
         return False
-    if pool.idle or pool.spares or request.runs.attempts:
-        return False
-    since = now - backlog.share * request.timeout_s
-    if backlog.has_begun_fewer(pool.serving * pool.concurrency, since):
-        return False  # jobs take longer than that, so only the newest requests can finish
-    return backlog.has_begun_fewer(queue.count_ahead(request, pool), since)
-
-
-def shed(request: Request, requests: Requests, now: float) -> None:
-    """Refuse a request because of overload."""
     requests.refuse(request, Reason.QUEUE_FULL, now, OVERLOADED, is_overload=True)
+    return True

@@ -1,23 +1,31 @@
-"""Set the timers that limit how long a request waits in the queue.
+"""The timers that limit how long a request waits: set them, and act when they are due.
 
-The start of an attempt cancels a request's timers. ``ended_waits.py`` handles those that fire.
+The start of an attempt cancels a request's timers.
 """
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import BatchWaitEnded, GraceEnded, QueueTimedOut, StickyWaitEnded
+from balancer.core.events import (
+    DeadlinePassed,
+    GraceEnded,
+    QueueTimedOut,
+    Reason,
+    StickyWaitEnded,
+)
 from balancer.core.limits import Limits
-from balancer.core.pools.pool import Pool
+from balancer.core.pools.pool import Member
 from balancer.core.requests.request_lifecycle import Request
-from balancer.core.scheduling.batches import batch_wait_deadline
-from balancer.core.scheduling.worker_choice import AwaitWorker, has_unasked_pool
+from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.attempts import Attempts
+from balancer.core.scheduling.overload import record_missed_deadline
+from balancer.core.scheduling.worker_choice import AwaitWorker, Choice, choose, has_unasked_pool
 
 
-def set_wait_timers(core: CoreState, request: Request, now: float, *, is_patient: bool) -> None:
-    """Limit a queued request's waits: for a first worker, for the worker of its session key and,
-    unless it ``is_patient``, for a dead worker to come back. A timer that is set keeps its time."""
+def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: float) -> None:
+    """Limit a request's waits: for a dead worker to come back, for a first worker, and for the
+    worker of its session key. A timer that is set keeps its time."""
     limits = core.limits
     waits = request.waits
-    if is_patient:
+    if not isinstance(awaited, AwaitWorker) or _waits_to_deadline(request, awaited, limits):
         if waits.grace_alarm is not None:
             core.timers.cancel(waits.grace_alarm)
             request.waits = waits._replace(grace_alarm=None)
@@ -39,7 +47,7 @@ def set_wait_timers(core: CoreState, request: Request, now: float, *, is_patient
         affinity.alarm = core.timers.set(ends_at, StickyWaitEnded(request.id))
 
 
-def waits_to_deadline(request: Request, awaited: AwaitWorker, limits: Limits) -> bool:
+def _waits_to_deadline(request: Request, awaited: AwaitWorker, limits: Limits) -> bool:
     """Return True if a request may wait for an unavailable worker until its deadline, and not only
     for ``grace_s``. That worker must be alive, or one that our launcher starts."""
     is_expected = awaited.is_alive or (awaited.is_starting and limits.revive_grace_s is None)
@@ -49,10 +57,36 @@ def waits_to_deadline(request: Request, awaited: AwaitWorker, limits: Limits) ->
     return is_expected
 
 
-def set_batch_timer(core: CoreState, request: Request, pool: Pool) -> None:
-    """Have the pool's queue checked when the request has waited long enough to share a batch."""
-    ends_at = batch_wait_deadline(request, core.limits)
-    alarm = pool.batch_wait_alarm
-    if alarm is None or not alarm.is_set or ends_at < alarm.when:
-        core.timers.cancel(alarm)
-        pool.batch_wait_alarm = core.timers.set(ends_at, BatchWaitEnded(pool.name))
+class WaitTimers:
+    """Refuses or sends the requests that have waited for as long as they may."""
+
+    def __init__(self, core: CoreState, requests: Requests, attempts: Attempts) -> None:
+        self._core = core
+        self._requests = requests
+        self._attempts = attempts
+
+    def on_deadline_passed(self, event: DeadlinePassed, now: float) -> None:
+        request = self._requests[event.request]
+        record_missed_deadline(request, self._core, self._requests.queue, now)
+        self._requests.refuse(request, Reason.DEADLINE, now)
+
+    def on_queue_timed_out(self, event: QueueTimedOut, now: float) -> None:
+        self._requests.refuse(self._requests[event.request], Reason.QUEUE_TIMEOUT, now)
+
+    def on_grace_ended(self, event: GraceEnded, now: float) -> None:
+        self._requests.give_up(self._requests[event.request], now)
+
+    def on_sticky_wait_ended(self, event: StickyWaitEnded, now: float) -> None:
+        """Let any worker take a request that has waited too long for its session's worker."""
+        request = self._requests[event.request]
+        assert request.placement.affinity is not None
+        request.placement.affinity.reset(may_wait=False)
+        choice = choose(request)
+        if not isinstance(choice, Member):
+            return  # it keeps its place in the queue
+        if self._core.limits.batch_wait_s:
+            # Queued again by itself, it would lose its place among the waiting requests.
+            self._core.pools.must_reschedule = True
+        else:
+            self._requests.queue.remove(request)
+            self._attempts.start(request, choice, now)

@@ -66,8 +66,6 @@ def choose(request: Request) -> Choice:
                 idle = by_preference(pool)
             if placement.lost_hosts:
                 idle = other_hosts_first(idle, request)
-            if placement.needs_own_process:
-                idle = _without_lanes(idle)
             for member in idle:
                 if member.slot not in excluded:
                     return member
@@ -88,8 +86,7 @@ def choose(request: Request) -> Choice:
         if last_resort is None and unavailable.ejected:
             last_resort = next(_untried(unavailable.ejected, excluded), None)
     if last_resort is not None:
-        is_shared = placement.needs_own_process and last_resort.lanes is not None
-        return AwaitWorker(is_alive=True) if is_shared else last_resort
+        return last_resort
     if request.runs.overdue:
         return _AWAITS_OVERDUE
     if is_down or is_alive:
@@ -107,11 +104,6 @@ def _may_provide_worker(request: Request, pool: Pool) -> bool:
 def other_hosts_first(members: Iterable[Member], request: Request) -> list[Member]:
     """Sort workers for a retry: those on hosts where the request already lost a worker go last."""
     return sorted(members, key=lambda member: member.host in request.placement.lost_hosts)
-
-
-def _without_lanes(members: Iterable[Member]) -> list[Member]:
-    """Return the workers in which a request is alone anyway. ``isolation.py`` empties another."""
-    return [member for member in members if member.lanes is None]
 
 
 def _untried(members: Iterable[Member], excluded: Set[str]) -> Iterator[Member]:

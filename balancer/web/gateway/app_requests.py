@@ -34,8 +34,8 @@ NO_WEBSOCKETS = "WebSockets are not supported: serve them with uvicorn"
 APP_FAILED = "Internal Server Error"
 """The text of the exception is only in the log, because it may tell secrets."""
 ALL_BUSY = (
-    "no worker was free, and each open stream holds one or one of its lanes: "
-    "add workers, or raise --concurrency"
+    "no worker was free: if they hold open streams, add workers or raise --concurrency; "
+    "else see in the log what held them"
 )
 NO_TURN = "other uploads filled the queue until the deadline: raise --queue-limit-bytes"
 NO_APP = "the worker serves no web application: start it with --app"

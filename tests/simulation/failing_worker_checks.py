@@ -11,6 +11,7 @@ from tests.simulation.records import PROBATION_FROM, TINY_S, State, Violation, W
 
 _PROMISE = "P12 spoilt worker"
 _ROUNDS_MIN, _POINTS = 6, 18
+_FIRST_PAUSE_S = 0.125
 
 
 @dataclass
@@ -22,8 +23,9 @@ class Probation:
     passed: int = 0
     """Requests that others took in this round, while it was free."""
     ends: list[bool] = field(default_factory=list)
-    """For each reply of this round, whether it was a success."""
-    may_pause: bool = True
+    """For each reply of the others in this round, whether it was a success."""
+    began_at: float = 0.0
+    """When this round began."""
     is_reported: bool = False
 
     @property
@@ -42,8 +44,6 @@ class SpoiltWatch:
         """The slots without a success since their worker was reported."""
         self._failed: Worker | None = None
         """The worker whose handler has failed in the latest reply."""
-        self._has_doubts = False
-        """A worker was paused or others have failed, so the next pause may take more errors."""
 
     def on_replies(self, id: ev.WorkerId, actions: Sequence[ev.Action]) -> None:
         """Call it before the ledger takes note of the actions."""
@@ -65,20 +65,18 @@ class SpoiltWatch:
         own, self._failed, is_test = self._probations[worker.id], worker, self._is_tested(worker)
         for other in () if is_test else self._others_with_errors(worker):
             self._probations[other.id].ends.append(False)
-            self._has_doubts = True
         if is_test:
             own.points += 3 if all(own.ends) else 2 * sum(own.ends) >= len(own.ends)
-        own.ends.append(False)
         worker.errors += 1
         if is_test or worker.errors == PROBATION_FROM:
             own.rounds, own.passed, own.ends = own.rounds + 1, 0, []
+            own.began_at = self._ledger.now
         is_reported = any(isinstance(action, ev.Spoilt) for action in actions)
         is_spoilt = own.points >= _POINTS and not own.is_reported
         if is_reported != is_spoilt and not self._ledger.has_keys:
             raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_spoilt}, by {own}")
         own.is_reported |= is_reported
-        is_first_pause = worker.errors >= PROBATION_FROM and not self._has_doubts
-        is_first_pause &= not self._others_with_errors(worker)
+        is_first_pause = worker.errors == PROBATION_FROM and not self._others_with_errors(worker)
         is_ejected = any(isinstance(action, ev.Ejected) for action in actions)
         if (is_first_pause or own.is_reported) and self._has_peer(worker) and not is_ejected:
             raise Violation(_PROMISE, f"{worker.id} stays in rotation after {own}")
@@ -95,8 +93,8 @@ class SpoiltWatch:
             case ev.Spoilt():
                 self._check_report(action)
 
-    def on_end_of_step(self, now: float, next_deadline: float | None) -> None:
-        """A pause ends with its round, and before a request that waits has lost half its time."""
+    def on_end_of_step(self) -> None:
+        """A pause ends with its round."""
         ledger = self._ledger
         for id, own in self._probations.items():
             worker = ledger.roster.find(id)
@@ -104,10 +102,6 @@ class SpoiltWatch:
                 continue
             if own.is_due and not own.is_reported and not ledger.has_keys:
                 raise Violation(_PROMISE, f"{id} is still paused after {own}")
-            is_plain = not own.is_reported and len(ledger.roster.slots) == 1
-            for case in ledger.queued.values() if is_plain else ():
-                if not case.attempts and next_deadline > (now + case.deadline) / 2 + TINY_S:
-                    raise Violation(_PROMISE, f"{case} waits too long for the pause of {id}")
 
     def _note_attempt(self, chosen: Worker, action: ev.Action) -> None:
         if isinstance(action, ev.Forward):
@@ -115,7 +109,6 @@ class SpoiltWatch:
         for other in self._others_with_errors(chosen):
             if other.attempt is None and (self._ledger.has_keys or not self._is_tested(chosen)):
                 self._probations[other.id].passed += 1
-                self._probations[other.id].may_pause = True
 
     def _check_order(self, chosen: Worker, action: ev.Forward) -> None:
         """A new request goes to a worker whose test is due, and last to others on probation."""
@@ -131,11 +124,16 @@ class SpoiltWatch:
         worker, own = self._failed, self._probations[action.worker]
         if worker is None or worker.errors < PROBATION_FROM or not self._has_peer(worker):
             raise Violation(_PROMISE, f"{action} of {worker}")
-        if not own.may_pause and not own.is_reported:
-            raise Violation(_PROMISE, f"{action} again, and no request has passed it")
+        limits = self._ledger.limits
+        longest_s = _FIRST_PAUSE_S * 2 ** min(16, worker.errors - PROBATION_FROM)
+        if self._ledger.has_first_limits and not self._ledger.has_keys:
+            longest_s = min(
+                longest_s, own.began_at + own.rounds * limits.ejection_s - self._ledger.now
+            )
+        if not own.is_reported and action.duration_s > longest_s + TINY_S:
+            raise Violation(_PROMISE, f"{action} is longer than {longest_s} s")
         if not own.is_reported and all(one.errors for one in self._others(worker)):
             raise Violation(_PROMISE, f"{action}, and all other workers fail, too")
-        own.may_pause, self._has_doubts = False, True
 
     def _check_report(self, action: ev.Spoilt) -> None:
         if self._failed is None or self._failed.errors < PROBATION_FROM + _ROUNDS_MIN:

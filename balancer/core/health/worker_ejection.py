@@ -28,14 +28,13 @@ def ejection_s(member: Member, limits: Limits) -> float | None:
     is_bad = member.bad_tries >= limits.ejection_tries
     if limits.ejection_s is None or not is_bad or not may_eject(member):
         return None
-    return doubled_ejection_s(member.ejections, limits)
+    return doubled_s(limits.ejection_s, member.ejections, limits)
 
 
-def doubled_ejection_s(ejections: int, limits: Limits) -> float:
+def doubled_s(first_s: float, ejections: int, limits: Limits) -> float:
     """Return for how long a failing worker gets no requests. Each earlier pause doubles that."""
-    assert limits.ejection_s is not None
     factor: int = 2 ** min(ejections, _EJECTIONS_COUNTED_MAX)
-    return min(limits.ejection_max_s, limits.ejection_s * factor)
+    return min(limits.ejection_max_s, first_s * factor)
 
 
 def eject(

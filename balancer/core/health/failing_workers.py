@@ -1,51 +1,50 @@
 """Find the workers whose handlers keep failing where others succeed, and have them replaced.
 
-Errors in a row may also come from bad requests. So a worker on probation lets one request pass and
-gets the next as a test, then lets two pass, and so on. Its first success ends the probation.
+Errors in a row may also come from bad requests, so the worker is tested first:
 
-- Probation begins after three errors in a row. Status 400 is no error of the worker, and a batch
-  counts once.
-- After six failed tests, the worker is replaced. A test counts a third if other requests of its
-  round failed, and not at all if most did.
-- If the new process fails in the same way before its first success, it stays, and is ejected with a
-  backoff. So is a broken worker that the cluster has not started.
-- While the others mostly succeed, the worker is ejected between its tests. That lasts for at most
-  ``ejection`` for each request of the round, and at most half of a waiting request's time left.
-- If such a pause proves needless, the next takes three more errors, until the pool has had 50
-  successes in a row.
+1. After three errors in a row it is on *probation*. Status 400 is no error of the worker, and a
+   batch counts once. Its first success ends the probation.
+2. It then lets one request pass to the others and gets the next as a test, then lets two pass, and
+   so on. The rounds grow, so that bad requests in a steady rhythm do not fall on every test.
+3. After six failed tests it is *spoilt*, and is replaced. ``pools/error_streak.py`` counts them: a
+   test says less, or nothing, if other requests of its round failed, too.
+
+A worker that fails quickly would take all requests that wait for the busy others. So while another
+worker is healthy, it is paused after each error, until its next test is due. The first pause lasts
+at most 125 ms, so a few bad requests delay no good one for long. Each further one may last twice
+as long. The pauses of a round end after ``ejection`` for each request that is to pass.
+
+A spoilt worker that the cluster has not started stays, and is ejected with a backoff. So does a
+replacement that fails in the same way before its first success.
 """
 
 from collections.abc import Sequence
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import EjectionEnded, Outcome, Readmitted, Spoilt, WorkerReply
+from balancer.core.events import Outcome, Readmitted, Spoilt, WorkerReply
+from balancer.core.health.worker_ejection import doubled_s, eject
 from balancer.core.pools.error_streak import PROBATION_FROM, ErrorStreak
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import prefers
-from balancer.core.pools.worker_ejection import doubled_ejection_s, eject
 from balancer.core.pools.worker_states import IN_ROTATION, LEAVING, Signal, State
 from balancer.core.requests.request_lifecycle import Request
 
-CALM_SUCCESSES = 50
-"""After so many successes in a row, a pool forgets its needless pauses."""
+FIRST_PAUSE_S = 0.125
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _ANSWER = Outcome.ANSWER
 
 
-class SpoiltWorkers:
+class FailingWorkers:
     """Keeps the probation of workers whose handlers raise, and pauses or replaces them."""
 
     def __init__(self, core: CoreState) -> None:
         self._core = core
-        self.has_readmitted = False
-        """True if a pause has ended early, so that waiting requests may belong elsewhere."""
 
     def judge(self, member: Member, replies: Sequence[WorkerReply], now: float) -> None:
         """Count a worker's replies as one success, as one error, or not at all."""
         pool = member.pool
-        is_calm = not (pool.streaks or pool.needless_pauses or pool.replaced_slots)
-        if is_calm and _is_success(replies[0]):
+        if not (pool.streaks or pool.replaced_slots) and _is_success(replies[0]):
             return  # there is no error for a success to make up for
         if self._core.limits.ejection_s is None or member.state in LEAVING:
             return
@@ -55,8 +54,11 @@ class SpoiltWorkers:
             self._record_error(member, now)
 
     def record_attempt(self, request: Request, chosen: Member) -> None:
-        """Count a request that passes the workers on probation. Another one's test does not. After
-        an error in one of a worker's own sessions, the sessions of other workers do not either."""
+        """Count a request that passes free workers on probation. Another one's test does not.
+
+        After an error in one of a worker's own sessions, the sessions of other workers do not
+        either. Otherwise one session of bad requests would cost a worker.
+        """
         streaks = chosen.pool.streaks
         affinity = request.placement.affinity
         homes = [member for member in streaks if affinity and prefers(affinity, member)]
@@ -67,29 +69,18 @@ class SpoiltWorkers:
                 streak.has_own_session = member in homes
             elif streak.passes_left and not (member.held or is_foreign or _is_tested(chosen)):
                 streak.passes_left -= 1
-                streak.may_pause = True
                 if not streak.passes_left and _is_paused(member):
                     self.readmit(member)
 
-    def shorten_pauses(self, pool: Pool, waiting: Sequence[Request], now: float) -> None:
-        """End the pool's pauses before these requests have used half of their remaining time."""
-        ends_at = (now + min([request.deadline for request in waiting])) / 2
-        for member in filter(_is_paused, pool.streaks):
-            if member.alarm is not None and ends_at < member.alarm.when:
-                self._core.timers.cancel(member.alarm)
-                member.alarm = self._core.timers.set(ends_at, EjectionEnded(member.worker, True))
-
     def _record_error(self, member: Member, now: float) -> None:
         pool = member.pool
-        pool.successes_in_row = 0
         streak = pool.streaks.setdefault(member, ErrorStreak())
         for other, its_streak in pool.streaks.items():
+            # Tests do not count, or two spoilt workers would excuse each other.
             if other is not member and not streak.is_test_due:
                 its_streak.round_errors += 1
-                if not streak.is_on_probation:  # else two spoilt workers would excuse each other
-                    self._excuse(other, its_streak)
         was_spoilt = streak.is_spoilt
-        streak.record_error()
+        streak.record_error(now, self._ejection_s)
         if streak.is_spoilt and not was_spoilt:
             is_repeat = member.slot in pool.replaced_slots
             self._core.actions.append(
@@ -99,35 +90,25 @@ class SpoiltWorkers:
                 pool.replaced_slots.add(member.slot)
                 streak.is_replaced = True
         if member.state is State.IDLE and pool.serving > 1:
-            self._eject(member, streak, now)
+            self._pause(member, streak, now)
 
-    def _excuse(self, member: Member, streak: ErrorStreak) -> None:
-        """Count another worker's error. If most of their requests fail, a pause helps nobody."""
-        streak.others_lead -= 1
-        if streak.others_lead < 0:
-            streak.lone_errors = 0
-            if _is_paused(member):
-                member.pool.needless_pauses += 1
-                self.readmit(member)
-
-    def _eject(self, member: Member, streak: ErrorStreak, now: float) -> None:
-        """Keep a failing worker from taking the requests that wait for the others."""
+    def _pause(self, member: Member, streak: ErrorStreak, now: float) -> None:
         limits = self._core.limits
-        pool = member.pool
-        pause_from = PROBATION_FROM * (1 + pool.needless_pauses)
-        assert limits.ejection_s is not None
         if streak.is_replaced:
             duration_s = limits.ejection_max_s  # its successor ends that
         elif streak.is_spoilt:
-            duration_s = doubled_ejection_s(streak.ejections, limits)
+            duration_s = doubled_s(self._ejection_s, streak.ejections, limits)
             streak.ejections += 1
-        elif streak.may_pause and streak.lone_errors >= pause_from and _has_healthy_worker(pool):
-            duration_s = min(limits.ejection_s * streak.passes_left, limits.ejection_max_s)
-            streak.may_pause = False
-            streak.was_paused = True
+        elif now < streak.pauses_end_at and _has_healthy_worker(member.pool):
+            grown_s = doubled_s(FIRST_PAUSE_S, streak.length - PROBATION_FROM, limits)
+            duration_s = min(grown_s, streak.pauses_end_at - now)
         else:
             return
         eject(self._core, member, duration_s, now, after_errors=True)
+
+    @property
+    def _ejection_s(self) -> float:
+        return self._core.limits.ejection_s or 0.0
 
     def readmit(self, member: Member) -> None:
         """End the ejection of a worker before its time."""
@@ -135,21 +116,14 @@ class SpoiltWorkers:
         member.alarm = None
         self._core.pools.move(member, Signal.READMITTED)
         self._core.actions.append(Readmitted(member.worker, after_errors=True))
-        self.has_readmitted = True
 
 
 def _record_success(member: Member) -> None:
     pool = member.pool
-    streak = pool.streaks.pop(member, None)
-    if streak is not None and streak.was_paused:
-        pool.needless_pauses += 1
+    pool.streaks.pop(member, None)
     for other in pool.streaks.values():
         other.round_successes += 1
-        other.others_lead += 1
     pool.replaced_slots.discard(member.slot)
-    pool.successes_in_row += 1
-    if pool.successes_in_row >= CALM_SUCCESSES:
-        pool.needless_pauses = 0
 
 
 def _is_success(reply: WorkerReply) -> bool:

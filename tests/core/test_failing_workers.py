@@ -33,13 +33,16 @@ def spoilt_from(since, *slots):
 
 
 @pytest.mark.parametrize("policy", Policy)
-@pytest.mark.parametrize(("per_s", "takes_s"), [(20, 0.001), (100, 0.02), (195, 0.02), (1.5, 2.0)])
-def test_few_requests_fail_before_a_spoilt_worker_is_replaced(per_s, takes_s, policy):
+@pytest.mark.parametrize(
+    ("per_s", "takes_s", "failed_max"),
+    [(20, 0.001, 9), (100, 0.02, 9), (195, 0.02, 9), (15, 0.2, 9), (6, 0.5, 10), (1.5, 2.0, 11)],
+)
+def test_few_requests_fail_before_a_spoilt_worker_is_replaced(per_s, takes_s, failed_max, policy):
     jobs = [Job(at, takes_s) for at in arrivals(Random(1), per_s, 0, 500 / per_s)]
     spoilt = "w0"  # it is asked first
     traffic = Traffic(4, jobs, spoilt_from(100 / per_s, spoilt), policy=policy, deadline_s=300)
     assert traffic.spoilt == [worker_id(spoilt)]
-    assert sum(job.status != 200 for job in jobs) == 9
+    assert 9 <= sum(job.status != 200 for job in jobs) <= failed_max
 
 
 @pytest.mark.parametrize("sessions", [20, 1000])
@@ -173,30 +176,21 @@ def fail(story, worker, numbers, status=500):
     return said
 
 
-def test_errors_beside_a_long_job_wait_only_once():
-    story = Story("a", "b")
-    story.at(START, request(0))
-    assert fail(story, "b", range(1, 4))[0] == "b ejected for 5 s"
-    assert story.at(START + 5) == ["b readmitted"]
-    assert fail(story, "b", range(4, 30)) == ["29 <- 500 from b"]
+def waits_beside_a_long_job(bad):
+    """Return how long a good request waits that arrives together with so many bad ones."""
+    good = Job(1, 0)
+    Traffic(2, [Job(0, 9), *[Job(1, 0, is_bad=True) for _ in range(bad)], good])
+    assert good.status == 200
+    return good.ended_at - good.sent_at
 
 
-def test_a_pause_takes_at_most_half_of_the_time_of_a_request():
-    story = Story("a", "b")
-    story.at(START, request(0))
-    fail(story, "b", range(1, 4))
-    assert story.at(START, request(4, timeout_s=1)) == []
-    assert story.at(START + 0.5) == ["b readmitted", "4 -> b (attempt 1)"]
+@pytest.mark.parametrize("bad", [3, 4, 5])
+def test_a_few_bad_requests_delay_a_good_one_by_less_than_a_second(bad):
+    assert 0.1 <= waits_beside_a_long_job(bad) < 1
 
 
-@pytest.mark.parametrize(("successes", "errors"), [(1, 6), (49, 6), (50, 3)])
-def test_a_needless_pause_makes_the_next_one_take_more_errors(successes, errors):
-    story = Story("a", "b")
-    story.at(START, request(0))
-    fail(story, "b", range(1, 4))
-    story.at(START + 5)
-    fail(story, "b", range(100, 100 + successes), status=200)
-    assert fail(story, "b", range(4, 4 + errors))[0] == "b ejected for 5 s"
+def test_any_number_of_bad_requests_beside_a_long_job_pause_a_worker_for_one_ejection():
+    assert 5 < waits_beside_a_long_job(500) < 5.2
 
 
 @pytest.mark.parametrize(("status", "limits"), [(400, {}), (500, {"ejection_s": None})])

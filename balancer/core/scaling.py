@@ -36,7 +36,7 @@ from balancer.core.pools.worker_states import IN_ROTATION, Signal, State
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.scheduling.overflow import may_overflow
-from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.scheduling.own_process import OwnProcess
 
 ASK_AGAIN_MIN_S = 0.1
 """A worker that had to stay is not asked sooner, however short ``scale_down_after`` is."""
@@ -47,12 +47,12 @@ class Scaling:
     """Keeps the number of workers of each pool within its range, and as the requests need it."""
 
     def __init__(
-        self, core: CoreState, queue: Queue, scheduler: Scheduler, workers: Workers
+        self, core: CoreState, queue: Queue, workers: Workers, own_process: OwnProcess
     ) -> None:
         self._core = core
         self._queue = queue
-        self._scheduler = scheduler
         self._workers = workers
+        self._own_process = own_process
 
     def follow(self, now: float) -> None:
         """Start the workers that are needed after an event, and time those that may not be."""
@@ -69,7 +69,7 @@ class Scaling:
         place in a worker that is about to come."""
         bounds = pool.settings.range
         is_too_small = bounds is None or len(pool.members) < bounds.least
-        if not (is_too_small or self._queue.places):
+        if not (is_too_small or self._queue.places or self._own_process.without_process):
             return
         free = sorted([one for one in pool.spares if pool.spares[one] is Spare.FREE], key=by_number)
         while free and (bounds is None or len(pool.members) < bounds.least):
@@ -91,6 +91,7 @@ class Scaling:
     def _waiting_for(self, pool: Pool) -> Iterator[Request]:
         """Yield the waiting requests that a new worker of this pool would take. Those that wait
         for the worker of the same session key need only one."""
+        yield from self._own_process.without_process.get(pool, [])
         keys: set[bytes] = set()
         for request in self._queue.all_in(pool):
             affinity = request.placement.affinity
@@ -159,7 +160,6 @@ class Scaling:
         if is_needed or event.background_work:
             self._keep(member, now)
             self._core.pools.move(member, Signal.READY)
-            self._scheduler.reschedule_all(now)
         else:
             self._core.actions.append(StopWorker(member.worker))
             self._workers.on_slot_spare(member.slot, pool, Spare.STOPPING, now)
@@ -171,8 +171,7 @@ class Scaling:
         if member is None or member.state is not State.ASKED:
             return
         if self._is_awaited(member) and Spare.STARTING not in member.pool.spares.values():
-            self._workers.kill(member, Why.DIED, now, is_unneeded=False)
-            self._scheduler.must_reschedule = True
+            self._workers.kill(member, Why.DIED, now)
         else:
             self._await_answer(member, now)
 
@@ -198,7 +197,7 @@ def _needs_new_worker(request: Request, pool: Pool) -> bool:
         return False
     placement = request.placement
     waits_for_key = placement.affinity is not None and placement.affinity.awaited_slot is not None
-    if not (waits_for_key or request.waits.is_deferred or placement.needs_own_process):
+    if not waits_for_key:
         return True
     usable = [one for one in pool.members.values() if one.slot not in placement.excluded]
     return not any(one.state in IN_ROTATION for one in usable)

@@ -2,8 +2,8 @@
 
 from tests.mutants.table_of_requests import Slips
 
-SPOILT_WORKERS: dict[str, Slips] = {
-    "outcomes/spoilt_workers.py": {
+FAILING_WORKERS: dict[str, Slips] = {
+    "health/failing_workers.py": {
         "a success does not end the probation": (
             "streaks.pop(member, None)",
             "streaks.get(member)",
@@ -13,20 +13,19 @@ SPOILT_WORKERS: dict[str, Slips] = {
             "is_repeat = member.slot in pool.replaced_slots",
             "is_repeat = False",
         ),
-        "a worker is paused again although no request has passed it": (
-            "streak.may_pause and streak.lone_errors >= pause_from",
-            "streak.lone_errors >= pause_from",
+        "a worker is paused although all others fail": (
+            " and _has_healthy_worker(member.pool):",
+            ":",
         ),
-        "a worker is paused although all others fail": (" and _has_healthy_worker(pool):", ":"),
         "a pause outlasts its round": (
             "if not streak.passes_left and _is_paused(member):",
             "if streak.passes_left < 0:",
         ),
-        "a request waits for a pause until its deadline": (
-            "and ends_at < member.alarm.when:",
-            "and ends_at < now:",
-        ),
         "two spoilt workers excuse each other": (" and not streak.is_test_due:", ":"),
+        "the first pause is a whole ejection": (
+            "doubled_s(FIRST_PAUSE_S,",
+            "doubled_s(self._ejection_s,",
+        ),
     },
     "pools/error_streak.py": {
         "a round counts in full although other requests have failed": (
@@ -38,16 +37,14 @@ SPOILT_WORKERS: dict[str, Slips] = {
             ":",
         ),
         "all rounds are equally long": ("self.rounds = self.rounds + 1", "self.rounds = 1"),
+        "the pauses of a round never end": ("now + ejection_s * self.rounds", "now + 1e9"),
     },
     "pools/policies.py": {
         "a worker on probation is not asked last": ("is_test_due else 1", "is_test_due else 0"),
         "a worker on probation gets no test": ("return -1 if streak", "return 1 if streak"),
     },
     "requests/failed_attempts.py": {
-        "a lost host is a strike": (
-            "not runs.was_shared and not is_silent",
-            "not runs.was_shared",
-        ),
+        "a lost host is a strike": ("not runs.was_shared and not is_silent", "not runs.was_shared"),
     },
     "scheduling/worker_choice.py": {
         "the next attempt stays on the lost host": (

@@ -1,0 +1,133 @@
+"""Hold back the requests that may kill or hang workers, so that they cannot take a whole pool.
+
+The rule:
+
+1. A request is a *suspect* once it has hung or blocked a worker, or has lost two.
+2. Suspects get a quarter of a pool at a time, and for one ``try_timeout`` they leave the last idle
+   worker of a busy pool to other requests.
+3. In workers with lanes, a suspect that may kill or block a process runs alone.
+
+Without the quarter, a few bad requests take one worker after another, and good ones fail. Without
+the wait, a bad request goes ahead of good ones, and takes the worker that they would get.
+
+A suspect waits here, outside the queue. When its turn comes, it is scheduled like any retry.
+``requests/suspicion.py`` is the record behind the first sentence, and ``own_process.py`` carries
+out the third.
+"""
+
+from collections import Counter
+from dataclasses import replace
+from math import inf
+
+from balancer.core.core_state import CoreState
+from balancer.core.events import SuspectsDue
+from balancer.core.pools.pool import Member, Pool
+from balancer.core.requests.request_lifecycle import Phase, Request
+from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.own_process import OwnProcess
+from balancer.core.scheduling.scheduler import Scheduler
+from balancer.core.scheduling.wait_timers import set_wait_timers
+from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
+from balancer.core.timers import Alarm
+
+SHARE = 4
+"""Suspects get a pool's workers or lanes divided by this number, but at least one."""
+
+
+class Suspects:
+    """Keeps the suspects that wait for their next attempt, and decides when each may go."""
+
+    def __init__(
+        self, core: CoreState, requests: Requests, scheduler: Scheduler, own_process: OwnProcess
+    ) -> None:
+        self._core = core
+        self._requests = requests
+        self._scheduler = scheduler
+        self._own_process = own_process
+        self._waiting: dict[Request, float] = {}
+        """Until when each leaves the last idle worker to others."""
+        self._admitted: dict[Request, Pool] = {}
+        """Those that have had their turn, and now wait in the queue or run within their time."""
+        self._alarm: Alarm | None = None
+        self.is_active = False
+        """True if ``serve`` must be called after each event."""
+
+    def schedule(self, request: Request, now: float) -> None:
+        """Schedule the next attempt of a request, or hold it back if it is a suspect."""
+        self._admitted.pop(request, None)
+        if request.suspicion.is_suspect:
+            self._waiting[request] = request.wait_ends_at(now, self._core.limits.try_timeout_s)
+            self.is_active = True
+        else:
+            self._scheduler.schedule(request, now)
+
+    def clear_all_but(self, culprit: Request) -> None:
+        """Clear the unproven suspects, because one that ran alone has taken its process down. That
+        explains the earlier losses. Their next one makes them suspects again."""
+        for request in [*self._waiting, *self._own_process.running]:
+            suspicion = request.suspicion
+            if (
+                request is not culprit
+                and suspicion.endangers_neighbours
+                and not suspicion.is_proven
+            ):
+                request.suspicion = replace(suspicion, deaths=1, may_have_blocked=False)
+
+    def serve(self, now: float) -> None:
+        """Let the suspects go whose turn has come. Set the timer for the next end of a wait."""
+        is_open = self._core.open_requests.__contains__
+        self._waiting = {one: until for one, until in self._waiting.items() if is_open(one.id)}
+        self._admitted = {one: pool for one, pool in self._admitted.items() if self._is_on(one)}
+        taken = Counter(self._admitted.values())
+        alone: dict[Pool, list[Request]] = {}
+        for request, until in list(self._waiting.items()):
+            pool = self._pool_for(request, now)
+            if pool is None:
+                continue
+            if request.suspicion.endangers_neighbours and pool.has_lanes:
+                alone.setdefault(pool, []).append(request)
+            elif not request.suspicion.is_suspect:
+                self._let_go(request, now)
+            elif taken[pool] < _share_of(pool) and (now >= until or _can_spare_worker(pool)):
+                self._let_go(request, now)
+                self._admitted[request] = pool
+                taken[pool] += self._is_on(request)  # its time may have been over
+        for request in self._own_process.serve(alone, now):
+            del self._waiting[request]
+        self._set_timer(now)
+        self.is_active = bool(self._waiting) or self._own_process.is_active
+
+    def _is_on(self, request: Request) -> bool:
+        return request.phase is Phase.TRYING or request.id in self._requests.queue
+
+    def _pool_for(self, request: Request, now: float) -> Pool | None:
+        """Return the pool that would get the request now. If there is none, the request waits for a
+        worker to come back, or ends, like any other."""
+        choice = choose(request)
+        if isinstance(choice, GiveUp):
+            self._let_go(request, now)
+            return None
+        set_wait_timers(self._core, request, choice, now)
+        if isinstance(choice, AwaitWorker):
+            return None
+        return choice.pool if isinstance(choice, Member) else choice
+
+    def _let_go(self, request: Request, now: float) -> None:
+        del self._waiting[request]
+        self._scheduler.schedule(request, now, has_room=True)
+
+    def _set_timer(self, now: float) -> None:
+        ends = [until for until in self._waiting.values() if until > now]
+        due_at = min([*ends, self._own_process.needed_at])
+        self._core.timers.cancel(self._alarm)
+        if due_at < inf:
+            self._alarm = self._core.timers.set(due_at, SuspectsDue())
+
+
+def _share_of(pool: Pool) -> int:
+    return max(1, len(pool.members) * pool.concurrency // SHARE)
+
+
+def _can_spare_worker(pool: Pool) -> bool:
+    """Return True if a worker would stay idle for others, or none in rotation is busy."""
+    return len(pool.idle) > 1 or len(pool.idle) == pool.serving
