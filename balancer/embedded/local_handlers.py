@@ -24,8 +24,8 @@ from balancer.wire import reply_encoding, worker_messages
 from balancer.wire.reply import Reply, decode_reply
 from balancer.wire.streamed_payload import StreamedPayload
 from balancer.wire.worker_reply import decode_worker_reply
+from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import Handler, current_request, load
-from balancer.worker.handler_calls import answer
 
 
 @dataclass(frozen=True, slots=True)

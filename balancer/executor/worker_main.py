@@ -27,7 +27,7 @@ from balancer.executor.channel import ExecutorChannel, Message
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Reducers, loads
 from balancer.process import parent_death
-from balancer.worker.exception_text import describe
+from balancer.worker.logs.exception_text import describe
 
 TICKET = struct.Struct("q")
 DUMP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2

@@ -28,13 +28,12 @@ from balancer.process import parent_death
 from balancer.process.memory_allocator import keep_freed_memory
 from balancer.process.output_records import RECORDS_VARIABLE
 from balancer.text.app_names import without_arguments
-from balancer.worker import record_output
 from balancer.worker.arguments import parse_arguments
-from balancer.worker.error_log import log_error
-from balancer.worker.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
-from balancer.worker.finalizers import end_forked_worker, end_fresh_worker
 from balancer.worker.handler import Handler, build, current, current_request, load, set_alarm
-from balancer.worker.launcher_pipe import LauncherPipe
+from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
+from balancer.worker.lifetime.finalizers import end_forked_worker, end_fresh_worker
+from balancer.worker.lifetime.launcher_pipe import LauncherPipe
+from balancer.worker.lifetime.stop_signal import ignore_handled_signals, set_signal_handler
 from balancer.worker.listening import CannotListen, listen_alone, listen_with_lanes
 from balancer.worker.loading.handler_import import (
     UnguardedScript,
@@ -43,9 +42,10 @@ from balancer.worker.loading.handler_import import (
     takes_batches,
 )
 from balancer.worker.loading.project_modules import HiddenModule, install
+from balancer.worker.logs import json_records
+from balancer.worker.logs.error_log import log_error
 from balancer.worker.request_loop import serve
 from balancer.worker.sockets.inbox import Poll
-from balancer.worker.stop_signal import ignore_handled_signals, set_signal_handler
 
 ALARM_DELAY_S = 1.0
 """The balancer enforces the limit of a task. If it is down, an alarm does so this much later."""
@@ -62,7 +62,7 @@ def main() -> int:
         options.start = os.getcwd(), dict(os.environ), sys.orig_argv[1:]
     # The programs that a handler starts must not inherit the variable.
     if (os.environ.pop(RECORDS_VARIABLE, "") or options.log_format == "json") and not options.check:
-        record_output.switch_on(lambda: current().id)
+        json_records.switch_on(lambda: current().id)
     # SIGABRT is how a worker that hangs is asked for its stack, even where C code holds the GIL.
     faulthandler.enable(all_threads=True)
     _handle_signals(options)
@@ -166,7 +166,7 @@ def _handle_signals(options: argparse.Namespace) -> None:
 
 def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace, tuple[Any, Any]]:
     """Be a template process. Return only in a forked worker: its options, and the built handler."""
-    from balancer.worker.template_process import serve_as_template
+    from balancer.worker.preload.template_process import serve_as_template
 
     parent_death.die_with_parent(options.launcher_pid)
     built, arguments, fd = serve_as_template(partial(_build, options), options.launcher_fd)
@@ -191,7 +191,7 @@ def _check(options: argparse.Namespace, launcher: LauncherPipe) -> None:
     spec = options.handler
     fields = {}
     if options.template:
-        from balancer.worker.template_process import Template
+        from balancer.worker.preload.template_process import Template
 
         template = Template(partial(_build, options))
         took_s = template.load_s

@@ -22,8 +22,8 @@ from types import CoroutineType, FrameType, GeneratorType
 from typing import Any
 
 from balancer.text.printable_text import printable_line
-from balancer.worker.error_log import log_error
-from balancer.worker.exception_text import describe
+from balancer.worker.logs.error_log import log_error
+from balancer.worker.logs.exception_text import describe
 from balancer.worker.sockets.polls import DescriptorSet
 
 TASKS_PRINTED_MAX = 10

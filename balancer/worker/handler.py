@@ -24,7 +24,6 @@ from balancer.errors.handler import Decline as Decline
 from balancer.errors.handler import Retry as Retry
 from balancer.text.printable_text import printable_line
 from balancer.wire.request_names import caller_id_in
-from balancer.worker.exception_text import ERROR_CHARS_MAX, describe
 from balancer.worker.loading.handler_import import (
     import_handler,
     is_plain,
@@ -38,6 +37,7 @@ from balancer.worker.loading.return_statements import (
     yields,
     yields_async,
 )
+from balancer.worker.logs.exception_text import ERROR_CHARS_MAX, describe
 from balancer.worker.task import NO_LIMITS, TaskLimits, limits_of
 
 if TYPE_CHECKING:

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any
 import zmq
 
 from balancer.text.app_names import without_arguments
-from balancer.worker.background_work import note_ready
 from balancer.worker.handler import Handler
-from balancer.worker.launcher_pipe import LauncherPipe
-from balancer.worker.recycling import RecycleLimits
+from balancer.worker.lifetime.background_work import note_ready
+from balancer.worker.lifetime.launcher_pipe import LauncherPipe
+from balancer.worker.lifetime.recycling import RecycleLimits
+from balancer.worker.lifetime.stop_signal import StopSignal, set_signal_handler
 from balancer.worker.request_loop import WorkerSetup
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.sockets.rep_socket import RepSocket
-from balancer.worker.stop_signal import StopSignal, set_signal_handler
 
 if TYPE_CHECKING:  # most workers have no lanes
     from balancer.worker.lanes.router import LaneSetup

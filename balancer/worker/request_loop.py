@@ -27,13 +27,13 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from balancer.wire.encoding import Blob
 from balancer.wire.unix_stream_frames import frame_of
 from balancer.wire.worker_messages import holds_ping
-from balancer.worker import fork_guard
-from balancer.worker.fast_path import answer_single
+from balancer.worker.calls.fast_path import answer_single
+from balancer.worker.calls.handler_calls import answer, last_reply
 from balancer.worker.handler import Handler, current_request
-from balancer.worker.handler_calls import answer, last_reply
-from balancer.worker.recycling import RecycleLimits, requests_in
+from balancer.worker.lifetime import handler_forks
+from balancer.worker.lifetime.recycling import RecycleLimits, requests_in
+from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.inbox import Inbox, Poll
-from balancer.worker.stop_signal import StopSignal
 
 if TYPE_CHECKING:  # most workers have no key
     from balancer.worker.sockets.keyed_inbox import KeyedInbox
@@ -73,7 +73,7 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
             reply = answer(frames, handler, max_body_bytes)
 
         # 3. send
-        if not fork_guard.is_original[0]:
+        if not handler_forks.is_original[0]:
             os._exit(0)  # the handler returned in a child that it forked; only the parent replies
         is_being_replaced = current_request.spoilt_because is not None
         if is_being_replaced and (last := _as_last_reply(reply, message)) is not None:

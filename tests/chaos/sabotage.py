@@ -142,8 +142,8 @@ SABOTAGES: dict[str, Sabotage] = {
         "C8",
         "stop",
         (
-            Edit("balancer/worker/decoding.py", "now >= expires_at:", "False:"),
-            Edit("balancer/worker/fast_path.py", "now >= expires_at:", "False:"),
+            Edit("balancer/worker/calls/decoding.py", "now >= expires_at:", "False:"),
+            Edit("balancer/worker/calls/fast_path.py", "now >= expires_at:", "False:"),
             # Only a worker that is frozen before it begins a request shows the bug.
             Edit("tests/chaos/schedule.py", '"stop": 0.12', '"stop": 0.3'),
             Edit("tests/chaos/request_kinds.py", "throw < 0.02", "True"),

@@ -39,7 +39,7 @@ async def app(scope, receive, send):
 
 
 async def die_with_an_unread_answer(receive):
-    from balancer.worker.app.lane import Lane
+    from balancer.worker.app.one_at_a_time import Lane
 
     Lane.receive_continuation = lambda *_: None
     with suppress(TimeoutError):

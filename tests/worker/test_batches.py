@@ -9,8 +9,8 @@ import zmq
 from balancer.core.events import Batching, WorkerId, WorkerReply
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.worker_reply import decode_batch_reply, decode_pong
+from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import load
-from balancer.worker.handler_calls import answer
 from tests.support.processes import is_alive
 from tests.worker.worker_process import ask, serving, wait_for_log, wait_until_gone
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from balancer.worker.exception_text import (
+from balancer.worker.handler import load
+from balancer.worker.logs.exception_text import (
     ERROR_CHARS_MAX,
     TRACEBACK_CHARS_MAX,
     describe,
     format_traceback,
 )
-from balancer.worker.handler import load
 from tests.worker import jobs
 from tests.worker.test_handler import about
 

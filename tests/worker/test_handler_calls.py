@@ -10,8 +10,8 @@ from balancer.core.events import Outcome, WorkerReply
 from balancer.wire import worker_messages
 from balancer.wire.encoding import NOT_MSGPACK
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
+from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import Handler, load
-from balancer.worker.handler_calls import answer
 from tests.worker import jobs
 
 MAX_BODY_BYTES = 2_000_000

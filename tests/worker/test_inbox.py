@@ -21,12 +21,12 @@ from balancer.wire import encoding, worker_messages
 from balancer.wire.encoding import Blob
 from balancer.wire.unix_stream_frames import encode
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
-from balancer.worker.fast_path import answer_single
+from balancer.worker.calls.fast_path import answer_single
 from balancer.worker.handler import Handler
+from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets import rep_socket
 from balancer.worker.sockets.inbox import Inbox
 from balancer.worker.sockets.rep_socket import RepSocket
-from balancer.worker.stop_signal import StopSignal
 from tests.support.processes import is_alive
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.worker.worker_process import (

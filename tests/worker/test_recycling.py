@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from balancer.process.memory_use import MemoryUse
-from balancer.worker import recycling
-from balancer.worker.recycling import RecycleLimits, rss_bytes
+from balancer.worker.lifetime import recycling
+from balancer.worker.lifetime.recycling import RecycleLimits, rss_bytes
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
@@ -17,7 +17,7 @@ MIB = 1 << 20
 
 FORKED = """
 import os
-from balancer.worker import recycling
+from balancer.worker.lifetime import recycling
 recycling.OWN_MEMORY_INTERVAL_S, recycling.OWN_MEMORY_CPU_SHARE_MAX = 0.0, float("inf")
 model = bytearray(b"x") * (96 << 20)
 if os.fork():

@@ -11,8 +11,8 @@ import pytest
 from balancer.core.events import Outcome, WorkerReply
 from balancer.wire import worker_messages
 from balancer.wire.worker_reply import decode_worker_reply
+from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import load
-from balancer.worker.handler_calls import answer
 from tests.support.waiting import NEVER_S
 from tests.worker.worker_process import ask, receive, serving
 

@@ -12,9 +12,9 @@ from balancer.wire.binary_task import BEGINS_STREAM, pack_message, task_of
 from balancer.wire.encoding import LARGE_BYTES
 from balancer.wire.streamed_payload import StreamedPayload
 from balancer.wire.unix_stream_frames import Assembler, encode
-from balancer.worker.fast_path import answer_single
+from balancer.worker.calls.fast_path import answer_single
+from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import Handler, load
-from balancer.worker.handler_calls import answer
 from tests.support.waiting import NEVER_S, PATIENCE_S
 from tests.worker import jobs
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from balancer.worker import handler_calls
-from balancer.worker.handler_calls import Stopwatch
+from balancer.worker.calls import handler_calls
+from balancer.worker.calls.handler_calls import Stopwatch
 from tests.support.compiled import needs_plain_python
 
 

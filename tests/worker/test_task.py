@@ -12,8 +12,8 @@ from balancer import task
 from balancer.core.events import Batching, Outcome, WorkerId, WorkerReady
 from balancer.wire import worker_messages
 from balancer.wire.worker_reply import decode_pong, decode_worker_reply
+from balancer.worker.calls.handler_calls import answer, pong
 from balancer.worker.handler import load
-from balancer.worker.handler_calls import answer, pong
 from tests.support.waiting import PATIENCE_S
 from tests.worker import tasks
 from tests.worker.test_handler import about

@@ -21,7 +21,7 @@ from balancer.remote.supervisor.supervisor import (
     log,
     send_report,
 )
-from balancer.worker.exit_codes import EXIT_BAD_ARGUMENTS, EXIT_BOOT_ERROR
+from balancer.worker.lifetime.exit_codes import EXIT_BAD_ARGUMENTS, EXIT_BOOT_ERROR
 
 
 def main() -> int:

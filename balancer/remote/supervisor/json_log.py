@@ -13,7 +13,7 @@ from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop
 from balancer.process.worker_reports import Report, read_reports
 from balancer.text.app_names import without_arguments
-from balancer.worker.exit_codes import EXIT_BOOT_ERROR
+from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
 
 CLOSE_TIMEOUT_S = 1.0
 

@@ -35,8 +35,8 @@ from balancer.process.worker_reports import Report, read_reports
 from balancer.process.working_directory import WorkingDirectory
 from balancer.remote.supervisor.json_log import JsonLog
 from balancer.text.app_names import without_arguments
-from balancer.worker.exit_codes import EXIT_BOOT_ERROR
-from balancer.worker.supervisor_files import SharedRequest, has_sockets, socket_path
+from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
+from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets, socket_path
 
 CHECK_INTERVAL_S = 0.1
 FROZEN_CHECKS_MAX = 50

@@ -9,8 +9,8 @@ from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange
 from balancer.worker.app.lifespan import AsgiApp, Message
 from balancer.worker.app.request_body import body_bytes_of, open_body
+from balancer.worker.calls.traced_calls import span_of
 from balancer.worker.handler import own_request
-from balancer.worker.traced_calls import span_of
 
 ONE_MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 """A request's body up to this size is one message. Some applications read only the first."""

@@ -53,13 +53,13 @@ from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.http_messages import VERSION, FileRange, HttpRequest
 from balancer.wire.worker_messages import CHUNK_HEADER, encode_bytes, encode_value
+from balancer.worker.app.flush_thread import TICK_S
 from balancer.worker.app.response import AppResponse
 from balancer.worker.app.response_file import ResponseFile, whole_body
-from balancer.worker.app.ticker import TICK_S
-from balancer.worker.error_log import log_error
-from balancer.worker.exception_text import describe
+from balancer.worker.calls.replies import current_for, reply_to_error, reply_to_too_large
 from balancer.worker.handler import Current
-from balancer.worker.replies import current_for, reply_to_error, reply_to_too_large
+from balancer.worker.logs.error_log import log_error
+from balancer.worker.logs.exception_text import describe
 
 CHUNK_BYTES_MAX = 2 * 1024 * 1024
 """An application waits while it is this far ahead of its client."""

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from balancer.worker.error_log import log_error
+from balancer.worker.logs.error_log import log_error
 
 Message = Mapping[str, Any]
 AsgiApp = Callable[..., Awaitable[None]]

@@ -89,15 +89,15 @@ def serve_app(app: App, listen: Listen, stop_grace_s: float) -> None:
 
 def serve_app_in_lanes(app: App, listen: "ListenWithLanes", stop_grace_s: float) -> None:
     """Do the same as ``serve_app``, for several requests at once."""
+    from balancer.worker.app import in_lanes
     from balancer.worker.async_handlers import print_tasks_on, process_loop
-    from balancer.worker.lanes import apps
 
     if _is_asgi(app):
         print_tasks_on(signal.SIGABRT)
         process_loop().adopt_current()
-        process_loop().run(apps.serve_asgi(app, listen, stop_grace_s))
+        process_loop().run(in_lanes.serve_asgi(app, listen, stop_grace_s))
     else:
-        process_loop().run(apps.serve_wsgi(app, listen, stop_grace_s))
+        process_loop().run(in_lanes.serve_wsgi(app, listen, stop_grace_s))
 
 
 def _is_factory(target: Any) -> bool:

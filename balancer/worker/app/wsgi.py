@@ -19,13 +19,13 @@ from wsgiref.util import FileWrapper, is_hop_by_hop
 
 from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange, NoReader
-from balancer.worker.app.lane import Lane
+from balancer.worker.app.one_at_a_time import Lane
 from balancer.worker.app.request_body import body_bytes_of, open_body
+from balancer.worker.calls.traced_calls import span_of
 from balancer.worker.handler import current_request
 from balancer.worker.request_loop import Listen
 from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
 from balancer.worker.sockets.polls import poll_for_main_thread
-from balancer.worker.traced_calls import span_of
 
 
 def serve(app: WSGIApplication, listen: Listen) -> None:

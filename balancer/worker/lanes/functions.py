@@ -10,15 +10,15 @@ from typing import Any
 
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import BEGIN, Task
-from balancer.worker import streams
-from balancer.worker.decoding import TaskRefused, request_of
+from balancer.worker.calls import streams
+from balancer.worker.calls.decoding import TaskRefused, request_of
+from balancer.worker.calls.handler_calls import answer_task, task_timeouts_s
+from balancer.worker.calls.replies import encode_reply, log_failure, reply_to_error
 from balancer.worker.handler import Handler, current_request
-from balancer.worker.handler_calls import answer_task, task_timeouts_s
+from balancer.worker.lanes.asyncio_tasks import Tasks
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.router import ListenWithLanes, Router
-from balancer.worker.lanes.tasks import Tasks
 from balancer.worker.lanes.threads import Threads
-from balancer.worker.replies import encode_reply, log_failure, reply_to_error
 
 
 async def serve(handler: Handler, listen: ListenWithLanes) -> None:

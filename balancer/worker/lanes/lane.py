@@ -12,9 +12,9 @@ from typing import NamedTuple, Protocol
 
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
-from balancer.worker import fork_guard
+from balancer.worker.calls.replies import current_for
 from balancer.worker.handler import Current, own_request
-from balancer.worker.replies import current_for
+from balancer.worker.lifetime import handler_forks
 from balancer.worker.sockets.rep_socket import RouterSocket
 
 WORK_CHECK_S = 0.25
@@ -161,5 +161,5 @@ class Lane:
 
 
 def _exit_if_forked() -> None:
-    if not fork_guard.is_original[0]:
+    if not handler_forks.is_original[0]:
         os._exit(0)  # the handler returned in a child that it forked; only the parent replies

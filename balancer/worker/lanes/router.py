@@ -20,16 +20,16 @@ from balancer.wire import lane_messages, worker_messages
 from balancer.wire.binary_task import BEGIN, Task
 from balancer.wire.encoding import Blob, WireError
 from balancer.wire.lane_messages import PROCESS, Notice
-from balancer.worker import streams
-from balancer.worker.background_work import background_work
+from balancer.worker.calls import streams
+from balancer.worker.calls.traced_calls import record_lost
 from balancer.worker.handler import current_request
 from balancer.worker.lanes.blocked_loop import TICK_S, Watchdog
 from balancer.worker.lanes.lane import Address, Lane
 from balancer.worker.lanes.sockets import LaneSockets
-from balancer.worker.recycling import RecycleLimits
+from balancer.worker.lifetime.background_work import background_work
+from balancer.worker.lifetime.recycling import RecycleLimits
+from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
-from balancer.worker.stop_signal import StopSignal
-from balancer.worker.traced_calls import record_lost
 
 MESSAGES_PER_TURN = 64
 """After so many messages the tasks get their turn."""

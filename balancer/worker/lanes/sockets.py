@@ -11,6 +11,8 @@ from balancer.wire import lane_messages
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import CLEANUP_TIMEOUT_S
 from balancer.worker.lanes.lane import Lane
+from balancer.worker.lifetime.remote_supervisor_files import SharedRequest
+from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
 from balancer.worker.sockets.keyed_sockets import (
     REMOVED_KEY_GRACE_S,
@@ -19,8 +21,6 @@ from balancer.worker.sockets.keyed_sockets import (
 )
 from balancer.worker.sockets.polls import DescriptorSet
 from balancer.worker.sockets.rep_socket import RouterSocket
-from balancer.worker.stop_signal import StopSignal
-from balancer.worker.supervisor_files import SharedRequest
 
 Message = tuple[RouterSocket, tuple[bytes, ...], Sequence[Blob]]
 """A socket, the envelope for the reply, and the frames of the message."""

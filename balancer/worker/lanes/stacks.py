@@ -4,7 +4,7 @@ from traceback import extract_stack
 from types import FrameType
 
 from balancer.worker.async_handlers import FRAMES_PRINTED_MAX
-from balancer.worker.error_log import log_error
+from balancer.worker.logs.error_log import log_error
 
 
 def stack_of(frame: FrameType | None) -> list[str]:

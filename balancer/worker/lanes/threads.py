@@ -14,9 +14,9 @@ from queue import SimpleQueue
 from time import monotonic
 
 from balancer.wire import worker_messages
-from balancer.worker.error_log import log_error
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.stacks import log_stack, stack_of
+from balancer.worker.logs.error_log import log_error
 
 NO_THREAD_RETRY_S = 0.1
 IDLE_CHECK_S = 0.01

@@ -12,8 +12,8 @@ from typing import Any, Protocol
 
 from balancer.net.unix_stream import Stream
 from balancer.wire.encoding import Blob
+from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.rep_socket import RepSocket
-from balancer.worker.stop_signal import StopSignal
 
 POLL_TIMEOUT_MS = 1000
 """How often the stop signal is checked without a wake-up, in case user code has closed or reused

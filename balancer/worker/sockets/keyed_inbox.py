@@ -22,6 +22,8 @@ from balancer.wire.worker_messages import (
     time_limit_s,
 )
 from balancer.worker.handler import current_request, set_alarm
+from balancer.worker.lifetime.remote_supervisor_files import SharedRequest
+from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.inbox import Poll
 from balancer.worker.sockets.keyed_sockets import (
     KEY_CHECK_MS,
@@ -29,8 +31,6 @@ from balancer.worker.sockets.keyed_sockets import (
     REMOVED_KEY_STREAM_GRACE_S,
     KeyedSockets,
 )
-from balancer.worker.stop_signal import StopSignal
-from balancer.worker.supervisor_files import SharedRequest
 
 HANG_GRACE_S = 1.0
 """How long a handler may run after the balancer has given up its worker."""

@@ -9,9 +9,9 @@ import zmq
 
 from balancer.net.keys.curve import Authenticator, protect_server, prove_protection
 from balancer.net.keys.key_file import KeyFile
+from balancer.worker.lifetime.remote_supervisor_files import socket_path
 from balancer.worker.sockets.inbox import Poll
 from balancer.worker.sockets.rep_socket import RouterSocket
-from balancer.worker.supervisor_files import socket_path
 
 KEY_CHECK_MS = 250
 REMOVED_KEY_GRACE_S = 2.0

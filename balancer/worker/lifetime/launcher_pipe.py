@@ -4,7 +4,7 @@ import contextlib
 import json
 import sys
 
-from balancer.worker.exception_text import describe, format_traceback
+from balancer.worker.logs.exception_text import describe, format_traceback
 
 
 class LauncherPipe:

@@ -5,12 +5,12 @@ import sys
 
 import pytest
 
-from balancer.worker import fork_guard
+from balancer.worker.lifetime import handler_forks
 
 FORK = """
 import ctypes, os
-from balancer.worker import fork_guard
-for is_original in (fork_guard.is_original, fork_guard._Pid()):
+from balancer.worker.lifetime import handler_forks
+for is_original in (handler_forks.is_original, handler_forks._Pid()):
     for fork in (os.fork, ctypes.CDLL(None).fork):
         child = fork()
         if child == 0:
@@ -26,4 +26,4 @@ def test_a_forked_child_is_recognized_as_a_fork() -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux wipes pages")
 def test_on_linux_the_fork_guard_is_a_memory_map() -> None:
-    assert type(fork_guard.is_original).__name__ == "mmap"
+    assert type(handler_forks.is_original).__name__ == "mmap"

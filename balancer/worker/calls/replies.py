@@ -12,14 +12,6 @@ from balancer.values.unsendable import Unsendable
 from balancer.wire import typed_payload, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.worker_messages import encode_value
-from balancer.worker import fork_guard
-from balancer.worker.error_log import log_error
-from balancer.worker.exception_text import (
-    comes_from_user_code,
-    describe,
-    format_traceback,
-    message_of,
-)
 from balancer.worker.handler import (
     BadRequest,
     Current,
@@ -28,6 +20,14 @@ from balancer.worker.handler import (
     Retry,
     current_request,
     own_request,
+)
+from balancer.worker.lifetime import handler_forks
+from balancer.worker.logs.error_log import log_error
+from balancer.worker.logs.exception_text import (
+    comes_from_user_code,
+    describe,
+    format_traceback,
+    message_of,
 )
 
 
@@ -110,7 +110,7 @@ def _is_bad_request(error: BaseException) -> bool:
 
 def _let_child_exit(error: BaseException) -> None:
     """Raise SystemExit again if this is a child that the handler forked. The child then exits."""
-    if isinstance(error, SystemExit) and not fork_guard.is_original[0]:
+    if isinstance(error, SystemExit) and not handler_forks.is_original[0]:
         raise error
 
 

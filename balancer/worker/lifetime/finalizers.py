@@ -12,7 +12,7 @@ from contextlib import suppress
 from types import FunctionType
 from typing import Any
 
-from balancer.worker import fork_guard
+from balancer.worker.lifetime import handler_forks
 
 _template_files: list[Any] = []
 
@@ -23,12 +23,12 @@ def remember_files() -> None:
 
 
 def end_fresh_worker() -> None:
-    if fork_guard.is_original[0]:  # a handler's child shares the descriptors of its parent
+    if handler_forks.is_original[0]:  # a handler's child shares the descriptors of its parent
         gc.unfreeze()
 
 
 def end_forked_worker() -> None:
-    if not fork_guard.is_original[0]:
+    if not handler_forks.is_original[0]:
         return
     own = gc.get_objects()
     for one in own:

@@ -4,7 +4,7 @@ import ctypes
 from contextlib import suppress
 from typing import Any
 
-from balancer.worker.fork_safe import instances_of
+from balancer.worker.preload.fork_safe import instances_of
 
 
 def flush_buffers() -> None:

@@ -8,16 +8,8 @@ from typing import Any
 
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import BEGIN, Task
-from balancer.worker.decoding import TaskRefused, request_of
-from balancer.worker.exception_text import describe
-from balancer.worker.handler import (
-    Decline,
-    Handler,
-    Retry,
-    current_request,
-    iterator_of,
-)
-from balancer.worker.replies import (
+from balancer.worker.calls.decoding import TaskRefused, request_of
+from balancer.worker.calls.replies import (
     current_for,
     encode_reply,
     log_failure,
@@ -26,6 +18,14 @@ from balancer.worker.replies import (
     reply_to_too_large,
     reply_to_unpackable,
 )
+from balancer.worker.handler import (
+    Decline,
+    Handler,
+    Retry,
+    current_request,
+    iterator_of,
+)
+from balancer.worker.logs.exception_text import describe
 
 GENERATORS = (GeneratorType, AsyncGeneratorType)
 

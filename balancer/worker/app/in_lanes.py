@@ -13,14 +13,14 @@ from balancer.wire.encoding import WireError
 from balancer.worker.app.asgi import TASKS_SHARE_OF_GRACE, running
 from balancer.worker.app.asgi_call import AsgiCall
 from balancer.worker.app.exchange import SILENCE_S, Exchange, StartsTicks
-from balancer.worker.app.http_tasks import open_exchange
+from balancer.worker.app.flush_thread import TICK_S
 from balancer.worker.app.lifespan import AsgiApp
-from balancer.worker.app.ticker import TICK_S
+from balancer.worker.app.open_exchange import open_exchange
 from balancer.worker.app.wsgi import WsgiCall
 from balancer.worker.handler import current_request
+from balancer.worker.lanes.asyncio_tasks import Tasks
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.router import ListenWithLanes, Router
-from balancer.worker.lanes.tasks import Tasks
 from balancer.worker.lanes.threads import Threads
 
 SILENT_MESSAGES_PER_S = 200

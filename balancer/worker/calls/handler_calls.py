@@ -10,12 +10,9 @@ from typing import Any
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import Blob
-from balancer.worker import fork_guard, streams, traced_calls
-from balancer.worker.background_work import background_work
-from balancer.worker.decoding import TaskRefused, request_of
-from balancer.worker.exception_text import format_traceback
-from balancer.worker.handler import Current, Decline, Handler, Retry, current_request
-from balancer.worker.replies import (
+from balancer.worker.calls import streams, traced_calls
+from balancer.worker.calls.decoding import TaskRefused, request_of
+from balancer.worker.calls.replies import (
     _is_bad_request,
     _let_child_exit,
     current_for,
@@ -23,6 +20,10 @@ from balancer.worker.replies import (
     log_in_request,
     reply_to_error,
 )
+from balancer.worker.handler import Current, Decline, Handler, Retry, current_request
+from balancer.worker.lifetime import handler_forks
+from balancer.worker.lifetime.background_work import background_work
+from balancer.worker.logs.exception_text import format_traceback
 
 _NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 0.001)
 """For the rest of a batch, after the handler has called ``replace_worker``."""
@@ -112,7 +113,7 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
             replies.append(respond(task, handler, max_body_bytes))
         else:
             replies.append(_NOT_BEGUN_REPLY)
-        if not fork_guard.is_original[0]:
+        if not handler_forks.is_original[0]:
             os._exit(0)  # a child that the handler forked came back: the rest is not its own
     return replies
 
@@ -242,7 +243,7 @@ def _respond_one_by_one(
     """Call ``batch()`` for one request at a time, so that a bad one does not fail the others."""
     replies = []
     for task in batch:
-        if not fork_guard.is_original[0]:
+        if not handler_forks.is_original[0]:
             os._exit(0)  # a child that the handler forked came back: the rest is not its own
         if current_request.spoilt_because is not None:
             replies.append(_NOT_BEGUN_REPLY)

@@ -27,10 +27,10 @@ from types import FunctionType
 from typing import Any
 
 from balancer.process.process_state import descendants
-from balancer.worker import fork_safe
-from balancer.worker.after_fork import COPIED_MEMORY
-from balancer.worker.fork_safe import instances_of, is_among
-from balancer.worker.import_watch import ImportRecord
+from balancer.worker.preload import fork_safe
+from balancer.worker.preload.after_fork import COPIED_MEMORY
+from balancer.worker.preload.fork_safe import instances_of, is_among
+from balancer.worker.preload.import_watch import ImportRecord
 
 _MOVE_TO_SETUP = "move that into setup()"
 

@@ -12,7 +12,7 @@ from types import FrameType
 from typing import Any
 from weakref import WeakSet
 
-from balancer.worker.exception_text import describe
+from balancer.worker.logs.exception_text import describe
 
 _from_start: WeakSet[Any] = WeakSet()
 """The tasks and threads of the import, the constructor, the lifespan and the worker itself."""

@@ -10,7 +10,7 @@ from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 
 from balancer.process.output_records import OutputRecord, encode_record
-from balancer.worker.exception_text import format_traceback
+from balancer.worker.logs.exception_text import format_traceback
 
 STDERR = 2
 is_on = False
@@ -57,7 +57,7 @@ def _write_uncaught_in_thread(found: threading.ExceptHookArgs) -> None:
 
 
 def _import_bridge() -> None:
-    import_module("balancer.worker.logging_bridge")
+    import_module("balancer.worker.logs.logging_bridge")
 
 
 class _LoggingFinder:

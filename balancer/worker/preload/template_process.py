@@ -20,14 +20,14 @@ from balancer.control.channel import Message, decode_message, encode_message
 from balancer.process.parent_death import kill_group_on_hangup
 from balancer.process.working_directory import WorkingDirectory
 from balancer.text.number_format import plural
-from balancer.worker import fork_guard
-from balancer.worker.after_fork import NativeThreads, make_private
-from balancer.worker.before_fork import disarm_finalizers, flush_buffers
-from balancer.worker.exception_text import describe
-from balancer.worker.finalizers import remember_files
-from balancer.worker.fork_hazards import Leftovers
-from balancer.worker.fork_safe import pooled_connections
-from balancer.worker.import_watch import watch_import
+from balancer.worker.lifetime import handler_forks
+from balancer.worker.lifetime.finalizers import remember_files
+from balancer.worker.logs.exception_text import describe
+from balancer.worker.preload.after_fork import NativeThreads, make_private
+from balancer.worker.preload.before_fork import disarm_finalizers, flush_buffers
+from balancer.worker.preload.fork_hazards import Leftovers
+from balancer.worker.preload.fork_safe import pooled_connections
+from balancer.worker.preload.import_watch import watch_import
 
 HAZARD_CHECKS, HAZARD_CHECK_INTERVAL_S = 20, 0.05
 """A thread or a process of the import may be about to end, so the template waits for that."""
@@ -117,7 +117,7 @@ class Template:
         os.close(descriptors.pid)
         os.set_inheritable(descriptors.output_reader, False)
         self._working_directory.follow()
-        fork_guard.is_original[0] = 1
+        handler_forks.is_original[0] = 1
         for name, value in message["environment"].items():
             if name in self._record.assigned_variables:
                 continue

@@ -9,8 +9,8 @@ from contextlib import suppress
 
 from balancer.process.output_records import OutputRecord
 from balancer.text.printable_text import printable_block, printable_line
-from balancer.worker import record_output
-from balancer.worker.exception_text import describe, format_traceback
+from balancer.worker.logs import json_records
+from balancer.worker.logs.exception_text import describe, format_traceback
 
 
 def log_error(
@@ -29,15 +29,15 @@ def log_error(
             _print(OutputRecord(printable_block(text), level, request))
     if "logging" in sys.modules:  # else nothing listens, and the import would only take time
         with suppress(Exception):
-            from balancer.worker.logging_bridge import pass_to_logging
+            from balancer.worker.logs.logging_bridge import pass_to_logging
 
             text = what if error is None else f"{what}: {printable_line(describe(error))}"
             pass_to_logging(text, level, error, request)
 
 
 def _print(record: OutputRecord) -> None:
-    if record_output.is_on:
-        record_output.write(record)
+    if json_records.is_on:
+        json_records.write(record)
     else:
         sys.stderr.write(f"{record.text}\n")
         sys.stderr.flush()

@@ -8,15 +8,16 @@ from typing import TYPE_CHECKING, cast
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import BEGIN, Task, whole_task_of
 from balancer.wire.encoding import Blob, WireError
-from balancer.worker import fork_guard, streams
 from balancer.worker.app.exchange import Exchange
-from balancer.worker.app.http_tasks import open_exchange
-from balancer.worker.app.ticker import Ticker
-from balancer.worker.background_work import background_work
+from balancer.worker.app.flush_thread import Ticker
+from balancer.worker.app.open_exchange import open_exchange
+from balancer.worker.calls import streams
+from balancer.worker.calls.handler_calls import last_reply
+from balancer.worker.calls.traced_calls import record_lost
 from balancer.worker.handler import current_request
-from balancer.worker.handler_calls import last_reply
+from balancer.worker.lifetime import handler_forks
+from balancer.worker.lifetime.background_work import background_work
 from balancer.worker.request_loop import WorkerSetup
-from balancer.worker.traced_calls import record_lost
 
 if TYPE_CHECKING:
     from balancer.worker.sockets.inbox import Inbox
@@ -99,7 +100,7 @@ class Lane:
         return message
 
     def send(self, reply: list[bytes]) -> None:
-        if not fork_guard.is_original[0]:
+        if not handler_forks.is_original[0]:
             os._exit(0)  # the application returned in a child that it forked
         self._inbox.send(reply)
 

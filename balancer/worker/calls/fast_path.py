@@ -24,8 +24,7 @@ from balancer.wire.binary_task import (
 )
 from balancer.wire.encoding import LARGE_BYTES, unpack
 from balancer.wire.unix_stream_frames import pack_one
-from balancer.worker.handler import Current, Handler, current_request
-from balancer.worker.replies import (
+from balancer.worker.calls.replies import (
     TEXTS,
     current_for,
     encode_reply,
@@ -33,7 +32,8 @@ from balancer.worker.replies import (
     reply_to_too_large,
     reply_to_unpackable,
 )
-from balancer.worker.streams import GENERATORS, first_reply
+from balancer.worker.calls.streams import GENERATORS, first_reply
+from balancer.worker.handler import Current, Handler, current_request
 
 
 def answer_single(

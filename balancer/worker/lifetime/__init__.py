@@ -1,0 +1,1 @@
+"""How a worker reports that it is ready, asks to be replaced, and ends."""

@@ -1,0 +1,1 @@
+"""With ``--preload``: the template that loads a handler once, and the workers that it forks."""
