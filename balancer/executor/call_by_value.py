@@ -13,14 +13,14 @@ from functools import reduce
 from types import CodeType, FunctionType
 from typing import Any
 
-from balancer.executor import worker_globals
-from balancer.executor.by_value import Reduced, ValuePickler
-from balancer.executor.caller_globals import Offers
-from balancer.executor.digests import digest
+from balancer.executor.globals import worker_globals
+from balancer.executor.globals.caller_globals import Offers
+from balancer.executor.globals.digests import digest
+from balancer.executor.globals.shared_objects import parts_of
+from balancer.executor.globals.snapshots import Missing, data_of
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import MAIN_NAMES, Deferred, has_name
-from balancer.executor.shared_objects import parts_of
-from balancer.executor.snapshots import Missing, data_of
+from balancer.executor.value_pickler import Reduced, ValuePickler
 
 _BASIC_GLOBALS = ("__package__", "__name__", "__path__", "__file__")
 

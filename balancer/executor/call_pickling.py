@@ -18,8 +18,8 @@ from operator import getitem
 from typing import Any, cast
 
 from balancer.executor import pickling
-from balancer.executor.caller_globals import CallerGlobals, Offers
 from balancer.executor.channel import Message
+from balancer.executor.globals.caller_globals import CallerGlobals, Offers
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Deferred, Reducers, has_cloudpickle, to_message
 

@@ -63,7 +63,7 @@ class Executor(futures.Executor):
         """
         # Each new worker imports the user's script, and with it this module, but not these.
         from balancer.executor.executor_pool import ExecutorPool
-        from balancer.executor.manager import Manager, end_with_program
+        from balancer.executor.executor_thread import Manager, end_with_program
         from balancer.executor.worker_process import Start
 
         if unknown:

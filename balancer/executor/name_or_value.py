@@ -56,7 +56,7 @@ class Sender:
         return pickler
 
     def by_value(self, file: Any, take_buffer: Any) -> Any:
-        from balancer.executor.by_value import ValuePickler
+        from balancer.executor.value_pickler import ValuePickler
 
         return ValuePickler(file, take_buffer, self)
 

@@ -22,8 +22,9 @@ from time import sleep
 from traceback import format_exception
 from typing import Any
 
-from balancer.executor import ctrl_c, worker_globals
+from balancer.executor import ctrl_c
 from balancer.executor.channel import ExecutorChannel, Message
+from balancer.executor.globals import worker_globals
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Reducers, loads
 from balancer.process import parent_death

@@ -11,8 +11,8 @@ from importlinter.cli import lint_imports
 from tests.support.processes import PROJECT
 
 LOADS_NEITHER = {
-    "balancer.executor.executor": "balancer.executor.manager",
-    "balancer.executor.manager": "cloudpickle dataclasses pathlib msgpack zmq",
+    "balancer.executor.executor": "balancer.executor.executor_thread",
+    "balancer.executor.executor_thread": "cloudpickle dataclasses pathlib msgpack zmq",
     "balancer.embedded.cluster": "balancer.core.events",
     "run_cluster": "zmq msgpack asyncio rich",
     "balancer.launcher.launcher": "zmq msgpack asyncio",

@@ -2,7 +2,7 @@
 
 from typing import Any, NamedTuple
 
-from balancer.executor.snapshots import MISSING, Snapshot
+from balancer.executor.globals.snapshots import MISSING, Snapshot
 
 Key = tuple[str | int, str]
 """A variable: the name of its module or the caller's id of its class, and its own name."""

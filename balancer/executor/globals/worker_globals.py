@@ -34,13 +34,13 @@ import sys
 from types import FunctionType, ModuleType
 from typing import Any
 
-from balancer.executor import snapshots
-from balancer.executor.digests import ATOMS
+from balancer.executor.globals import snapshots
+from balancer.executor.globals.digests import ATOMS
+from balancer.executor.globals.merge_rule import Variable
+from balancer.executor.globals.shared_objects import replace_parts
+from balancer.executor.globals.snapshots import MISSING, Missing
+from balancer.executor.globals.versions import Key, Offer
 from balancer.executor.pickling import has_cloudpickle
-from balancer.executor.shared_objects import replace_parts
-from balancer.executor.snapshots import MISSING, Missing
-from balancer.executor.variable import Variable
-from balancer.executor.versions import Key, Offer
 
 
 class Namespace:

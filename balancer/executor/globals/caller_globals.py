@@ -5,12 +5,12 @@ from collections.abc import Callable, Iterable
 from types import FunctionType
 from typing import Any
 
-from balancer.executor import snapshots
-from balancer.executor.digests import ATOMS, ids_within, is_mutable
+from balancer.executor.globals import snapshots
+from balancer.executor.globals.digests import ATOMS, ids_within, is_mutable
+from balancer.executor.globals.shared_objects import parts_of
+from balancer.executor.globals.snapshots import MISSING, Missing, Snapshot
+from balancer.executor.globals.versions import FIRST, Key, Offer, Version
 from balancer.executor.pickling import MAIN_NAMES
-from balancer.executor.shared_objects import parts_of
-from balancer.executor.snapshots import MISSING, Missing, Snapshot
-from balancer.executor.versions import FIRST, Key, Offer, Version
 
 NOTHING: frozenset[Any] = frozenset()
 

@@ -8,10 +8,11 @@ from typing import Any
 
 import cloudpickle
 
-from balancer.executor import pickling, worker_globals
-from balancer.executor.digests import digest
+from balancer.executor import pickling
+from balancer.executor.globals import worker_globals
+from balancer.executor.globals.digests import digest
+from balancer.executor.globals.snapshots import data_of
 from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, CachedFunction, Deferred, has_name
-from balancer.executor.snapshots import data_of
 
 Reduced = tuple[Any, ...]
 

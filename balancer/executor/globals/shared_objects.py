@@ -7,7 +7,7 @@ import gc
 from types import FunctionType
 from typing import Any
 
-from balancer.executor.snapshots import ITEMS_MAX, items_of
+from balancer.executor.globals.snapshots import ITEMS_MAX, items_of
 
 
 def parts_of(value: Any) -> list[Any]:

@@ -15,10 +15,10 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
-from balancer.executor import snapshots
-from balancer.executor.digests import attributes_of, digest
-from balancer.executor.snapshots import MISSING, Missing, Snapshot, items_of
-from balancer.executor.versions import FIRST, Version
+from balancer.executor.globals import snapshots
+from balancer.executor.globals.digests import attributes_of, digest
+from balancer.executor.globals.snapshots import MISSING, Missing, Snapshot, items_of
+from balancer.executor.globals.versions import FIRST, Version
 
 
 class Variable:

@@ -7,14 +7,15 @@ from enum import Enum
 from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
-from balancer.executor.digests import ATOMS, Digest, attributes_of, digest, is_standard
+from balancer.executor.globals.digests import ATOMS, Digest, attributes_of, digest, is_standard
 from balancer.executor.pickling import MAIN_NAMES
 
 ITEMS_MAX = 1000
 """The most items or attributes that are compared one by one."""
 _KEYS = (*ATOMS, tuple, Enum)
 _OWN_STATE = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getattribute__")
-_LIBRARIES = os.path.dirname(os.__file__), os.path.dirname(os.path.dirname(__file__)) + "/"
+_PACKAGE = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
+_LIBRARIES = os.path.dirname(os.__file__), _PACKAGE + "/"
 
 
 class Missing:

@@ -1,0 +1,1 @@
+"""Bring the program's globals to the workers, for functions that are pickled by value."""
