@@ -10,8 +10,13 @@ import pytest
 
 from balancer.core.limits import Limits
 from balancer.errors.handler import BadRequest
-from balancer.web.gateway.shared_files import SharedFiles
-from balancer.web.gateway.temporary_files import DISK_BYTES_MAX, BodyFile, NoRoom, TemporaryFiles
+from balancer.web.gateway.large_bodies.shared_files import SharedFiles
+from balancer.web.gateway.large_bodies.temporary_files import (
+    DISK_BYTES_MAX,
+    BodyFile,
+    NoRoom,
+    TemporaryFiles,
+)
 from balancer.worker.app.request_body import open_body
 from balancer.worker.app.response_file import whole_body
 

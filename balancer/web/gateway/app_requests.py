@@ -16,11 +16,11 @@ from balancer.web.gateway.cluster_paths import TIMEOUT_MIN_S, ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest, GatewayStream
 from balancer.web.gateway.http_request import RawHeaders, read_caller, read_headers
 from balancer.web.gateway.http_response import Refusal, to_response
+from balancer.web.gateway.large_bodies.shared_files import RequestFiles, SharedFiles
+from balancer.web.gateway.large_bodies.temporary_files import BodyFile, NoRoom, TemporaryFiles
+from balancer.web.gateway.large_bodies.unsent_bodies import UnsentBodies
+from balancer.web.gateway.large_bodies.upload_queue import UploadTurns
 from balancer.web.gateway.request_body import check_size, log_if_too_large, read_upload
-from balancer.web.gateway.shared_files import RequestFiles, SharedFiles
-from balancer.web.gateway.temporary_files import BodyFile, NoRoom, TemporaryFiles
-from balancer.web.gateway.unsent_bodies import UnsentBodies
-from balancer.web.gateway.upload_turns import UploadTurns
 from balancer.web.http_exchange import PIECE_BYTES, ResponseAborted
 from balancer.wire.client_request import encode_payload
 from balancer.wire.http_messages import VERSION, HttpRequest

@@ -9,7 +9,7 @@ from starlette.types import Receive
 from balancer.text.units import format_size_bytes
 from balancer.web.access import WarningLog
 from balancer.web.gateway.http_response import Refusal
-from balancer.web.gateway.temporary_files import BodyFile, TemporaryFiles
+from balancer.web.gateway.large_bodies.temporary_files import BodyFile, TemporaryFiles
 
 SMALL_BYTES_MAX = 64 * 1024
 """A body up to this size stays in memory, and other bodies never cause its refusal."""

@@ -6,8 +6,8 @@ import os
 import socket
 from contextlib import suppress
 
-from balancer.web.gateway.temporary_files import BodyFile, NoRoom, TemporaryFiles
-from balancer.web.gateway.unsent_bodies import UnsentBody
+from balancer.web.gateway.large_bodies.temporary_files import BodyFile, NoRoom, TemporaryFiles
+from balancer.web.gateway.large_bodies.unsent_bodies import UnsentBody
 from balancer.web.tls_acceptor import PAUSE_S, until_readable
 from balancer.wire.http_messages import (
     FILE_ANSWER,

@@ -14,7 +14,7 @@ from starlette.types import Send
 
 from balancer.process.memory_allocator import return_freed_memory
 from balancer.web.access import WarningLog
-from balancer.web.gateway.temporary_files import BodyFile, NoRoom, TemporaryFiles
+from balancer.web.gateway.large_bodies.temporary_files import BodyFile, NoRoom, TemporaryFiles
 from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, ResponseAborted
 
 MEMORY_BYTES_MAX = 32 << 20

@@ -1,0 +1,1 @@
+"""Keep large uploads and responses from filling the memory and the balancer's queue."""
