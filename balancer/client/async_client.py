@@ -19,7 +19,7 @@ from time import monotonic
 from types import TracebackType
 from typing import Any, Unpack
 
-from balancer.client.calls_and_resending import CallOptions, PackedRequest
+from balancer.client.call import CallOptions, PackedRequest
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, BaseClient
 from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, LoopConnection
 from balancer.client.connection.dial_and_reconnect import KeyPath

@@ -7,8 +7,8 @@ from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, NoReturn, Unpack
 
-from balancer.client.calls_and_resending import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
-from balancer.client.calls_and_resending import Call, CallOptions, PackedRequest
+from balancer.client.call import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
+from balancer.client.call import Call, CallOptions, PackedRequest
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.map_window import WINDOW, MapPlan, Pack, prepare_map

@@ -21,7 +21,7 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Generic, TypeVar
 
-from balancer.client.calls_and_resending import PackedRequest
+from balancer.client.call import PackedRequest
 from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
 

@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Literal
 
-from balancer.client.calls_and_resending import PackedRequest, StreamBinding
+from balancer.client.call import PackedRequest, StreamBinding
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.errors import error_for
 from balancer.text.number_format import plural

@@ -12,7 +12,7 @@ from concurrent.futures import InvalidStateError, wait
 from functools import partial
 from typing import Any
 
-from balancer.client.calls_and_resending import (
+from balancer.client.call import (
     DEFAULT_PRIORITY,
     IN_FLIGHT_MAX,
     PRIORITIES,

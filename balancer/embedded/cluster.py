@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Never
 
 from balancer.client import Client
-from balancer.client.calls_and_resending import PackedRequest
+from balancer.client.call import PackedRequest
 from balancer.client.client import DEFAULT_TIMEOUT_S
 from balancer.client.map_window import MapPlan
 from balancer.client.named_calls import CallableByName

@@ -9,7 +9,7 @@ from itertools import count
 from types import TracebackType
 from typing import Any
 
-from balancer.client.calls_and_resending import PackedRequest
+from balancer.client.call import PackedRequest
 from balancer.client.streams import ClientStreamSteps
 from balancer.config.cluster import Config
 from balancer.config.pools import with_reported_routes

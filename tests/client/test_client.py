@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from balancer.client import Client, calls_and_resending
-from balancer.client.calls_and_resending import LOSSES_MAX
+from balancer.client import Client
+from balancer.client.call import LOSSES_MAX
 from balancer.client.connection import thread_connection
 from balancer.client.connection.thread_connection import SLEEP_MAX_S, Waiter
 from balancer.core.events import FailedTry, Reason, Why
@@ -206,7 +206,7 @@ def test_a_call_ends_with_its_timeout_and_its_late_answer_reaches_nobody(pool) -
 
 
 def test_the_balancers_own_504_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(calls_and_resending, "GRACE_S", PATIENCE_S)
+    monkeypatch.setattr("balancer.client.call.GRACE_S", PATIENCE_S)
     answers = iter([answered("connected"), Later(0.1, refused(Reason.DEADLINE))])
     with balancing(lambda asked: next(answers)) as up, Client(up.address) as client:
         client.call(0)

@@ -7,7 +7,7 @@ from time import monotonic
 import pytest
 import zmq
 
-from balancer.client.calls_and_resending import GRACE_S, PackedRequest
+from balancer.client.call import GRACE_S, PackedRequest
 from balancer.client.connection.call_queue import CallQueue
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dial_and_reconnect import FORGET_DRAINING_S, ReconnectPolicy

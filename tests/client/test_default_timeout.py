@@ -7,7 +7,7 @@ from time import monotonic
 import pytest
 
 from balancer.client import AsyncClient, Client
-from balancer.client.calls_and_resending import DEFAULT_TIMEOUT_S, PackedRequest
+from balancer.client.call import DEFAULT_TIMEOUT_S, PackedRequest
 from balancer.client.connection.call_queue import HELLO_INTERVAL_S
 from balancer.client.connection.connection import Connection
 from tests.client.fake_balancer import balancing, echo, silence

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from balancer.client import Client, calls_and_resending
+from balancer.client import Client
 from balancer.client.interruptible_lock import InterruptibleLock
 from tests.client.alarms import (
     CtrlC,
@@ -42,7 +42,7 @@ def test_interrupts_at_any_moment_leave_the_client_to_all_its_threads(monkeypatc
         return held(asked) if asked.payload == "slow" else echo(asked)
 
     # Some interrupts cost the connection, and the slow call is open during all of them.
-    monkeypatch.setattr(calls_and_resending, "LOSSES_MAX", INTERRUPTS)
+    monkeypatch.setattr("balancer.client.call.LOSSES_MAX", INTERRUPTS)
     chance, interrupts, stop = random.Random(7), 0, threading.Event()
     with (
         balancing(slow_or_echo) as up,

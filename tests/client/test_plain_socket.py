@@ -12,7 +12,7 @@ import pytest
 import zmq
 
 from balancer.client import Client
-from balancer.client.calls_and_resending import PackedRequest
+from balancer.client.call import PackedRequest
 from balancer.client.connection import thread_connection
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dealer import PlainDealer

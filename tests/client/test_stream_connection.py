@@ -5,7 +5,7 @@ from time import monotonic
 
 import pytest
 
-from balancer.client.calls_and_resending import PackedRequest
+from balancer.client.call import PackedRequest
 from balancer.client.connection.connection import Connection
 from balancer.client.streams import ClientStreamSteps
 from balancer.core.events import Reason

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from balancer.client import Client
-from balancer.client.calls_and_resending import IN_FLIGHT_MAX
+from balancer.client.call import IN_FLIGHT_MAX
 from balancer.client.connection import thread_connection
 from balancer.errors import HandlerError, Unavailable
 from tests.client.fake_balancer import (

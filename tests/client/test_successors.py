@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from balancer.client import AsyncClient, Client
-from balancer.client.calls_and_resending import LOSSES_MAX
+from balancer.client.call import LOSSES_MAX
 from balancer.core.events import Reason
 from tests.client.fake_balancer import (
     Answer,

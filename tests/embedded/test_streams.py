@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from balancer import AsyncClient, Client, Cluster
-from balancer.client.calls_and_resending import PackedRequest
+from balancer.client.call import PackedRequest
 from balancer.client.streams import ClientStreamSteps
 from balancer.errors import ClusterError, DeadlineExceeded, HandlerError, Unavailable
 from balancer.wire.reply import Reply

@@ -2,7 +2,14 @@
 
 import pytest
 
-from balancer.cli.top.state_and_keys import EVENTS_MAX, NOTICE_S, SILENCE_S, Command, Message, Model
+from balancer.cli.top.state_and_keystrokes import (
+    EVENTS_MAX,
+    NOTICE_S,
+    SILENCE_S,
+    Command,
+    Message,
+    Model,
+)
 from tests.control.fake_cluster import event, status, worker
 
 NAMES = ("a-1", "a-2", "a-3")

@@ -8,7 +8,7 @@ from rich.cells import cell_len
 from rich.console import Console
 
 from balancer.cli.top.layout import render
-from balancer.cli.top.state_and_keys import Message, Model
+from balancer.cli.top.state_and_keystrokes import Message, Model
 from balancer.cli.top.worker_table import STYLES
 from balancer.text.run_and_install_commands import TO_TYPE
 from tests.control.fake_cluster import event, pool, status, worker

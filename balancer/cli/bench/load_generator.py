@@ -10,7 +10,7 @@ from time import monotonic
 
 from balancer.cli.bench.results import RunStats
 from balancer.cli.bench.schedule import BenchPlan, schedule_of
-from balancer.client.calls_and_resending import Call, PackedRequest
+from balancer.client.call import Call, PackedRequest
 from balancer.client.connection.connection import Connection
 
 TICK_S = 0.1

@@ -11,7 +11,7 @@ from time import monotonic
 from rich.console import Console, ConsoleDimensions
 
 from balancer.cli.top.layout import render
-from balancer.cli.top.state_and_keys import EVENTS_MAX, Model
+from balancer.cli.top.state_and_keystrokes import EVENTS_MAX, Model
 from balancer.cli.top.terminal import KeyDecoder, Terminal
 from balancer.control.channel import Channel, Message
 from balancer.control.queries import NotRunning, connect

@@ -5,7 +5,7 @@ from typing import Any
 
 from rich.text import Text
 
-from balancer.cli.top.state_and_keys import Model
+from balancer.cli.top.state_and_keystrokes import Model
 from balancer.cli.top.styled_text import (
     GAP,
     MARGIN,

@@ -7,7 +7,7 @@ from rich.text import Text
 
 from balancer.cli.top.footer import event_lines, footer, help_lines
 from balancer.cli.top.header import figures, graphs, pools, processes, title
-from balancer.cli.top.state_and_keys import Model
+from balancer.cli.top.state_and_keystrokes import Model
 from balancer.cli.top.styled_text import MARGIN, QUIET, fitted, wrapped
 from balancer.cli.top.worker_table import details, heading, table
 from balancer.text.number_format import age

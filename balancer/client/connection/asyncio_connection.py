@@ -10,7 +10,7 @@ from heapq import heappop, heappush
 from time import monotonic
 from typing import Any
 
-from balancer.client.calls_and_resending import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, PackedRequest
+from balancer.client.call import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, PackedRequest
 from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import Any, Generic
 
-from balancer.client.calls_and_resending import (
+from balancer.client.call import (
     DEFAULT_TIMEOUT_S,
     Call,
     DefaultTimeout,

@@ -27,7 +27,7 @@ from dataclasses import dataclass, field
 from os import getpid
 from typing import Generic
 
-from balancer.client.calls_and_resending import (
+from balancer.client.call import (
     DRAINING,
     HELLO_ID,
     REFUSAL_BYTES,

@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from queue import Empty, SimpleQueue
 from time import monotonic, sleep
 
-from balancer.client.calls_and_resending import Call, PackedRequest
+from balancer.client.call import Call, PackedRequest
 from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.error_replies import USED_AFTER_CLOSE

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-from balancer.client.calls_and_resending import BEGIN_STREAM, PackedRequest
+from balancer.client.call import BEGIN_STREAM, PackedRequest
 from balancer.client.connection.asyncio_connection import AsyncCall, LoopConnection
 from balancer.client.streams import CHUNK, StreamStep, StreamSteps
 from balancer.web.gateway.http_response import DRAINING, draining
