@@ -48,8 +48,8 @@ RUNNERS = 4
 """Most tests wait for processes, so more of them than cores fit side by side."""
 
 LONG_FILES = (
-    "tests/manual/test_examples.py",
-    "tests/house/test_style.py",
+    "tests/docs/test_examples.py",
+    "tests/structure/test_style.py",
     "tests/packaging/",
     "tests/simulation/test_many_seeds.py",
     "tests/chaos/",

@@ -12,7 +12,7 @@ from http.client import HTTPConnection
 import pytest
 
 from tests.cli.test_systemd import settings_of, started, unit_in
-from tests.manual.pages import page
+from tests.docs.pages import page
 from tests.support.ports import free_address, free_port
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until

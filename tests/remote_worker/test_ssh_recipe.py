@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
+from tests.docs.pages import page
 from tests.keys.files import write_keys
-from tests.manual.pages import page
 from tests.remote_worker.running import SECRET, cluster_for, wait_for_links
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, is_alive, running

@@ -14,8 +14,8 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import DrainStarted
 from balancer.core.limits import Limits
 from balancer.server.transport import Transport
-from tests.manual import generate
-from tests.manual.pages import (
+from tests.docs import generate
+from tests.docs.pages import (
     LOOP_MARK,
     MANUAL,
     PAGES,
@@ -25,7 +25,7 @@ from tests.manual.pages import (
 )
 
 CONFIGURATION = page("balancer/docs/configuration.md")
-REGENERATE = "run python -m tests.manual.generate"
+REGENERATE = "run python -m tests.docs.generate"
 HOW_IT_WORKS = page("balancer/README.md")
 
 

@@ -4,7 +4,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from tests.manual import recording, screenshot
+from tests.docs import recording, screenshot
 from tests.support.waiting import NEVER_S
 
 pytestmark = pytest.mark.system

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.manual.pages import Block, Page
+from tests.docs.pages import Block, Page
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import NEVER_S, wait_until
 from tests.top.terminals import Terminal as Screen

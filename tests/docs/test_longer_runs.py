@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.manual.pages import PAGES
+from tests.docs.pages import PAGES
 from tests.support.processes import PROJECT
 
 pytestmark = pytest.mark.system

@@ -126,7 +126,7 @@ def as_svg(frames: list[Frame]) -> str:
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" '
         'font-family="DejaVu Sans Mono,Menlo,Consolas,monospace" font-size="13" fill="#e6edf3">',
-        f"<title>failover-cluster {START}, recorded by python -m tests.manual.recording</title>",
+        f"<title>failover-cluster {START}, recorded by python -m tests.docs.recording</title>",
         f'<rect width="{width}" height="{height}" rx="6" fill="#0d1117"/>',
     ]
     for is_seen, runs in groups.items():

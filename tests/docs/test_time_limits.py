@@ -7,7 +7,7 @@ import pytest
 from balancer.config.cluster import load
 from balancer.core.limits import Limits
 from balancer.core.time_limits import Terms, instants
-from tests.manual.pages import page
+from tests.docs.pages import page
 
 SECTION = page("balancer/docs/time-limits.md").text.split("## All kinds of attempts")[1]
 ROWS = re.findall(r"^\| (an? .*?|the .*?) \|(.*)\| (\S.*) \| (\S.*) \| (\S.*) \|$", SECTION, re.M)

@@ -16,7 +16,7 @@ from balancer.config.options import FILE_KINDS, OPTIONS
 from balancer.config.value_types_and_ranges import SWITCH, ValueType
 from balancer.executor.call_future import CallFuture
 from balancer.wire.reply import Reply, Try
-from tests.manual.pages import page
+from tests.docs.pages import page
 
 API = page("balancer/docs/api.md")
 CONFIGURATION = page("balancer/docs/configuration.md")
@@ -29,7 +29,7 @@ public are `balancer.errors` with the exceptions of a call, `balancer.client` wi
 `balancer.joblib_backend`, and `workers`, an older name for what handlers import, which works beside
 a `workers` of your own. All other modules are internal. `help()` shows types and full texts.
 
-`python -m tests.manual.generate` generates this page from the code.
+`python -m tests.docs.generate` generates this page from the code.
 """
 SECTIONS: dict[str, list[Any]] = {
     "Clients": [balancer.Client, balancer.AsyncClient, balancer.Cluster, Reply, Try],

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.manual.pages import PAGES, README, Page
-from tests.manual.reader import INSTALL_TIMEOUT_S, Reader, outside_any_virtual_environment
+from tests.docs.pages import PAGES, README, Page
+from tests.docs.reader import INSTALL_TIMEOUT_S, Reader, outside_any_virtual_environment
 from tests.support.checkout import files_of_a_clone
 from tests.support.processes import PROJECT
 
