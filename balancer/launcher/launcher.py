@@ -30,7 +30,7 @@ from balancer.launcher.services.dns_process import DnsProcess
 from balancer.launcher.services.gateway_processes import CurveProcess, DashboardProcess, HttpProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.supervised_process import SupervisedProcess
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.net.log_throttle import LogThrottle
 from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import Loop

@@ -6,7 +6,7 @@ from balancer.launcher.context import LauncherContext
 from balancer.launcher.reload.config_reload import Reload
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.services.gateway_processes import HttpProcess
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 
 SECOND_STOP_S = 3.0
 """Time that requests get after a second Ctrl-C. The third one kills everything."""

@@ -154,7 +154,7 @@ KINDS = {
     "worker": (local_site, "balancer.worker"),
     "balancer": (local_site, "balancer.server"),
     "HTTP gateway": (local_site, "balancer.web.gateway"),
-    "CURVE gateway": (local_site, "balancer.remote.gateway"),
+    "CURVE gateway": (local_site, "balancer.remote.curve_gateway"),
     "dashboard": (local_site, "balancer.web.dashboard"),
     "DNS": (local_site, "dns_lookups"),
     "watcher of saved files": (local_site, "saved_files"),

@@ -12,8 +12,8 @@ from balancer.net.keys.curve import Authenticator, new_secret
 from balancer.net.keys.key_file import KeyFile
 from balancer.net.listener import Listener
 from balancer.process.event_loop import Loop
-from balancer.remote.gateway.gateway import Gateway
-from balancer.remote.gateway.tunnel import GatewayContext
+from balancer.remote.curve_gateway.gateway import Gateway
+from balancer.remote.curve_gateway.tunnel import GatewayContext
 from tests.curve_gateway.conftest import LONG_LIMITS
 from tests.curve_gateway.jobs import send
 from tests.keys.files import write_keys
@@ -70,7 +70,7 @@ def test_heartbeats_do_not_count_toward_the_limit_of_a_message(gateway, connect)
 
 
 def test_an_open_request_does_not_keep_a_removed_key_valid(gateway, connect, tmp_path, monkeypatch):
-    monkeypatch.setattr("balancer.remote.gateway.gateway.REMOVED_KEY_GRACE_S", 0.3)
+    monkeypatch.setattr("balancer.remote.curve_gateway.gateway.REMOVED_KEY_GRACE_S", 0.3)
     client = connect(gateway)
     send(client, {"after": str(tmp_path / "end")})
     gateway.run_until(lambda: any(not tunnel.is_idle for tunnel in gateway.tunnels))

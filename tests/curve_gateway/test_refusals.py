@@ -7,7 +7,7 @@ import pytest
 import zmq
 
 from balancer.net.keys.curve import new_secret
-from balancer.remote.gateway.gateway import HANDSHAKES_MAX
+from balancer.remote.curve_gateway.gateway import HANDSHAKES_MAX
 from balancer.wire.zmtp.curve_handshake import GREETING
 from tests.curve_gateway.conftest import keyed_cluster
 from tests.curve_gateway.jobs import is_served, receive, send

@@ -9,7 +9,7 @@ import pytest
 import zmq
 
 from balancer.process.event_loop import Loop
-from balancer.remote.gateway.tunnel import GatewayContext, Tunnel
+from balancer.remote.curve_gateway.tunnel import GatewayContext, Tunnel
 from balancer.wire.zmtp.zmtp_client import OPENING, encode_message, encode_opening
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -82,7 +82,7 @@ def test_limits_hold_for_each_client_and_its_requests_end_with_it(cluster, conne
 
 def test_unread_answers_stay_within_the_limits_of_the_balancer(own_cluster, connect):
     cluster = own_cluster  # a used gateway would keep the answers in memory that it has freed
-    client, gateway = connect(cluster, rcvhwm=1), pid_of(cluster, "balancer.remote.gateway")
+    client, gateway = connect(cluster, rcvhwm=1), pid_of(cluster, "balancer.remote.curve_gateway")
     before = pss_bytes(gateway)
     for _ in range(100):
         send(client, {"size": MB})
@@ -94,7 +94,7 @@ def test_unread_answers_stay_within_the_limits_of_the_balancer(own_cluster, conn
 
 
 def test_a_client_with_an_identity_may_come_back(cluster, connect, tmp_path):
-    gateway = f"/proc/{pid_of(cluster, 'balancer.remote.gateway')}/fd"
+    gateway = f"/proc/{pid_of(cluster, 'balancer.remote.curve_gateway')}/fd"
     wait_until_idle(cluster)
     first = connect(cluster, identity=b"one")
     send(first, {"after": str(tmp_path / "go")})
@@ -123,8 +123,8 @@ def test_the_last_answers_arrive_when_the_cluster_stops(own_cluster, connect, tm
     ("module", "number"),
     [
         ("balancer.server", signal.SIGKILL),
-        ("balancer.remote.gateway", signal.SIGKILL),
-        ("balancer.remote.gateway", signal.SIGSTOP),
+        ("balancer.remote.curve_gateway", signal.SIGKILL),
+        ("balancer.remote.curve_gateway", signal.SIGSTOP),
     ],
 )
 def test_a_failed_process_is_replaced(cluster, connect, module, number):

@@ -10,10 +10,10 @@ import pytest
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.launcher.workers.slot_processes import SlotIdentity
 from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.worker_slot import WorkerSlot
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import FAILED_STARTS_MAX

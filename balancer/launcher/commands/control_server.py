@@ -22,7 +22,7 @@ from balancer.launcher.context import LauncherContext
 from balancer.launcher.log import EVENTS_MAX, Record
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.shutdown import Shutdown
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.process.event_loop import Loop, ResettableTimer
 from balancer.text.printable_text import printable_line
 

@@ -10,10 +10,10 @@ from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
 from balancer.control.balancer_protocol import Figures, WorkerFigures
 from balancer.launcher.services.balancer_process import BalancerProcess
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.launcher.workers.worker_slot import WorkerSlot
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.process.memory_use import MemoryUse
 
 _UP = ("idle", "busy", "overdue", "ejected")

@@ -13,10 +13,10 @@ from balancer.config.value_types_and_ranges import ENDPOINT, WORKERS_MAX, Worker
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.shutdown import Shutdown
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.launcher.workers.rolling_restart import describe_failed_restart
 from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.worker_slot import WorkerSlot
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
 from balancer.text.number_format import plural
 from balancer.text.printable_text import quoted
 

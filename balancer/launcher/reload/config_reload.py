@@ -19,7 +19,7 @@ from balancer.launcher.context import LauncherContext
 from balancer.launcher.reload.handler_check import CheckResult, HandlersCheck
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.supervised_process import SupervisedProcess
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.text.run_and_install_commands import how_to_install
 
 FILES_SHOWN_MAX = 3

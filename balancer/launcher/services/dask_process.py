@@ -11,7 +11,7 @@ from balancer.control.dask_commands import DaskCommand
 from balancer.launcher.context import POOL_FAILED, LauncherContext
 from balancer.launcher.services.dask_spares import DaskSpares
 from balancer.launcher.supervised_process import SupervisedProcess
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.net.keys.key_file import create_key_file
 
 STOP_MARGIN_S = 2.0

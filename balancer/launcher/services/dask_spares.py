@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 
 
 class DaskSpares:

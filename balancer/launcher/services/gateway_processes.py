@@ -8,7 +8,7 @@ from typing import Any
 from balancer.control.channel import Message
 from balancer.launcher.context import CANNOT_BIND, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
-from balancer.launcher.workers.worker_supervisor import WorkerSupervisor
+from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.web.address import CannotBind, WebListener, send_listener
 
 TOKEN_FILE = "dashboard.token"
@@ -203,7 +203,7 @@ class CurveProcess(SupervisedProcess[Message, Message]):
     needs the key, it listens there in place of the balancer."""
 
     name = "gateway"
-    module = "balancer.remote.gateway"
+    module = "balancer.remote.curve_gateway"
     effect_of_restart = "and its clients connect again"
     missed_pings_max = 5  # it only copies bytes, so no turn of its loop is long
 

@@ -18,7 +18,7 @@ from balancer.net.handshake_limit import HandshakeLimit
 from balancer.net.keys.key_file import KeyFile
 from balancer.net.listener import Acceptor, Listener
 from balancer.net.log_throttle import LogThrottle
-from balancer.remote.gateway.tunnel import CurveRouter, GatewayContext, Tunnel
+from balancer.remote.curve_gateway.tunnel import CurveRouter, GatewayContext, Tunnel
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import (
     TIMEOUT_S,

@@ -1,4 +1,4 @@
-"""Run the gateway, as the launcher starts it: ``python -m balancer.remote.gateway``."""
+"""Run the gateway, as the launcher starts it: ``python -m balancer.remote.curve_gateway``."""
 
 import os
 import signal
@@ -16,8 +16,8 @@ from balancer.net.listener import CannotBind, Listener
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.process.event_loop import Loop
 from balancer.process.parent_death import attach_to_launcher
-from balancer.remote.gateway.gateway import Gateway
-from balancer.remote.gateway.tunnel import GatewayContext
+from balancer.remote.curve_gateway.gateway import Gateway
+from balancer.remote.curve_gateway.tunnel import GatewayContext
 
 CONNECTIONS_MAX = 10_000
 DESCRIPTORS_PER_CONNECTION = 8
