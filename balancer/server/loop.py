@@ -42,8 +42,8 @@ from balancer.core.events import (
 )
 from balancer.net.listener import CannotBind
 from balancer.process.descriptor_limit import descriptors_for_clients, raise_descriptor_limit
+from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.launcher_channel import LauncherChannel, worker_of
-from balancer.server.links.endpoint_slots import EndpointSlots
 from balancer.server.links.worker_socket import Target
 from balancer.server.reports import log_messages
 from balancer.server.reports.lost_attempts import LostAttempts

@@ -20,8 +20,8 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
+from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.launcher_channel import LauncherChannel, worker_of
-from balancer.server.links.endpoint_slots import EndpointSlots
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.reports import log_messages
 from balancer.server.reports.monitoring import Monitoring

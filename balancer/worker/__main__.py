@@ -41,9 +41,9 @@ from balancer.worker.loading.handler_import import (
     import_handler,
     takes_batches,
 )
-from balancer.worker.loading.project_modules import HiddenModule, install
 from balancer.worker.logs import json_records
 from balancer.worker.logs.error_log import log_error
+from balancer.worker.project_modules import HiddenModule, install
 from balancer.worker.request_loop import serve
 from balancer.worker.sockets.inbox import Poll
 

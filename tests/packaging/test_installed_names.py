@@ -28,7 +28,7 @@ def handle(request):
 ASK = """
 import sys
 from balancer.worker import handler
-from balancer.worker.loading import project_modules
+from balancer.worker import project_modules
 sys.path.insert(0, "")
 project_modules.install()
 about = lambda: handler.Current("r1", 1, 0.0)

@@ -5,7 +5,7 @@ from unittest.mock import Mock, call
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
 from balancer.core.events import SlotAdded, StopWorker, WorkerId
-from balancer.server.links.endpoint_slots import EndpointSlots
+from balancer.server.endpoint_slots import EndpointSlots
 
 OLD = "tcp://127.0.0.1:6001"
 NEW = "tcp://127.0.0.1:6002"

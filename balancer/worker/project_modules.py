@@ -15,7 +15,7 @@ from typing import Any
 from balancer.worker import handler
 
 # Each worker would pay half a megabyte for pathlib.
-_PACKAGE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
+_PACKAGE = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 _CHECKOUT = os.path.dirname(_PACKAGE)
 _OURS = [os.path.join(_PACKAGE, "import_names"), _CHECKOUT]
 """Where this package's own ``workers`` may be: in an installed wheel, or in a checkout."""
