@@ -41,8 +41,7 @@ from balancer.worker.loading.handler_import import (
     import_handler,
     takes_batches,
 )
-from balancer.worker.logs import json_records
-from balancer.worker.logs.error_log import log_error
+from balancer.worker.logs.error_log import log_error, switch_to_json
 from balancer.worker.project_modules import HiddenModule, install
 from balancer.worker.request_loop import serve
 from balancer.worker.sockets.inbox import Poll
@@ -62,7 +61,7 @@ def main() -> int:
         options.start = os.getcwd(), dict(os.environ), sys.orig_argv[1:]
     # The programs that a handler starts must not inherit the variable.
     if (os.environ.pop(RECORDS_VARIABLE, "") or options.log_format == "json") and not options.check:
-        json_records.switch_on(lambda: current().id)
+        switch_to_json(lambda: current().id)
     # SIGABRT is how a worker that hangs is asked for its stack, even where C code holds the GIL.
     faulthandler.enable(all_threads=True)
     _handle_signals(options)
@@ -273,10 +272,11 @@ def _prepare_for(handler: Handler, has_alarm: bool) -> Poll | None:
     poll = None
     if handler.uses_event_loop:
         from balancer.worker import async_handlers  # slow to import
+        from balancer.worker.sockets.polls import DescriptorSet
 
         for number in (signal.SIGABRT, signal.SIGALRM) if has_alarm else (signal.SIGABRT,):
             async_handlers.print_tasks_on(number)
-        poll = async_handlers.poll_that_runs_the_loop()
+        poll = DescriptorSet(async_handlers.process_loop().run_until_readable)
     if has_alarm:
         # Print the stacks, then do what the signal did before: end the process.
         faulthandler.register(signal.SIGALRM, all_threads=True, chain=True)

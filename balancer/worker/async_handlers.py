@@ -24,7 +24,6 @@ from typing import Any
 from balancer.text.printable_text import printable_line
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import describe
-from balancer.worker.sockets.polls import DescriptorSet
 
 TASKS_PRINTED_MAX = 10
 FRAMES_PRINTED_MAX = 15
@@ -178,11 +177,6 @@ def _in_thread(call: Callable[[], Any]) -> Any:
     """Return the result of ``call``, which runs in a thread of its own."""
     with ThreadPoolExecutor(1) as thread:
         return thread.submit(call).result()
-
-
-def poll_that_runs_the_loop() -> DescriptorSet:
-    """Return a replacement for ``select.poll()`` that runs the event loop while it waits."""
-    return DescriptorSet(process_loop().run_until_readable)
 
 
 def print_tasks_on(number: signal.Signals) -> None:

@@ -9,7 +9,7 @@ from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange
 from balancer.worker.app.lifespan import AsgiApp, Message
 from balancer.worker.app.request_body import body_bytes_of, open_body
-from balancer.worker.calls.traced_calls import span_of
+from balancer.worker.app.request_span import span_of
 from balancer.worker.handler import own_request
 
 ONE_MESSAGE_BYTES_MAX = 16 * 1024 * 1024

@@ -21,7 +21,7 @@ from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange, NoReader
 from balancer.worker.app.one_at_a_time import Lane
 from balancer.worker.app.request_body import body_bytes_of, open_body
-from balancer.worker.calls.traced_calls import span_of
+from balancer.worker.app.request_span import span_of
 from balancer.worker.handler import current_request
 from balancer.worker.request_loop import Listen
 from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS

@@ -1,19 +1,16 @@
 """With ``--otel``: run the handler's calls inside the spans of their attempts."""
 
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from balancer.wire.binary_task import BEGIN, Task
-from balancer.wire.worker_messages import EMPTY_REPLY, END_REPLY
+from balancer.wire.worker_messages import EMPTY_REPLY
 from balancer.worker.handler import Handler, current_request
 
 if TYPE_CHECKING:  # without the option, nothing of OpenTelemetry is imported
     from balancer.tracing.attempt_spans import AttemptSpan, AttemptSpans
-    from balancer.worker.app.exchange import Exchange
 
 Answerer = Callable[[Task, Handler, int], list[bytes]]
-_NO_SPAN = nullcontext()
 
 
 def record_lost(ping: Task) -> None:
@@ -71,21 +68,3 @@ def answer_batch_in_spans(
         for span, reply in zip(started, replies, strict=True):
             span.end(reply)
     return replies
-
-
-def span_of(exchange: "Exchange") -> AbstractContextManager[None]:
-    """Return what runs a web application inside the span of its attempt, if that is traced."""
-    spans = current_request.spans
-    return _NO_SPAN if spans is None else _in_span(spans, exchange)
-
-
-@contextmanager
-def _in_span(spans: "AttemptSpans", exchange: "Exchange") -> Iterator[None]:
-    span = spans.start(exchange.task, exchange.request["method"])
-    exchange.request["headers"] = span.as_parent_in(exchange.request["headers"])
-    try:
-        with span:
-            yield
-    finally:
-        span.record_response(exchange.request, exchange.response.status)
-        span.end(exchange.error_reply or (END_REPLY if exchange.response.is_complete else None))

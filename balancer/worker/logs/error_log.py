@@ -5,7 +5,11 @@ their like get it from the logger ``balancer.worker``.
 """
 
 import sys
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from importlib import import_module
+from importlib.machinery import ModuleSpec, PathFinder
+from types import ModuleType
 
 from balancer.process.output_records import OutputRecord
 from balancer.text.printable_text import printable_block, printable_line
@@ -41,3 +45,34 @@ def _print(record: OutputRecord) -> None:
     else:
         sys.stderr.write(f"{record.text}\n")
         sys.stderr.flush()
+
+
+def switch_to_json(find_id: Callable[[], str]) -> None:
+    """Write errors, uncaught exceptions and what ``logging`` prints as records from now on."""
+    json_records.switch_on(find_id)
+    if "logging" in sys.modules:
+        _import_bridge()
+    else:
+        sys.meta_path.insert(0, _LoggingFinder())
+
+
+def _import_bridge() -> None:
+    import_module("balancer.worker.logs.logging_bridge")
+
+
+class _LoggingFinder:
+    """Imports the bridge right after ``logging``. A handler that does not log waits for neither."""
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        spec = PathFinder.find_spec(name, path) if name == "logging" else None
+        if spec is not None and spec.loader is not None:
+            run = spec.loader.exec_module
+
+            def run_and_import_bridge(module: ModuleType) -> None:
+                run(module)
+                _import_bridge()
+
+            spec.loader.exec_module = run_and_import_bridge  # type: ignore[method-assign]
+        return spec
