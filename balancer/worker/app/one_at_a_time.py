@@ -1,6 +1,5 @@
 """The sockets on which a worker takes one HTTP request at a time."""
 
-import os
 from _thread import RLock
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, cast
@@ -15,8 +14,8 @@ from balancer.worker.calls import streams
 from balancer.worker.calls.handler_calls import last_reply
 from balancer.worker.calls.traced_calls import record_lost
 from balancer.worker.handler import current_request
-from balancer.worker.lifetime import handler_forks
 from balancer.worker.lifetime.background_work import background_work
+from balancer.worker.lifetime.handler_forks import exit_if_forked
 from balancer.worker.request_loop import WorkerSetup
 
 if TYPE_CHECKING:
@@ -100,8 +99,7 @@ class Lane:
         return message
 
     def send(self, reply: list[bytes]) -> None:
-        if not handler_forks.is_original[0]:
-            os._exit(0)  # the application returned in a child that it forked
+        exit_if_forked()
         self._inbox.send(reply)
 
     def finish(self, reply: list[bytes] | None) -> None:

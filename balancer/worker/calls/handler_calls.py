@@ -243,8 +243,7 @@ def _respond_one_by_one(
     """Call ``batch()`` for one request at a time, so that a bad one does not fail the others."""
     replies = []
     for task in batch:
-        if not handler_forks.is_original[0]:
-            os._exit(0)  # a child that the handler forked came back: the rest is not its own
+        handler_forks.exit_if_forked()
         if current_request.spoilt_because is not None:
             replies.append(_NOT_BEGUN_REPLY)
             continue

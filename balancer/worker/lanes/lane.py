@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import os
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
@@ -14,7 +13,7 @@ from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
 from balancer.worker.calls.replies import current_for
 from balancer.worker.handler import Current, own_request
-from balancer.worker.lifetime import handler_forks
+from balancer.worker.lifetime.handler_forks import exit_if_forked
 from balancer.worker.sockets.rep_socket import RouterSocket
 
 WORK_CHECK_S = 0.25
@@ -141,25 +140,20 @@ class Lane:
 
     def send(self, reply: list[bytes]) -> None:
         """Send a reply after which the request goes on: a chunk or a question."""
-        _exit_if_forked()
+        exit_if_forked()
         self.in_loop(self._owner.send, self.address, reply)
 
     def begin_response(self, *, has_known_length: bool) -> None:
         """Note that the first chunk of an HTTP response follows."""
-        _exit_if_forked()
+        exit_if_forked()
         self.may_be_endless = not has_known_length
         if has_known_length:
             self.in_loop(self._owner.report_length, self)
 
     def finish(self, reply: list[bytes] | None) -> None:
         """Free the lane, with a last reply if anybody waits for one."""
-        _exit_if_forked()
+        exit_if_forked()
         if self.has_work_left():
             self._loop.call_later(WORK_CHECK_S, self.finish, reply)
         else:
             self.in_loop(self._owner.finish, self, reply)
-
-
-def _exit_if_forked() -> None:
-    if not handler_forks.is_original[0]:
-        os._exit(0)  # the handler returned in a child that it forked; only the parent replies

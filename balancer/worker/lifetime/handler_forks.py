@@ -37,3 +37,10 @@ def _make_page() -> mmap.mmap | _Pid:
 
 is_original = _make_page()
 """``is_original[0]`` is 1 in the worker process and 0 in a child forked from it."""
+
+
+def exit_if_forked() -> None:
+    """End this process if user code has returned in a child that it forked. Only the parent
+    replies. Loops that run for each request read ``is_original`` themselves, to save the call."""
+    if not is_original[0]:
+        os._exit(0)
