@@ -1,7 +1,7 @@
 """``Executor``: a process pool on ``multiprocessing`` whose workers may crash or hang.
 
-Its thread (``manager.py``) does what ``executor_pool.py`` decides. There is no launcher and no
-balancer process: each worker is connected to that thread by sockets without an address.
+Its thread (``executor_thread.py``) does what ``executor_pool.py`` decides. There is no launcher
+and no balancer process: each worker is connected to that thread by sockets without an address.
 """
 
 from balancer.process.supported_systems import refuse_windows

@@ -4,7 +4,8 @@ ended, and whether a call runs again.
 A worker gets several short calls at once and runs them in order. The calls behind its first one are
 *queued*. They can be withdrawn until the worker begins them.
 
-This module is pure, like the balancer's core: it is told the time, and ``manager.py`` acts for it.
+This module is pure, like the balancer's core: it is told the time, and ``executor_thread.py`` acts
+for it.
 """
 
 from collections import deque

@@ -1,7 +1,7 @@
 """The globals of a worker, for functions that are pickled by value.
 
 While a call is unpickled, its functions announce the caller's values with ``receive``. Some of
-these are still incomplete then, so ``before_call`` decides, by the rule in ``variable.py``.
+these are still incomplete then, so ``before_call`` decides, by the rule in ``merge_rule.py``.
 
 The rule also holds for an attribute of the script's classes, if the function names the attribute,
 the class or a subclass. In a script with a main guard, it holds for each item of a global dict and

@@ -19,7 +19,7 @@ from balancer.web.gateway.http_response import Refusal, to_response
 from balancer.web.gateway.large_bodies.shared_files import RequestFiles, SharedFiles
 from balancer.web.gateway.large_bodies.temporary_files import BodyFile, NoRoom, TemporaryFiles
 from balancer.web.gateway.large_bodies.unsent_bodies import UnsentBodies
-from balancer.web.gateway.large_bodies.upload_queue import UploadTurns
+from balancer.web.gateway.large_bodies.upload_queue import UploadQueue
 from balancer.web.gateway.request_body import check_size, log_if_too_large, read_upload
 from balancer.web.http_exchange import PIECE_BYTES, ResponseAborted
 from balancer.wire.client_request import encode_payload
@@ -61,7 +61,7 @@ class AppRequests:
         self._files = TemporaryFiles(runtime_directory, paths)
         self._shared = SharedFiles(runtime_directory, self._files)
         self._directory = os.fsencode(runtime_directory)
-        self._turns = UploadTurns(paths)
+        self._uploads = UploadQueue(paths)
         self._unsent = UnsentBodies(self._files, log)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -123,7 +123,7 @@ class AppRequests:
         clock = asyncio.get_running_loop().time
         deadline = clock() + self._paths.deadline_s
         try:
-            async with self._turns.turn(body.size_bytes, deadline):
+            async with self._uploads.turn(body.size_bytes, deadline):
                 request["body"] = bytes(await body.read(0, body.size_bytes))
                 body.close()
                 left_s = max(deadline - clock(), TIMEOUT_MIN_S)

@@ -2,7 +2,7 @@
 
 Each request is a task. The loop reads the lane when its descriptor is readable, and never waits in
 it. The lane is free when the response has ended. What follows then, such as a background task, runs
-beside later requests. With ``--concurrency``, ``lanes/apps.py`` takes the place of ``AsgiLane``.
+beside later requests. With ``--concurrency``, ``in_lanes.py`` takes the place of ``AsgiLane``.
 
 A task that the import or the factory starts runs on this loop, too. If one of them fails because no
 loop is running, the worker starts again and imports inside the loop. Work in the lifespan avoids

@@ -1,4 +1,4 @@
-"""A thread that does short work while an application keeps the worker's main thread busy."""
+"""The thread that sends what an application has written while that keeps the main thread busy."""
 
 # Not ``threading``: an application may make gevent turn those threads into greenlets.
 from _thread import allocate_lock, start_new_thread

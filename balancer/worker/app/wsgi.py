@@ -1,7 +1,7 @@
 """Pass an HTTP request to a WSGI application (PEP 3333).
 
 The application runs in the worker's main thread, as in gunicorn's sync workers. With
-``--concurrency`` it runs in threads (``lanes/apps.py``).
+``--concurrency`` it runs in threads (``in_lanes.py``).
 """
 
 import io

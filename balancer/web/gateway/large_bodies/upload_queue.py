@@ -14,7 +14,7 @@ SHARE_OF_QUEUE = 0.75
 """The rest of ``queue_limit_bytes`` is left to small requests."""
 
 
-class UploadTurns:
+class UploadQueue:
     """Admits uploads in order, while they fit into their share of the balancer's queue. One that
     is larger goes alone."""
 
