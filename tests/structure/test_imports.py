@@ -41,6 +41,7 @@ SOURCES = {
     for pattern in ("run_cluster.py", "balancer/**/*.py", "workers/**/*.py")
     for path in PROJECT.glob(pattern)
 }
+PACKAGES = {module for module, path in SOURCES.items() if path.name == "__init__.py"}
 
 
 @cache
@@ -49,7 +50,7 @@ def tree_of(module):
 
 
 def imported_by(nodes):
-    """Return the modules that the import statements among the nodes name."""
+    """Return the modules that the nodes import, by a statement or with ``import_module``."""
     names = set()
     for node in nodes:
         if isinstance(node, ast.Import):
@@ -57,6 +58,8 @@ def imported_by(nodes):
         elif isinstance(node, ast.ImportFrom):
             members = (f"{node.module}.{alias.name}" for alias in node.names)
             names |= {name if name in SOURCES else node.module for name in members}
+        elif isinstance(node, ast.Call) and ast.unparse(node.func).endswith("import_module"):
+            names |= {one.value for one in node.args if isinstance(one, ast.Constant)}
     return names
 
 
@@ -90,6 +93,22 @@ def test_no_modules_import_each_other():
     """Late imports and those for types count, too. The package itself names the public API."""
     graph = {module: imported_by(ast.walk(tree_of(module))) - {"balancer"} for module in SOURCES}
     assert set(TopologicalSorter(graph).static_order()) >= set(SOURCES)
+
+
+@pytest.mark.parametrize("package", sorted(PACKAGES - {"balancer.core"}))
+def test_no_folders_import_each_other(package):
+    """Each folder and each file of a package counts as one part. In the core, scheduling and
+    outcomes call each other, so only its modules are free of cycles."""
+
+    def part_of(module):
+        return module.removeprefix(f"{package}.").partition(".")[0]
+
+    inside = {module for module in SOURCES if module.startswith(f"{package}.")}
+    parts = TopologicalSorter()
+    for module in inside:
+        imported = imported_by(ast.walk(tree_of(module))) & inside
+        parts.add(part_of(module), *set(map(part_of, imported)) - {part_of(module)})
+    parts.prepare()  # raises CycleError, which names the parts
 
 
 @pytest.mark.parametrize("folder", ON_THE_PATH_OF_A_REQUEST)
