@@ -163,8 +163,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FAILOVER,
-                "elif request.history.strikes >= limits.strikes",
-                "elif request.history.strikes",
+                "elif request.suspicion.strikes >= self._core.limits.strikes",
+                "elif request.suspicion.strikes",
             ),
         ),
     ),
@@ -182,7 +182,13 @@ SABOTAGES: dict[str, Sabotage] = {
     "poison-for-all": Sabotage(
         "C10",
         "crash",
-        (Edit(_FAILOVER, "elif request.history.strikes >= limits.strikes", "elif False"),),
+        (
+            Edit(
+                _FAILOVER,
+                "elif request.suspicion.strikes >= self._core.limits.strikes",
+                "elif False",
+            ),
+        ),
     ),
     "never-restarted": Sabotage(
         "C11",

@@ -54,9 +54,7 @@ def test_work_that_always_takes_the_same_fills_the_budget() -> None:
 def test_a_few_long_requests_among_many_short_ones_prevent_batches() -> None:
     service = ServiceTime()
     for number in range(2000):
-        service.record(
-            0.05 if number % 20 == 0 else 0.0001, 1, 0.05 if number % 20 == 0 else 0.0001
-        )
+        service.record(0.05 if number % 20 == 0 else 0.0001, 1)
         assert number < 20 or service.fit(0.001) == 1
 
 

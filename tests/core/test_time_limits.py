@@ -1,4 +1,4 @@
-"""How long a pool remembers its longest job. ``tests/manual`` has the instants of each kind."""
+"""How long a pool remembers its longest job. ``tests/docs`` has the instants of each kind."""
 
 from balancer.core.limits import Limits
 from balancer.core.time_limits import LONG_MEMORY_S, LongestJob, Terms

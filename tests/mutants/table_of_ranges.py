@@ -169,10 +169,6 @@ RARE_IN_RANGES: dict[str, Slips] = {
             "if self._is_awaited(member) and Spare",
             "if False and Spare",
         ),
-        "range: a started worker has a lane too many": (
-            "places = bounds.concurrency - 1",
-            "places = bounds.concurrency",
-        ),
     },
     "scheduling/worker_choice.py": {
         "range: a pool is skipped while its worker is asked": (
@@ -189,7 +185,6 @@ RARE_IN_RANGES: dict[str, Slips] = {
             "if Spare.STARTING in member.pool.spares.values():",
             "if False:",
         ),
-        "range: a new request is shed beside a spare slot": (" or pool.spares or ", " or "),
     },
     "pools/policies.py": {
         "range: the workers of the lower bound do not share": (

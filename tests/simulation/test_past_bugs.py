@@ -78,8 +78,8 @@ def test_a_request_whose_client_went_while_it_was_tried_stays_known() -> None:
 
 
 def test_a_worker_free_after_a_last_resort_takes_requests_of_another_queue() -> None:
-    story = Story(pools={"x": "a a2", "y": "b"}, ejection_tries=1, try_timeout_s=0.5)
+    story = Story(pools={"x": "a a2", "y": "b"}, ejection_tries=1)
     story.at(1000.0, request(1), request(2), request(3), garbled("a2"))
-    assert story.at(1000.5) == ["1 -> b (attempt 2)"]
+    assert story.at(1000.5, dies("a")) == ["1 -> b (attempt 2)"]
     assert story.at(1000.6, garbled("b")) == ["1 -> a2 (attempt 3)", "2 -> b (attempt 2)"]
     assert story.at(1000.7, garbled("a2"))[-1] == "3 -> a2 (attempt 1)"

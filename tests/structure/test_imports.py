@@ -95,15 +95,16 @@ def test_no_modules_import_each_other():
     assert set(TopologicalSorter(graph).static_order()) >= set(SOURCES)
 
 
-@pytest.mark.parametrize("package", sorted(PACKAGES - {"balancer.core"}))
+@pytest.mark.parametrize("package", sorted(PACKAGES))
 def test_no_folders_import_each_other(package):
-    """Each folder and each file of a package counts as one part. In the core, scheduling and
-    outcomes call each other, so only its modules are free of cycles."""
+    """Each folder and each file of a package counts as one part. ``CoreState`` is left out: it
+    holds the records of the core's folders, and their rules read it."""
 
     def part_of(module):
         return module.removeprefix(f"{package}.").partition(".")[0]
 
     inside = {module for module in SOURCES if module.startswith(f"{package}.")}
+    inside -= {"balancer.core.core_state"}
     parts = TopologicalSorter()
     for module in inside:
         imported = imported_by(ast.walk(tree_of(module))) & inside
