@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from balancer.cli import compiled_check
 from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, USAGE, describe, with_operands
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.file_and_environment import read_settings
 from balancer.config.options import GROUPS, OPTIONS, Option
 from balancer.config.pools import POOL_KEYS

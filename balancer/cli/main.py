@@ -19,7 +19,7 @@ from balancer.cli.check_command import check_handlers
 from balancer.cli.help_texts import COMMANDS
 from balancer.cli.key_command import print_key
 from balancer.config.cluster import Config, load, to_toml
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.text.run_and_install_commands import PROGRAM, how_to_get_dependencies
 

@@ -12,7 +12,7 @@ from balancer.cli.arguments import OK, parse_cluster
 from balancer.cli.cluster_commands import STOP_MARGIN_S
 from balancer.config.addresses import unix_path_of
 from balancer.config.cluster import Config, load
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.options import VARIABLES
 from balancer.control.discovery import user_name
 from balancer.net.keys.key_file import read_secrets

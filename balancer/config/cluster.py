@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, fields, replace
 from typing import Any
 
 from balancer.config.addresses import check_is_local, is_loopback, unix_path_of
-from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
+from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
 from balancer.config.options import APP_ADDRESS, APP_UPLOAD_BYTES_MAX, FILE_KINDS, OPTIONS, Settings
 from balancer.config.pools import (
@@ -21,7 +21,7 @@ from balancer.config.pools import (
 )
 from balancer.config.value_types_and_ranges import DURATION_MIN_S, HANDLER, WORKERS_MAX, WorkerCount
 from balancer.control.runtime_directory import path_of
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from balancer.net.keys.key_file import read_secrets
 from balancer.net.keys.token_file import read_tokens

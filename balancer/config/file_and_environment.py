@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
+from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
 from balancer.config.options import FILE_KINDS, OPTIONS, VARIABLE_PREFIX, VARIABLES
 from balancer.config.pools import POOL_KEYS, read_pool
 from balancer.config.value_types_and_ranges import HANDLER

@@ -8,7 +8,7 @@ from itertools import cycle, islice
 from typing import Any
 
 from balancer.config.addresses import is_dns_name
-from balancer.config.config_error import ConfigError, check_keys, read_all, read_value
+from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
 from balancer.config.cpus_and_thread_limits import usable_cpus
 from balancer.config.options import FILE_KINDS, ON_EMPTY
 from balancer.config.value_types_and_ranges import (

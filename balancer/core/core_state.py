@@ -1,7 +1,7 @@
 """The state that all parts of the core share."""
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Action, RequestId
-from balancer.core.limits import Limits
 from balancer.core.pools.pool import Pools
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.timers import Timers

@@ -17,9 +17,9 @@ from typing import Any
 
 from balancer.core import events as ev
 from balancer.core.core_state import CoreState
+from balancer.core.default_limits import Limits
 from balancer.core.events import Action, Event, Reason
 from balancer.core.health.failing_workers import FailingWorkers
-from balancer.core.limits import Limits
 from balancer.core.outcomes.cancellation import Cancellation
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.lane_faults import LaneFaults

@@ -5,8 +5,8 @@ from dataclasses import field
 from enum import StrEnum
 from typing import NamedTuple, NewType
 
+from balancer.core.default_limits import Limits
 from balancer.core.fast_dataclass import record
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import PoolSettings
 
 RequestId = NewType("RequestId", int)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 
 NO_ROUTE = ""
 """The pattern of a pool that also gets the requests without a route."""

@@ -14,7 +14,7 @@ The ``try_timeout`` of a task brings all three forward. ``outcomes/timeouts.py``
 from dataclasses import dataclass
 from math import inf
 
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 
 LONG_FACTOR = 2
 """An attempt may take this many times as long as the longest job that was answered."""

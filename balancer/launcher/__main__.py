@@ -8,7 +8,7 @@ import socket
 import sys
 
 from balancer.config.cluster import Config, from_json
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.launcher.launcher import run
 
 

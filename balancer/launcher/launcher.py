@@ -22,7 +22,6 @@ from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands.control_server import ControlServer
 from balancer.launcher.commands.worker_commands import CommandRefused, Operations
 from balancer.launcher.context import BAD_CONFIGURATION, LauncherContext
-from balancer.launcher.log import Console, as_json
 from balancer.launcher.reload.config_reload import Reload, missing_package
 from balancer.launcher.services.balancer_process import BalancerProcess, PassedOn
 from balancer.launcher.services.dask_process import DaskProcess
@@ -30,6 +29,7 @@ from balancer.launcher.services.dns_process import DnsProcess
 from balancer.launcher.services.gateway_processes import CurveProcess, DashboardProcess, HttpProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.supervised_process import SupervisedProcess
+from balancer.launcher.text_and_json_log import Console, as_json
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.net.log_throttle import LogThrottle
 from balancer.process.child_process import NoProcess

@@ -15,6 +15,7 @@ from typing import Any
 
 import zmq
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     Action,
     Answer,
@@ -34,7 +35,6 @@ from balancer.core.events import (
     ReplyArrived,
     WorkerReply,
 )
-from balancer.core.limits import Limits
 from balancer.process.timers import TimerQueue
 from balancer.server.clients.frontend import Frontend
 from balancer.server.clients.open_requests import once_id_digest

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from balancer.launcher.log import LINES_MAX
+from balancer.launcher.text_and_json_log import LINES_MAX
 from tests.cluster.steps import ask_every_worker, full_status, wait_for_queue, wait_until_all
 from tests.support.clients import PlainClient, asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command

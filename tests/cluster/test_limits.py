@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from tests.cluster.steps import NEVER_MS, WORK, wait_for_queue, wait_until_all
 from tests.server.dealer import GREETING, READY
 from tests.support.clients import asker, plain_client

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from balancer.core.limits import UNSEEN_GRACE_S
+from balancer.core.default_limits import UNSEEN_GRACE_S
 from tests.cluster.steps import WORK, totals, wait_for_queue, wait_until_all
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from balancer.config.cluster import Config, from_json, from_options, load, to_json, to_toml
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.launcher.workers.arguments_and_environment import common_arguments
 
 ENDPOINTS = {"endpoints": ["tcp://127.0.0.1:7001"]}

@@ -13,11 +13,11 @@ from balancer.config.cluster import (
     to_json,
     to_toml,
 )
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.cpus_and_thread_limits import usable_cpus
 from balancer.config.options import OPTIONS, Option
 from balancer.config.pools import PoolConfig
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from balancer.net.keys.curve import new_secret
 from balancer.text.run_and_install_commands import TO_TYPE
 from tests.keys.files import write_keys

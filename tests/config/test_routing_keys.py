@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from balancer.config.cluster import from_options, load, to_toml
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 
 
 def refusal(tmp_path: Path, text: str) -> str:

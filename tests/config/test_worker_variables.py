@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from balancer.config.cluster import from_json, from_options, load, to_json, to_toml
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.pools import standby_notes
 
 EACH = [{"env": {"GPU": 0}}, {"env": {"GPU": "1"}}, {}]

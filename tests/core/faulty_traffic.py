@@ -9,8 +9,8 @@ from heapq import heappop, heappush
 from itertools import count
 
 from balancer.core import events as ev
+from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.limits import Limits
 from tests.core.story import POOL, START, request
 
 BLOCK_NOTICED_S = 2.0

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
+from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     STATUS,
@@ -44,7 +45,6 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import NO_SETTINGS, PoolSettings
 
 START = 1000.0

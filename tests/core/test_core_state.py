@@ -4,8 +4,8 @@ import gc
 from types import FunctionType, ModuleType
 
 from balancer.core.core_state import CoreState
+from balancer.core.default_limits import Limits
 from balancer.core.events import Reconfigured
-from balancer.core.limits import Limits
 from balancer.core.time_limits import Terms
 from tests.core.story import POOL, START, Story, answer, request
 

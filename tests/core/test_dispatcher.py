@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     Action,
@@ -12,7 +13,6 @@ from balancer.core.events import (
     SlotAdded,
     SlotRemoved,
 )
-from balancer.core.limits import Limits
 from tests.core.story import (
     Story,
     answer,

@@ -2,8 +2,8 @@
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Reconfigured, SlotAdded, SlotRetired
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import PoolSettings
 from tests.core.story import Story, answer, comes_up, done, empty, garbled, nothing, request
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.core.limits import HEDGE_P95
+from balancer.core.default_limits import HEDGE_P95
 from balancer.core.pools.hedge_rules import BURST, SAMPLES, UPDATE_EVERY, HedgeRules
 from balancer.core.timers import Timers
 

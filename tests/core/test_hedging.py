@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, Event, HedgeDue, Reconfigured
-from balancer.core.limits import Limits
 from tests.core.story import (
     POOL,
     Story,

@@ -4,8 +4,8 @@ import dataclasses
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Event
-from balancer.core.limits import Limits
 from tests.core.story import Story, answer, leaves, request
 
 

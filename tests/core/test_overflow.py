@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     Batching,
     Reconfigured,
@@ -9,7 +10,6 @@ from balancer.core.events import (
     RequestsArrived,
     SlotAdded,
 )
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import PoolSettings
 from tests.core.story import START, Story, answer, comes_up, dies, empty, request
 

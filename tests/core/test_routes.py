@@ -5,8 +5,8 @@ from collections import Counter
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Reconfigured, SlotAdded, SlotRetired
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import PoolSettings
 from balancer.core.pools.pool import Pools
 from balancer.core.pools.routes import ROUTES_KEPT_MAX, Routes

@@ -4,8 +4,8 @@ from collections import Counter
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, Reconfigured, Sticky
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import PoolSettings
 from balancer.core.pools.session_affinity import Affinity, own_order
 from tests.core.story import Story, answer, comes_up, dies, empty, garbled, leaves, request

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     END_STATUS,
     ChunkArrived,
@@ -15,7 +16,6 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReply,
 )
-from balancer.core.limits import Limits
 from tests.core.story import (
     POOL,
     Story,

@@ -2,6 +2,7 @@
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     CHUNK_STATUS,
     END_STATUS,
@@ -20,7 +21,6 @@ from balancer.core.events import (
     StreamKept,
     WorkerReply,
 )
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import NO_ROUTE, PoolSettings
 from tests.core.story import (
     POOL,

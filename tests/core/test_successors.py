@@ -1,7 +1,7 @@
 """A worker is replaced by its successor, or retires with its slot; no request is lost."""
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Reconfigured, SlotAdded, SlotRetired
-from balancer.core.limits import Limits
 from tests.core.story import Story, answer, comes_up, connects, dies, ready, request
 
 

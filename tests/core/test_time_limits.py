@@ -1,6 +1,6 @@
 """How long a pool remembers its longest job. ``tests/docs`` has the instants of each kind."""
 
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from balancer.core.time_limits import LONG_MEMORY_S, LongestJob, Terms
 
 

@@ -3,8 +3,8 @@
 import pytest
 
 from balancer.core.core_state import CoreState
+from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, Outcome, Reconfigured, SlotAdded
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy, PoolSettings
 from balancer.core.pools.pool import Member, Pool, Pools
 from balancer.core.requests.request_lifecycle import Request

@@ -8,8 +8,8 @@ from itertools import count
 from random import Random
 
 from balancer.core import events as ev
+from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from tests.core.story import POOL, START, answer, comes_up, connects, ready, request
 

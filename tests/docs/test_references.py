@@ -10,9 +10,9 @@ import zmq
 
 import balancer
 from balancer.config.options import OPTIONS
+from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import DrainStarted
-from balancer.core.limits import Limits
 from balancer.server.transport import Transport
 from tests.docs import generate
 from tests.docs.pages import (

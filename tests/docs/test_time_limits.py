@@ -5,7 +5,7 @@ import re
 import pytest
 
 from balancer.config.cluster import load
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from balancer.core.time_limits import Terms, instants
 from tests.docs.pages import page
 

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from tests.client.fake_balancer import balancing
 from tests.support.cluster import Cluster

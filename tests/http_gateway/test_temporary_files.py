@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from balancer.errors.handler import BadRequest
 from balancer.web.gateway.large_bodies.shared_files import SharedFiles
 from balancer.web.gateway.large_bodies.temporary_files import (

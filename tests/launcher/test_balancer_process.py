@@ -8,7 +8,7 @@ import pytest
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.process.event_loop import Loop
 from tests.server.peers import Peer, peer

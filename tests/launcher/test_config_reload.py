@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from balancer.config.cluster import Config
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.pools import PoolConfig
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from balancer.launcher.reload.config_reload import refuse_what_cannot_change
 
 OLD = Config(

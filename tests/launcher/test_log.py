@@ -10,7 +10,13 @@ from datetime import datetime
 
 import pytest
 
-from balancer.launcher.log import LINE_CHARACTERS_MAX, LINES_MAX, Console, as_json, shortened
+from balancer.launcher.text_and_json_log import (
+    LINE_CHARACTERS_MAX,
+    LINES_MAX,
+    Console,
+    as_json,
+    shortened,
+)
 from tests.support.waiting import PATIENCE_S, wait_until
 
 PIPE_BYTES = 1 << 16

@@ -22,7 +22,7 @@ from tests.simulation.situations import names
 from tests.simulation.watchdog import Stuck
 
 _CORE = Path(__file__).resolve().parents[2] / "balancer" / "core"
-_SHARED = {"events.py", "limits.py", "pool_settings.py", "fast_dataclass.py"}
+_SHARED = {"events.py", "default_limits.py", "pool_settings.py", "fast_dataclass.py"}
 """The simulation and the core must use the same classes of these files, so they are not copied."""
 _ROUNDS_MAX = 100_000
 """A loop of the core needs a round for each request or timer at most."""

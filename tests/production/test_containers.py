@@ -12,7 +12,7 @@ from http.client import HTTPConnection
 import pytest
 
 from balancer.config.cluster import load
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from tests.hosts.network import Network, why_unavailable
 from tests.support.cluster import run_cluster_command
 from tests.support.processes import PROJECT

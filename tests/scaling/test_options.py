@@ -3,7 +3,7 @@
 import pytest
 
 from balancer.config.cluster import from_json, from_options, load, to_json, to_toml
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.core.pool_settings import WorkerRange
 from balancer.launcher.workers.arguments_and_environment import worker_environment
 

@@ -5,8 +5,8 @@ import pytest
 from balancer.cli.top.header import processes
 from balancer.cli.top.styled_text import WARNING
 from balancer.control.readiness import why_not_ready
+from balancer.core.default_limits import Limits
 from balancer.core.events import IdleAnswered, Reconfigured, SlotRemoved, SlotSpare, WorkerId
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import PoolSettings, WorkerRange
 from balancer.server.reports.monitoring import Monitoring
 from tests.control.fake_cluster import pool, status, worker

@@ -13,6 +13,7 @@ import msgpack
 import pytest
 import zmq
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     Answer,
     ClientGone,
@@ -28,7 +29,6 @@ from balancer.core.events import (
     WorkerId,
     WorkerReply,
 )
-from balancer.core.limits import Limits
 from balancer.net.listener import NO_DESCRIPTORS_PAUSE_S, Acceptor, CannotBind
 from balancer.server.clients import all_connections, client_connection, client_heartbeats
 from balancer.server.clients.all_connections import (

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from balancer.core import events as ev
+from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import ClientId, Outcome, RequestId, WorkerId, WorkerReply
-from balancer.core.limits import Limits
 from balancer.server.reports.monitoring import Monitoring
 
 CLIENT = ClientId(b"client")

@@ -7,8 +7,8 @@ from contextlib import closing
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import WorkerId
-from balancer.core.limits import Limits
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.server.links.worker_socket import Target
 from balancer.server.loop import SOCKETS_MAX

@@ -10,6 +10,7 @@ import pytest
 
 from balancer.control.histogram import from_json, quantile_s
 from balancer.core import events as ev
+from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     Action,
@@ -31,8 +32,7 @@ from balancer.core.events import (
     WorkerId,
     WorkerReply,
 )
-from balancer.core.limits import Limits
-from balancer.launcher.log import shortened
+from balancer.launcher.text_and_json_log import shortened
 from balancer.server.reports import traces
 from balancer.server.reports.log_messages import LINES_BURST, LINES_PER_SECOND, LogMessage, Throttle
 from balancer.server.reports.monitoring import UNCOUNTED_MAX, Monitoring

@@ -12,8 +12,8 @@ import msgpack
 import pytest
 import zmq
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import ClientGone, Reason, Refuse, RequestArrived
-from balancer.core.limits import Limits
 from balancer.server.clients import returning_clients
 from balancer.wire.zmtp.zmtp_frames import FRAMING, OLD_FRAMING, Decoder, encode_command
 from tests.server.dealer import GREETING

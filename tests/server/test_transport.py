@@ -16,6 +16,7 @@ import msgpack
 import pytest
 import zmq
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     Action,
     Answer,
@@ -38,7 +39,6 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
-from balancer.core.limits import Limits
 from balancer.server import transport
 from balancer.server.clients.client_connection import ClientConnection
 from balancer.server.links.all_links import EXIT_GRACE_S

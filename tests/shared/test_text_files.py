@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from balancer.config.cluster import load
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.text.text_files import read_lines
 from tests.client.fake_balancer import balancing
 from tests.client.test_command_line import COMMAND, ROOT

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from itertools import chain
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Batching
-from balancer.core.limits import Limits
 from tests.simulation.ledger import Ledger
 from tests.simulation.records import NEVER, TINY_S, Case, State, Worker
 

@@ -1,8 +1,8 @@
 """Rare situations of requests that two workers have at the same time."""
 
 from balancer.core import events as ev
+from balancer.core.default_limits import HEDGE_P95
 from balancer.core.events import Outcome
-from balancer.core.limits import HEDGE_P95
 from tests.simulation.ledger import Ledger
 from tests.simulation.records import Case
 from tests.simulation.situation_predicates import Predicate, held_case

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     Action,
     Batching,
@@ -20,7 +21,6 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReady,
 )
-from balancer.core.limits import Limits
 from tests.simulation.processes import Process
 from tests.simulation.scenario import LASTING, Behaviour, Fault, Scenario
 from tests.simulation.slot_behaviour import draw_batching, draw_fixed_behaviour

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from balancer.core import events as ev
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     ClientId,
     FailedTry,
@@ -15,7 +16,6 @@ from balancer.core.events import (
     Why,
     WorkerId,
 )
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from tests.simulation import overtime, sessions
 from tests.simulation.failures import note_try_failed

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Mapping, Sequence, Set
 
 from balancer.core import events as ev
+from balancer.core.default_limits import Limits
 from balancer.core.events import FailedTry, Outcome, RequestId, Why
-from balancer.core.limits import Limits
 from tests.simulation.records import TINY_S, Attempt, Case, Worker
 
 _HOUR_S = 3600.0

@@ -9,7 +9,7 @@ from enum import StrEnum
 from functools import partial
 
 from balancer.core import events as ev
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from tests.simulation.launcher import Launcher
 from tests.simulation.processes import Process
 from tests.simulation.scenario import SCALE_DOWN_AFTER_S, Fault, Scenario, number_of

@@ -3,8 +3,8 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, FailedTry, RequestArrived, RequestId, WorkerId
-from balancer.core.limits import Limits
 
 TINY_S = 1e-6
 """What two ways to add up the same durations may differ by."""

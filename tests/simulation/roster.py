@@ -4,8 +4,8 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping
 
 from balancer.core import events as ev
+from balancer.core.default_limits import Limits
 from balancer.core.events import Outcome, RequestId, WorkerId, WorkerReply
-from balancer.core.limits import Limits
 from tests.simulation.overtime import LongMemory
 from tests.simulation.records import NEVER, Attempt, Prospect, State, Worker
 from tests.simulation.spare_book import SpareBook

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, TypeVar
 
+from balancer.core.default_limits import HEDGE_P95, Limits
 from balancer.core.events import Batching
-from balancer.core.limits import HEDGE_P95, Limits
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from tests.simulation.tape import Lane, Tape
 

@@ -5,7 +5,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from tests.simulation.records import NEVER, Case, State, Worker
 
 if TYPE_CHECKING:

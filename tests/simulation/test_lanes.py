@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Answer, Refuse
-from balancer.core.limits import Limits
 from tests.simulation import simulator, worlds
 from tests.simulation.lane_processes import LaneFault
 from tests.simulation.lanes import Concurrency, LaneSimulation, play_lanes

@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
+from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Answer, Batching, Forward, Refuse, ReplyArrived, TryFailed, Why
-from balancer.core.limits import Limits
 from balancer.core.pool_settings import Policy, PoolSettings
 from tests.simulation.ledger import arrivals_of
 from tests.simulation.scenario import Behaviour, Fault, draw

@@ -3,7 +3,7 @@
 import pytest
 
 from balancer.config.cluster import load
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from tests.web.conftest import TOKEN, write_files
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from balancer.config.cluster import from_options, load
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from tests.support.cluster import command_here
 
 

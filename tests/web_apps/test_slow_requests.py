@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from balancer.config.cluster import from_options, load, to_toml
-from balancer.core.limits import Limits
+from balancer.core.default_limits import Limits
 from tests.http_gateway.running import gateway, pid_of
 from tests.support.cluster import command_here, run_cluster_command
 from tests.support.ports import free_address

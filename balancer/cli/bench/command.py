@@ -17,7 +17,7 @@ from balancer.cli.bench.schedule import BenchPlan
 from balancer.cli.bench.worker_killer import WorkerKiller
 from balancer.cli.cluster_commands import fail_without_cluster
 from balancer.cli.events_and_trace import print_json
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.file_and_environment import read_settings
 from balancer.control.queries import NotRunning, ask
 from balancer.net.keys.key_file import KeyFile, KeyFileError

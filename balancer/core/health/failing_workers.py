@@ -2,12 +2,12 @@
 
 Errors in a row may also come from bad requests, so the worker is tested first:
 
-1. After three errors in a row it is on *probation*. Status 400 is no error of the worker, and a
-   batch counts once. Its first success ends the probation.
+1. After three errors in a row it is on *probation*. Only a status of 500 or more is an error
+   here, and a batch counts once. Its first success ends the probation.
 2. It then lets one request pass to the others and gets the next as a test, then lets two pass, and
    so on. The rounds grow, so that bad requests in a steady rhythm do not fall on every test.
-3. After six failed tests it is *spoilt*, and is replaced. ``pools/error_streak.py`` counts them: a
-   test says less, or nothing, if other requests of its round failed, too.
+3. After six failed tests it is *spoilt*, and the action ``Spoilt`` has it replaced. A test counts a
+   third if other requests of its round failed, too, and not at all if most did.
 
 A worker that fails quickly would take all requests that wait for the busy others. So while another
 worker is healthy, it is paused after each error, until its next test is due. The first pause lasts
@@ -15,7 +15,8 @@ at most 125 ms, so a few bad requests delay no good one for long. Each further o
 as long. The pauses of a round end after ``ejection`` for each request that is to pass.
 
 A spoilt worker that the cluster has not started stays, and is ejected with a backoff. So does a
-replacement that fails in the same way before its first success.
+replacement that fails in the same way before its first success. Without ``ejection``, none of this
+happens.
 """
 
 from collections.abc import Sequence

@@ -5,8 +5,8 @@ starts with a clean one.
 """
 
 from balancer.core.core_state import CoreState
+from balancer.core.default_limits import Limits
 from balancer.core.events import Ejected, EjectionEnded, Outcome
-from balancer.core.limits import Limits
 from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal, State
 

@@ -7,7 +7,8 @@ timer, which is due at its next instant.
    client also waits for this worker's late answer.
 2. At *replace* a new process is requested, if this one can take no other request. At most one old
    process for each slot goes on beside the pool. The others keep their slots until there is room.
-3. At *end* the worker is killed, or the task of the lane is cancelled.
+3. At *end* the worker is killed, or the task of the lane is cancelled. With ``overtime`` that
+   waits until no client awaits the run any more.
 
 At the limit of a task the attempt ends as ``timeout``, and the error names that limit. While the
 balancer is down, the worker ends itself with SIGALRM 1 s after that limit.

@@ -2,8 +2,8 @@
 
 from collections import deque
 
+from balancer.core.default_limits import HEDGE_P95
 from balancer.core.events import HedgeDue
-from balancer.core.limits import HEDGE_P95
 from balancer.core.timers import Alarm, Timers
 
 SAMPLES = 200

@@ -1,7 +1,7 @@
 """The error texts that clients get from the balancer, and the hints that it adds to them."""
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Reason, Why
-from balancer.core.limits import Limits
 from balancer.core.requests.request_lifecycle import Request
 
 _SERVICE_UNAVAILABLE = "Error 503: Service Unavailable."

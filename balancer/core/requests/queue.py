@@ -8,8 +8,8 @@ from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 
 from balancer.core.core_state import CoreState
+from balancer.core.default_limits import Limits
 from balancer.core.events import RequestId
-from balancer.core.limits import Limits
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.requests.fair_order import PoolQueue, RoundRobin, urgency
 from balancer.core.requests.request_lifecycle import Request

@@ -45,8 +45,8 @@ project, and raises KeyError.
 
 from enum import StrEnum
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import RequestArrived, RequestId, StreamId, WorkerId
-from balancer.core.limits import Limits
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.session_affinity import Affinity
 from balancer.core.requests.request_parts import NO_FAILURES, NO_WAITS, Placement, Runs

@@ -16,8 +16,8 @@ from collections.abc import Sequence
 from math import inf
 
 from balancer.core.core_state import CoreState
+from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, BatchWaitEnded
-from balancer.core.limits import Limits
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.queue import Queue

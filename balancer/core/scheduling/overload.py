@@ -18,8 +18,8 @@ Each time that a pool falls behind, it may refuse quick requests that would just
 from collections.abc import Iterable
 
 from balancer.core.core_state import CoreState
+from balancer.core.default_limits import Limits
 from balancer.core.events import Reason
-from balancer.core.limits import Limits
 from balancer.core.pools.backlog import Backlog
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.spare_slots import Spare

@@ -8,7 +8,7 @@
 3. ``reschedule_all``: a worker has come or gone, so a waiting request may belong elsewhere. The
    queue is emptied, and each of its requests is scheduled again. Only the dispatcher calls this.
 
-So a request waits only if no idle worker may take it. Three additions decide one thing each:
+So a request waits only if no idle worker may take it. Three additions make exceptions:
 
 - ``Batches.next_for``: which waiting requests an idle worker gets together, and whether they wait
   for more. A request that may wait for that passes through the queue.

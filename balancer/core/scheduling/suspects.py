@@ -77,7 +77,9 @@ class Suspects:
         """Let the suspects go whose turn has come. Set the timer for the next end of a wait."""
         is_open = self._core.open_requests.__contains__
         self._waiting = {one: until for one, until in self._waiting.items() if is_open(one.id)}
-        self._admitted = {one: pool for one, pool in self._admitted.items() if self._is_on(one)}
+        self._admitted = {
+            one: pool for one, pool in self._admitted.items() if self._counts_for_share(one)
+        }
         taken = Counter(self._admitted.values())
         alone: dict[Pool, list[Request]] = {}
         for request, until in list(self._waiting.items()):
@@ -91,13 +93,14 @@ class Suspects:
             elif taken[pool] < _share_of(pool) and (now >= until or _can_spare_worker(pool)):
                 self._let_go(request, now)
                 self._admitted[request] = pool
-                taken[pool] += self._is_on(request)  # its time may have been over
+                taken[pool] += self._counts_for_share(request)  # its time may have been over
         for request in self._own_process.serve(alone, now):
             del self._waiting[request]
         self._set_timer(now)
         self.is_active = bool(self._waiting) or self._own_process.is_active
 
-    def _is_on(self, request: Request) -> bool:
+    def _counts_for_share(self, request: Request) -> bool:
+        """Return True until the suspect's attempt has ended or timed out."""
         return request.phase is Phase.TRYING or request.id in self._requests.queue
 
     def _pool_for(self, request: Request, now: float) -> Pool | None:

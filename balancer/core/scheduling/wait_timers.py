@@ -4,6 +4,7 @@ The start of an attempt cancels a request's timers.
 """
 
 from balancer.core.core_state import CoreState
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     DeadlinePassed,
     GraceEnded,
@@ -11,7 +12,6 @@ from balancer.core.events import (
     Reason,
     StickyWaitEnded,
 )
-from balancer.core.limits import Limits
 from balancer.core.pools.pool import Member
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from balancer.config.cluster import check_workers
-from balancer.config.config_error import ConfigError, read_all
+from balancer.config.config_error_and_checks import ConfigError, read_all
 from balancer.config.pools import PoolConfig
 from balancer.config.value_types_and_ranges import ENDPOINT, WORKERS_MAX, WorkerCount
 from balancer.launcher.context import LauncherContext

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from operator import attrgetter
 
 from balancer.config.cluster import Config
-from balancer.config.config_error import ConfigError
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.control.channel import Message
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.reload.handler_check import CheckResult, HandlersCheck

@@ -28,8 +28,8 @@ keep failing. If a successor is on its way, the slot waits for that instead. Wit
 becomes VACANT, unless the process has ended because it was spoilt.
 
 **Replacement.** The current process serves until its successor is ready, and goes on if that fails.
-Without a current process, a SUPERVISED slot then restarts. A VACANT or FAILED one does so if its
-handler is known to work, and else is FAILED.
+Without a current process, a SUPERVISED slot then restarts, even with --no-restart. A VACANT or
+FAILED one does so if its handler is known to work, and else is FAILED.
 
 **The balancer** lets requests wait for a slot that is *added*, and not for one that is *removed*. A
 slot is removed while it waits for an order. It is also *removed until boot* when it has failed to

@@ -8,7 +8,7 @@ import signal
 from collections.abc import Sequence
 from types import SimpleNamespace
 
-from balancer.launcher.log import Console
+from balancer.launcher.text_and_json_log import Console
 from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop
 from balancer.process.worker_reports import Report, read_reports

@@ -20,8 +20,8 @@ import socket
 from collections.abc import Callable
 from functools import partial
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import ClientId
-from balancer.core.limits import Limits
 from balancer.net.listener import Acceptor, Listener
 from balancer.server.clients.client_connection import ClientConnection
 from balancer.server.clients.client_heartbeats import ClientHeartbeats

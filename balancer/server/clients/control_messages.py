@@ -8,6 +8,7 @@ no field for it.
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     ChunkAsked,
     Event,
@@ -21,7 +22,6 @@ from balancer.core.events import (
     StreamId,
     StreamKept,
 )
-from balancer.core.limits import Limits
 from balancer.server.clients.open_requests import ClientRequest, once_id_digest
 from balancer.wire import reply_encoding
 from balancer.wire.client_request import ID_LENGTH_MAX

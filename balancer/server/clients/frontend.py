@@ -31,6 +31,7 @@ from itertools import count
 from time import monotonic
 from typing import cast
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import (
     Answer,
     ClientGone,
@@ -42,7 +43,6 @@ from balancer.core.events import (
     RequestsArrived,
     RequestUnreadable,
 )
-from balancer.core.limits import Limits
 from balancer.server.clients.all_connections import ClientConnections
 from balancer.server.clients.client_connection import ClientConnection
 from balancer.server.clients.control_messages import ControlMessages

@@ -202,7 +202,7 @@ class Exchange:
         return self._body in _IN_STREAM
 
     def current(self) -> Current:
-        """Return the result of ``current()``. Each chunk has its own deadline."""
+        """Describe the request for ``balancer.current()``. Each chunk has its own deadline."""
         return current_for(self.task, self._began_at)
 
     # --- the application --------------------------------------------------------------------------
@@ -310,7 +310,7 @@ class Exchange:
             return
         if self.is_stream or may_begin:
             self._send(self._chunk())
-        elif may_ask and self._has_new_gateway():
+        elif may_ask and self._is_of_current_version():
             self._send(worker_messages.WAIT_MESSAGE)
         self.advance()
 
@@ -389,7 +389,7 @@ class Exchange:
             self._body = BODY_TRANSITIONS[self._body][BodySignal.FIRST_CHUNK]
             is_whole = self.response.is_complete and self._fits()
             body = self._whole_body() if is_whole else b"".join(self._take_chunk())
-            if is_whole and self.tells_end_of_body and self._has_new_gateway():
+            if is_whole and self.tells_end_of_body and self._is_of_current_version():
                 self._body = BODY_TRANSITIONS[self._body][BodySignal.LAST_CHUNK]
             return [CHUNK_HEADER, *encode_value(self._with_head(body))]
         parts = self._take_chunk()
@@ -409,9 +409,10 @@ class Exchange:
         value = [response.status, response.headers, body]
         if self._body is _END_TOLD:
             return [*value, response.status_text, True]
-        if response.status_text and self._has_new_gateway():
+        if response.status_text and self._is_of_current_version():
             value.append(response.status_text)
         return value
 
-    def _has_new_gateway(self) -> bool:
+    def _is_of_current_version(self) -> bool:
+        """Return False if the request comes from an older release, which knows fewer replies."""
         return self.request.get("version", 1) >= VERSION

@@ -13,7 +13,7 @@ from types import ModuleType
 
 from balancer.process.output_records import OutputRecord
 from balancer.text.printable_text import printable_block, printable_line
-from balancer.worker.logs import json_records
+from balancer.worker.logs import records_to_parent
 from balancer.worker.logs.exception_text import describe, format_traceback
 
 
@@ -40,8 +40,8 @@ def log_error(
 
 
 def _print(record: OutputRecord) -> None:
-    if json_records.is_on:
-        json_records.write(record)
+    if records_to_parent.is_on:
+        records_to_parent.write(record)
     else:
         sys.stderr.write(f"{record.text}\n")
         sys.stderr.flush()
@@ -49,7 +49,7 @@ def _print(record: OutputRecord) -> None:
 
 def switch_to_json(find_id: Callable[[], str]) -> None:
     """Write errors, uncaught exceptions and what ``logging`` prints as records from now on."""
-    json_records.switch_on(find_id)
+    records_to_parent.switch_on(find_id)
     if "logging" in sys.modules:
         _import_bridge()
     else:

@@ -16,7 +16,7 @@ from typing import Any
 
 from balancer.process.output_records import OutputRecord, bounded, json_object_in
 from balancer.text.printable_text import printable_block
-from balancer.worker.logs import json_records
+from balancer.worker.logs import records_to_parent
 from balancer.worker.logs.exception_text import format_traceback
 
 LOGGER = "balancer.worker"
@@ -47,10 +47,10 @@ def _emit(self: "logging.StreamHandler[Any]", record: logging.LogRecord) -> None
         is_standard = self.stream in (sys.stdout, sys.stderr)
         if is_standard or _writes_to(self.stream, 1) or _writes_to(self.stream, 2):
             return
-    elif json_records.is_on and _writes_to(self.stream, json_records.STDERR):
+    elif records_to_parent.is_on and _writes_to(self.stream, records_to_parent.STDERR):
         # After a failure, the plain way prints the text or explains the mistake.
         with suppress(Exception):
-            json_records.write(_output_record(record, self.format(record)))
+            records_to_parent.write(_output_record(record, self.format(record)))
             return
     _emit_as_text(self, record)
 
@@ -66,7 +66,7 @@ def _output_record(record: logging.LogRecord, text: str) -> OutputRecord:
     number = next((one for one in _LEVELS if record.levelno >= one), logging.DEBUG)
     request = None
     with suppress(RuntimeError):  # outside a request
-        request = json_records.current_id()
+        request = records_to_parent.current_id()
     # The message is only in the text, because the user's formatter may remove secrets from it.
     extra = {
         name: value

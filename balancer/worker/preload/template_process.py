@@ -24,7 +24,7 @@ from balancer.worker.lifetime import handler_forks
 from balancer.worker.lifetime.finalizers import remember_files
 from balancer.worker.logs.exception_text import describe
 from balancer.worker.preload.after_fork import NativeThreads, make_private
-from balancer.worker.preload.before_fork import disarm_finalizers, flush_buffers
+from balancer.worker.preload.buffers_and_finalizers import disarm_finalizers, flush_buffers
 from balancer.worker.preload.fork_hazards import Leftovers
 from balancer.worker.preload.fork_safe import pooled_connections
 from balancer.worker.preload.import_watch import watch_import
