@@ -88,3 +88,34 @@ def test_a_range_starts_a_worker_for_a_suspect_that_has_no_other(lanes: int) -> 
     story.at(1000.0, SlotSpare("b", POOL), request(1))
     story.at(1002.0, WorkerBlocked(worker_id("a"), 1, 2.0))
     assert story.at(1010.0) == ["start b"]
+
+
+def test_suspects_that_are_held_back_count_towards_the_queue_and_its_limit() -> None:
+    story = Story("a", queue_limit=1)
+    story.at(1000.0, request(1, size_bytes=7), dies("a"), *comes_up("a#2"), dies("a#2"))
+    assert (len(story.core.queue), story.core.queue.size_bytes) == (1, 7)
+    assert story.at(1000.1, request(2)) == ["2 <- 503 queue_full"]
+    story.at(1000.2, leaves())
+    assert (len(story.core.queue), story.core.queue.size_bytes) == (0, 0)
+
+
+def test_of_several_suspects_the_most_urgent_goes_first() -> None:
+    story = Story(*"abcd", try_timeout_s=1.0)
+    story.at(1000.0, request(1, priority=2), request(2, priority=0))
+    assert story.at(1001.0) == ["2 -> c (attempt 2)"]
+
+
+def test_a_suspect_that_waits_for_busy_workers_keeps_no_other_from_an_idle_one() -> None:
+    story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=0.5)
+    story.at(1000.0, request(1), request(2, try_timeout_s=25.0))
+    story.at(1003.0, *comes_up("a#2"), request(3), dies("a#2"), *comes_up("a#3"), dies("a#3"))
+    assert story.at(1004.0, *comes_up("a#4")) == ["3 -> a#4 (attempt 3)"]
+
+
+@pytest.mark.parametrize(("overtime", "expected"), [(False, 3), (True, 2)])
+def test_after_their_wait_only_second_runs_keep_to_the_quarter(overtime, expected) -> None:
+    story = Story(*"abcdefg", overtime=overtime)
+    story.at(1000.0, request(1), request(2), request(3))
+    assert story.at(1010.0) == ["1 -> d (attempt 2)"]
+    said = story.at(1018.0, answer("d")) + story.at(1020.0)
+    assert 1 + len([one for one in said if "attempt 2" in one and "->" in one]) == expected

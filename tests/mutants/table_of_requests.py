@@ -156,8 +156,12 @@ REQUESTS: dict[str, Slips] = {
         "the budget is not written down": ("        self._second(now)[1] += 1\n", ""),
     },
     "scheduling/suspects.py": {
-        "a suspect goes beside another": ("taken[pool] < _share_of(pool) and ", ""),
-        "a suspect gives way for ever": ("now >= until or ", ""),
+        "a suspect goes beside another": ("return has_share and (", "return ("),
+        "a suspect gives way for ever": ("has_waited=now >= until", "has_waited=False"),
         "a suspect takes the last idle worker": ("len(pool.idle) > 1 or", "len(pool.idle) > 0 or"),
+        "a suspect that is held back takes no room in the queue": (
+            "            self._requests.queue.set_aside(request)\n",
+            "",
+        ),
     },
 }

@@ -53,16 +53,16 @@ SCHEDULING: dict[str, Slips] = {
     },
     "requests/queue.py": {
         "a group may hold one more than the queue": (
-            "len(self.places) + fitting + 1, size_bytes",
-            "len(self.places) + fitting, size_bytes",
+            "len(self) + fitting + 1, size_bytes",
+            "len(self) + fitting, size_bytes",
         ),
         "a group's bytes have no bound": (
-            "len(self.places) + fitting + 1, size_bytes",
-            "len(self.places) + fitting + 1, 0",
+            "len(self) + fitting + 1, size_bytes",
+            "len(self) + fitting + 1, 0",
         ),
         "the queue may hold one more": (
-            "len(self.places) + 1, size_bytes, extra",
-            "len(self.places), size_bytes, extra",
+            "len(self) + 1, size_bytes, extra",
+            "len(self), size_bytes, extra",
         ),
         "the queue's bytes are not counted": (
             "size_bytes = self.size_bytes + request.arrival.size_bytes",

@@ -115,6 +115,8 @@ def _is_honest(ledger: Ledger, now: float, case: Case, reason: Reason) -> bool:
 
 
 def _is_queue_full(ledger: Ledger, case: Case) -> bool:
+    if case.is_suspect and not case.overdue and case.arrived.request not in ledger.queued:
+        return has_no_room(ledger, case)
     if case.overdue or ledger.prospect(case) in AT_ONCE or case.arrived.request in ledger.queued:
         return False
     if could_move(ledger, case) or could_overflow(ledger, case):

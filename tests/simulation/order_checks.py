@@ -152,13 +152,15 @@ def _may_be_overtaken(
 def check_way(ledger: Ledger, case: Case, worker: Worker) -> None:
     """A suspect that goes at once keeps to the quarter of its pool, and leaves an idle worker if
     others are busy. Of one that has waited, nobody can tell since when it was in the queue."""
+    if case.gives_way_until <= ledger.now:
+        return  # it has no time to wait
     slots = ledger.roster.slots[worker.pool]
     workers = [one for one in map(ledger.roster.workers.get, slots) if one is not None]
     running = [one for one in ledger.cases.values() if one.is_suspect and one.holder is not None]
     if len(ledger.roster.slots) == 1 and len(running) >= share_of_suspects(ledger, worker.pool):
         raise Violation("suspects", f"{case} goes while {running} run")
     states = [one.state for one in workers]
-    if states.count(State.IDLE) == 1 and State.BUSY in states and case.gives_way_until > ledger.now:
+    if states.count(State.IDLE) == 1 and State.BUSY in states:
         raise Violation("suspects", f"{case} takes the last idle worker")
 
 

@@ -31,16 +31,15 @@ def check_placing(ledger: Ledger, now: float, slots_before: int) -> None:
 
 def _check_room(ledger: Ledger, joining: list[Case], slots_before: int) -> None:
     limits = ledger.limits
-    # Those that a worker is overdue with are not refused: they are as few as the workers. Suspects
-    # wait outside the queue.
-    joining = [case for case in joining if not (case.overdue or case.is_suspect)]
+    # Those that a worker is overdue with are not refused: they are as few as the workers.
+    joining = [case for case in joining if not case.overdue]
     if not joining:
         return
     is_again = any(case.attempts for case in joining)
     extra = slots_before * limits.batch_max if is_again else 0
     extra += max(map(ledger.extra_room, joining))
-    cases = [*joining, *[case for case in ledger.queued.values() if not case.is_suspect]]
-    waiting, size_bytes = len(cases), sum(case.arrived.size_bytes for case in cases)
+    waiting = len(ledger.queued) + len(joining)
+    size_bytes = ledger.queued_bytes + sum(case.arrived.size_bytes for case in joining)
     if waiting > limits.queue_limit + extra:
         raise Violation("P8 bounded", f"{waiting} wait, the limit is {limits.queue_limit}")
     if size_bytes > limits.queue_limit_bytes + extra * limits.max_body_bytes:
@@ -123,10 +122,13 @@ def _has_its_turn(ledger: Ledger, now: float, case: Case) -> bool:
     if not any(worker.state is State.IDLE for worker in untried):
         return False
     others = [one for one in ledger.cases.values() if one.is_suspect and one is not case]
+    if len(ledger.roster.slots) == 1:  # else one may hold this pool's share and wait for another
+        others = [one for one in others if one.holder is not None]
     states = [worker.state for worker in ledger.roster.workers.values() if worker.pool == pool]
     can_spare = states.count(State.IDLE) > 1 or State.BUSY not in states
     has_waited = now >= case.gives_way_until + TINY_S
-    return len(others) < share_of_suspects(ledger, pool) and (can_spare or has_waited)
+    has_share = len(others) < share_of_suspects(ledger, pool)
+    return (has_share or not case.overdue) if has_waited else (has_share and can_spare)
 
 
 def _check_patience(ledger: Ledger, now: float, case: Case) -> None:

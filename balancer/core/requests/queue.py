@@ -22,10 +22,12 @@ class Queue:
         self._queues: dict[str | None, PoolQueue] = {}
         self.places: dict[RequestId, RoundRobin] = {}
         """For reading: what holds each request, in the order in which they were queued."""
+        self._aside: dict[RequestId, int] = {}
+        """The sizes of the suspects that are held back. They count, but no worker takes them."""
         self.size_bytes = 0
 
     def __len__(self) -> int:
-        return len(self.places)
+        return len(self.places) + len(self._aside)
 
     def __contains__(self, request: RequestId) -> bool:
         return request in self.places
@@ -48,6 +50,14 @@ class Queue:
             part.add(request)
             self.places[request.id] = part
             self.size_bytes += request.arrival.size_bytes
+
+    def set_aside(self, request: Request) -> None:
+        self._aside[request.id] = request.arrival.size_bytes
+        self.size_bytes += request.arrival.size_bytes
+
+    def end_aside(self, request: Request) -> None:
+        """Stop counting a request that was set aside, if it was."""
+        self.size_bytes -= self._aside.pop(request.id, 0)
 
     def remove(self, request: Request) -> None:
         """Dequeue a request that no worker got. Its client does not lose its turn."""
@@ -94,15 +104,15 @@ class Queue:
 
     def first_with_room(self, requests: list[Request], limits: Limits) -> list[Request]:
         """Return as many of these new requests as fit within the queue's limits, in order."""
-        if not _is_within(limits, len(self.places) + 1, self.size_bytes):
+        if not _is_within(limits, len(self) + 1, self.size_bytes):
             return []
         size_bytes = self.size_bytes + sum([request.arrival.size_bytes for request in requests])
-        if _is_within(limits, len(self.places) + len(requests), size_bytes):
+        if _is_within(limits, len(self) + len(requests), size_bytes):
             return requests
         size_bytes = self.size_bytes
         for fitting, request in enumerate(requests):
             size_bytes += request.arrival.size_bytes
-            if not _is_within(limits, len(self.places) + fitting + 1, size_bytes):
+            if not _is_within(limits, len(self) + fitting + 1, size_bytes):
                 return requests[:fitting]
         return requests
 
@@ -119,7 +129,7 @@ class Queue:
         if pools.have_range:
             # A fixed pool would run these requests at once, so a range must not refuse them.
             extra += sum([pool.count_spare_lanes() for pool in request.placement.pools])
-        return _is_within(limits, len(self.places) + 1, size_bytes, extra)
+        return _is_within(limits, len(self) + 1, size_bytes, extra)
 
     def all_for(self, member: Member) -> Iterator[Request]:
         """Yield all requests that this worker could take, in order."""
@@ -149,7 +159,7 @@ class Queue:
         for queue in queues:
             queue.clear()
         self.places.clear()
-        self.size_bytes = 0
+        self.size_bytes = sum(self._aside.values())
         return requests
 
     def _merge(self, requests: list[Request]) -> list[Request]:

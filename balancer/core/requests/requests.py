@@ -228,6 +228,7 @@ class Requests:
         if not was_trying:
             if request.id in self.queue:
                 self.queue.remove(request)
+            self.queue.end_aside(request)
             self._core.timers.cancel(request.waits.queue_alarm)
             self._core.timers.cancel(request.waits.grace_alarm)
             if request.placement.affinity is not None:

@@ -3,14 +3,16 @@
 The rule:
 
 1. A request is a *suspect* once it has hung or blocked a worker, or has lost two.
-2. Suspects get a quarter of a pool at a time, and for one ``try_timeout`` they leave the last idle
-   worker of a busy pool to other requests.
+2. For one ``try_timeout``, suspects get only a quarter of a pool and leave the last idle worker of
+   a busy pool to others; a second run beside a late first one always keeps to the quarter.
 3. In workers with lanes, a suspect that may kill or block a process runs alone.
 
 Without the quarter, a few bad requests take one worker after another, and good ones fail. Without
-the wait, a bad request goes ahead of good ones, and takes the worker that they would get.
+the idle worker, a bad request goes ahead of good ones. Without an end of the wait, good requests
+that have hung together would run one after another, and miss their deadlines.
 
-A suspect waits here, outside the queue. When its turn comes, it is scheduled like any retry.
+A suspect waits here, but counts towards the limits of the queue. When its turn comes, it is
+scheduled like any retry.
 ``requests/suspicion.py`` is the record behind the first sentence, and ``own_process.py`` carries
 out the third.
 """
@@ -20,7 +22,7 @@ from dataclasses import replace
 from math import inf
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import SuspectsDue
+from balancer.core.events import Reason, SuspectsDue
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.requests.request_lifecycle import Phase, Request
 from balancer.core.requests.requests import Requests
@@ -45,7 +47,7 @@ class Suspects:
         self._scheduler = scheduler
         self._own_process = own_process
         self._waiting: dict[Request, float] = {}
-        """Until when each leaves the last idle worker to others."""
+        """Until when each lets other requests go first."""
         self._admitted: dict[Request, Pool] = {}
         """Those that have had their turn, and now wait in the queue or run within their time."""
         self._alarm: Alarm | None = None
@@ -55,11 +57,14 @@ class Suspects:
     def schedule(self, request: Request, now: float) -> None:
         """Schedule the next attempt of a request, or hold it back if it is a suspect."""
         self._admitted.pop(request, None)
-        if request.suspicion.is_suspect:
+        if not request.suspicion.is_suspect:
+            self._scheduler.schedule(request, now)
+        elif self._requests.queue.has_room_for(request, self._core):
+            self._requests.queue.set_aside(request)
             self._waiting[request] = request.wait_ends_at(now, self._core.limits.try_timeout_s)
             self.is_active = True
         else:
-            self._scheduler.schedule(request, now)
+            self._requests.refuse(request, Reason.QUEUE_FULL, now)
 
     def clear_all_but(self, culprit: Request) -> None:
         """Clear the unproven suspects, because one that ran alone has taken its process down. That
@@ -80,9 +85,16 @@ class Suspects:
         self._admitted = {
             one: pool for one, pool in self._admitted.items() if self._counts_for_share(one)
         }
-        taken = Counter(self._admitted.values())
+        # One that waits for busy workers must not keep another from an idle one.
+        taken = Counter(
+            pool
+            for one, pool in self._admitted.items()
+            if one.phase is Phase.TRYING or not pool.idle
+        )
         alone: dict[Pool, list[Request]] = {}
-        for request, until in list(self._waiting.items()):
+        for request, until in sorted(
+            self._waiting.items(), key=lambda one: one[0].arrival.priority
+        ):
             pool = self._pool_for(request, now)
             if pool is None:
                 continue
@@ -90,12 +102,13 @@ class Suspects:
                 alone.setdefault(pool, []).append(request)
             elif not request.suspicion.is_suspect:
                 self._let_go(request, now)
-            elif taken[pool] < _share_of(pool) and (now >= until or _can_spare_worker(pool)):
+            elif _has_turn(request, pool, taken[pool], has_waited=now >= until):
                 self._let_go(request, now)
                 self._admitted[request] = pool
                 taken[pool] += self._counts_for_share(request)  # its time may have been over
         for request in self._own_process.serve(alone, now):
             del self._waiting[request]
+            self._requests.queue.end_aside(request)
         self._set_timer(now)
         self.is_active = bool(self._waiting) or self._own_process.is_active
 
@@ -117,6 +130,7 @@ class Suspects:
 
     def _let_go(self, request: Request, now: float) -> None:
         del self._waiting[request]
+        self._requests.queue.end_aside(request)
         self._scheduler.schedule(request, now, has_room=True)
 
     def _set_timer(self, now: float) -> None:
@@ -127,10 +141,9 @@ class Suspects:
             self._alarm = self._core.timers.set(due_at, SuspectsDue())
 
 
-def _share_of(pool: Pool) -> int:
-    return max(1, len(pool.members) * pool.concurrency // SHARE)
-
-
-def _can_spare_worker(pool: Pool) -> bool:
-    """Return True if a worker would stay idle for others, or none in rotation is busy."""
-    return len(pool.idle) > 1 or len(pool.idle) == pool.serving
+def _has_turn(request: Request, pool: Pool, taken: int, *, has_waited: bool) -> bool:
+    """Return True if a suspect may go to a pool in which ``taken`` others have their turn."""
+    has_share = taken < max(1, len(pool.members) * pool.concurrency // SHARE)
+    if has_waited:
+        return has_share or not request.runs.overdue
+    return has_share and (len(pool.idle) > 1 or len(pool.idle) == pool.serving)
