@@ -62,6 +62,8 @@ def note_late_workers(ledger: Ledger, now: float) -> None:
         if attempt is not None and attempt.is_over:
             attempt.kill_at = max(attempt.kill_at, ledger.replace_at(attempt, now))
             attempt.look_at = max(attempt.look_at, attempt.kill_at)
+            if attempt.kill_at <= now and not _has_room(ledger, worker.pool):
+                attempt.look_at = now + _LOOK_EVERY_S
 
 
 def check_replaced(ledger: Ledger, now: float) -> None:
@@ -71,13 +73,15 @@ def check_replaced(ledger: Ledger, now: float) -> None:
         attempt = worker.attempt
         if attempt is None or not attempt.is_over or attempt.look_at > now:
             continue
-        roster = ledger.roster
-        has_room = _beside(ledger, worker.pool) < len(roster.slots[worker.pool])
         is_due = _is_to_be_looked_at(worker, attempt) and ledger.awaited(attempt)
         # Where a worker was killed at the same time, the other may have been looked at before.
-        if is_due and has_room and worker.pool not in roster.killed_in:
+        if is_due and _has_room(ledger, worker.pool) and worker.pool not in ledger.roster.killed_in:
             raise Violation("replace", f"{worker} keeps its slot since {attempt.look_at}")
         attempt.look_at = now + _LOOK_EVERY_S
+
+
+def _has_room(ledger: Ledger, pool: str) -> bool:
+    return _beside(ledger, pool) < len(ledger.roster.slots[pool])
 
 
 def _beside(ledger: Ledger, pool: str) -> int:
