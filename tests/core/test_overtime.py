@@ -99,6 +99,16 @@ def test_a_balancer_pause_delays_the_kill_of_an_overdue_worker_whose_client_left
     assert story.at(1015.0) == ["kill a for 1"]
 
 
+def test_a_balancer_pause_costs_no_grace_when_the_pool_has_learned_meanwhile() -> None:
+    story = patient_story("a", "b")
+    story.at(1000.0, request(1, once=True))
+    story.at(1016.0, answer("a"), request(2, once=True, timeout_s=300.0))
+    story.at(1040.0, request(3, "other", timeout_s=30.0), leaves("other"))
+    story.at(1050.0, answer("a"))
+    assert story.core.expire(1080.0) == []
+    assert story.at(1082.0)[-1].startswith("kill b for 3")
+
+
 def test_the_second_call_that_takes_long_runs_once_and_costs_no_worker() -> None:
     story = patient_story("a", "b")
     story.at(1000.0, request(1))

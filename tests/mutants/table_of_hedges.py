@@ -9,8 +9,8 @@ HEDGES: dict[str, Slips] = {
             "if is_too_late",
         ),
         "a hedge goes to a worker that has declined": (
-            "(one for one in by_preference(pool) if one.slot not in request.placement.excluded)",
-            "iter(by_preference(pool))",
+            "(one for one in preferred if one.slot not in request.placement.excluded)",
+            "iter(preferred)",
         ),
         "no hedge is too many": (
             "        if idle is None or not rules.spend():\n",

@@ -137,7 +137,7 @@ def test_a_wheel_adds_one_finder_which_is_asked_last(python: Path, tmp_path: Pat
 
 def test_a_clone_runs_the_demo_that_it_shows(tmp_path: Path) -> None:
     """The editable install copies the folder ``workers``, but changes happen in the clone."""
-    install = "from balancer.worker.loading import project_modules; project_modules.install()"
+    install = "from balancer.worker import project_modules; project_modules.install()"
     code = f"{install}; import workers.demo; print(workers.demo.__file__)"
     assert run(Path(sys.executable), tmp_path, "-c", code) == (0, f"{PROJECT}/workers/demo.py")
 

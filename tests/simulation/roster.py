@@ -348,6 +348,7 @@ class Roster:
         if attempt.is_over:
             return
         attempt.is_over, attempt.over_since = True, now
+        attempt.kill_at += now - attempt.times_out_at
         worker.bad_tries += attempt.is_full and not attempt.may_run_over
         if worker.state is not State.DRAINING:
             worker.state = State.OVERDUE

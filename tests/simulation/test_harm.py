@@ -11,7 +11,13 @@ from tests.simulation.harm import harm_of, harm_of_range, random_load
 pytestmark = pytest.mark.system
 
 HARMFUL = [
-    Mutant("never catches up", "scheduling/overload.py", " and pool.idle:", " and False:"),
+    Mutant(
+        "sheds without being behind",
+        "scheduling/scheduler.py",
+        "pool.backlog and sheds(batch[0], pool, queue.all_for(member), self._requests, now):",
+        "now - batch[0].arrived_at > batch[0].timeout_s / 2:\n"
+        "                self._requests.refuse(batch[0], Reason.QUEUE_FULL, now)",
+    ),
     Mutant("no tests", "pools/error_streak.py", "self.points >= SPOILT_FROM", "self.length >= 3"),
 ]
 HARMFUL_RANGES = [

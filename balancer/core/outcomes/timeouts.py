@@ -75,6 +75,7 @@ class Timeouts:
         """Fail the attempt as timed out."""
         terms = held.terms
         held.late_s = now - held.instants.move_on_at
+        held.instants = instants(terms, held.longest_s, paused_s=held.late_s)
         self._core.pools.move(member, Signal.TIMED_OUT)
         # A worker that exceeds only a client's shorter time is not counted as failing.
         had_full_timeout = held.instants.move_on_at >= terms.started_at + terms.limits.try_timeout_s

@@ -16,6 +16,8 @@ class Assignment:
     instants: Instants
     counts_as_sample: bool = True
     """True if the time that this takes counts for the estimated time per request."""
+    longest_s: float = 0.0
+    """The pool's longest job when the attempt began."""
     late_s: float | None = None
     """Set when the attempt has timed out: how late the balancer has noticed that."""
     is_replaced: bool = False

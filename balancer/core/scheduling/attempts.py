@@ -122,8 +122,8 @@ class Attempts:
             request.arrival.exclusive,
             is_next_chunk,
         )
-        due = instants(terms, member.pool.longest_job.took_s(now))
-        return Assignment(ids, terms, due, counts_as_sample)
+        longest_s = member.pool.longest_job.took_s(now)
+        return Assignment(ids, terms, instants(terms, longest_s), counts_as_sample, longest_s)
 
     def _begin(
         self, request: Request, member: Member, held: Assignment, wants_time: bool = False

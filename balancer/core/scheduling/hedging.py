@@ -13,6 +13,7 @@ from balancer.core.pools.pool import Member, Pool
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
+from balancer.core.scheduling.worker_choice import other_hosts_first
 
 
 class Hedging:
@@ -72,7 +73,8 @@ class Hedging:
         is_too_late = request.is_too_late_to_try(now, self._core.limits)
         if self._requests.queue.count_in(pool) or is_too_late:
             return False
-        untried = (one for one in by_preference(pool) if one.slot not in request.placement.excluded)
+        preferred = other_hosts_first(by_preference(pool), request)
+        untried = (one for one in preferred if one.slot not in request.placement.excluded)
         idle = next((one for one in untried if one is not slow.process), None)
         if idle is None or not rules.spend():
             return False

@@ -127,8 +127,10 @@ class OwnProcess:
             self._core.pools.must_reschedule = True
 
 
-def _turn(request: Request) -> tuple[bool, int]:
-    return request.suspicion.is_proven, -request.id
+def _turn(request: Request) -> tuple[bool, bool, int]:
+    """Sort suspects. One that has hung comes later: otherwise it would be in the process again
+    whenever the next one crashes that, and the crash would never count as a strike."""
+    return request.suspicion.is_proven, request.suspicion.has_hung, -request.id
 
 
 def _runs_in(request: Request, member: Member) -> bool:

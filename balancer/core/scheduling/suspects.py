@@ -82,39 +82,42 @@ class Suspects:
         """Let the suspects go whose turn has come. Set the timer for the next end of a wait."""
         is_open = self._core.open_requests.__contains__
         self._waiting = {one: until for one, until in self._waiting.items() if is_open(one.id)}
-        self._admitted = {
-            one: pool for one, pool in self._admitted.items() if self._counts_for_share(one)
-        }
-        # One that waits for busy workers must not keep another from an idle one.
-        taken = Counter(
-            pool
-            for one, pool in self._admitted.items()
-            if one.phase is Phase.TRYING or not pool.idle
-        )
         alone: dict[Pool, list[Request]] = {}
-        for request, until in sorted(
-            self._waiting.items(), key=lambda one: one[0].arrival.priority
-        ):
-            pool = self._pool_for(request, now)
-            if pool is None:
+        sharing: dict[Request, Pool] = {}
+        for request in sorted(self._waiting, key=lambda one: one.arrival.priority):
+            if not request.suspicion.is_suspect:  # it was cleared
+                self._let_go(request, now)
+            elif (pool := self._pool_for(request, now)) is None:
                 continue
-            if request.suspicion.endangers_neighbours and pool.has_lanes:
+            elif request.suspicion.endangers_neighbours and pool.has_lanes:
                 alone.setdefault(pool, []).append(request)
-            elif not request.suspicion.is_suspect:
-                self._let_go(request, now)
-            elif _has_turn(request, pool, taken[pool], has_waited=now >= until):
-                self._let_go(request, now)
-                self._admitted[request] = pool
-                taken[pool] += self._counts_for_share(request)  # its time may have been over
+            else:
+                sharing[request] = pool
+        # These come first, or a suspect that hangs would take each process that has become empty.
         for request in self._own_process.serve(alone, now):
-            del self._waiting[request]
-            self._requests.queue.end_aside(request)
+            self._end_wait(request)
+        self._admit(sharing, now)
         self._set_timer(now)
         self.is_active = bool(self._waiting) or self._own_process.is_active
 
-    def _counts_for_share(self, request: Request) -> bool:
+    def _admit(self, suspects: dict[Request, Pool], now: float) -> None:
+        """Let those go that have their turn in their pools."""
+        self._admitted = {one: at for one, at in self._admitted.items() if self._is_under_way(one)}
+        taken = Counter(at for one, at in self._admitted.items() if self._takes_share(one, at))
+        for request, pool in suspects.items():
+            if _has_turn(request, pool, taken[pool], has_waited=now >= self._waiting[request]):
+                self._let_go(request, now)
+                self._admitted[request] = pool
+                taken[pool] += self._takes_share(request, pool)
+
+    def _is_under_way(self, request: Request) -> bool:
         """Return True until the suspect's attempt has ended or timed out."""
         return request.phase is Phase.TRYING or request.id in self._requests.queue
+
+    def _takes_share(self, request: Request, pool: Pool) -> bool:
+        """Return True if the suspect counts towards the quarter. One that waits for busy workers
+        must not keep another from an idle one."""
+        return request.phase is Phase.TRYING or (self._is_under_way(request) and not pool.idle)
 
     def _pool_for(self, request: Request, now: float) -> Pool | None:
         """Return the pool that would get the request now. If there is none, the request waits for a
@@ -129,9 +132,12 @@ class Suspects:
         return choice.pool if isinstance(choice, Member) else choice
 
     def _let_go(self, request: Request, now: float) -> None:
+        self._end_wait(request)
+        self._scheduler.schedule(request, now, has_room=True)
+
+    def _end_wait(self, request: Request) -> None:
         del self._waiting[request]
         self._requests.queue.end_aside(request)
-        self._scheduler.schedule(request, now, has_room=True)
 
     def _set_timer(self, now: float) -> None:
         ends = [until for until in self._waiting.values() if until > now]
