@@ -67,7 +67,10 @@ BATCHES: dict[str, Slips] = {
     },
     "scheduling/attempts.py": {
         "a batch is over with its first deadline": ("max(requests, key=", "min(requests, key="),
-        "company is forgotten": ("len(held.requests) > 1)", "request.id != held.requests[0])"),
+        "company is forgotten": (
+            "worker, now, is_batch)",
+            "worker, now, request is not requests[0])",
+        ),
     },
     "scheduling/scheduler.py": {
         "whoever goes with others stays in the queue": (

@@ -124,13 +124,14 @@ class Replies:
         is_late = member.state is _OVERDUE
         self._free(member, held, took_s, now)
         self._judge(member.process, held, replies, is_late, now)
+        started_at = held.terms.started_at
         for place, reply in enumerate(replies):
             id = held.requests[place]
             request = self._core.open_requests.get(id)
             if request is None:
-                self._core.actions.append(ReplyDropped(member.worker, id, held.terms.started_at))
+                self._core.actions.append(ReplyDropped(member.worker, id, started_at))
             elif reply.outcome is _ANSWER:
-                self._requests.answer(request, member.worker, reply, held.terms.started_at)
+                self._requests.answer(request, member.worker, reply, started_at)
             else:
                 self._fail_attempt(request, member, held, reply, now)
         self._serve_next(member.process, now)

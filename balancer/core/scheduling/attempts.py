@@ -54,7 +54,7 @@ class Attempts:
         wants_time = may_batch and member.pool.service.should_sample(limits.batch_budget_s)
         counts_as_sample = wants_time or not may_batch
         held = self._assignment((request,), member, now, counts_as_sample)
-        forward = self._begin(request, member, held, wants_time)
+        [forward] = self._begin((request,), member, held, wants_time)
         if forward.attempt == 1:
             self._requests.budget.record_first_tries(now, 1)
         self._core.actions.append(forward)
@@ -69,7 +69,7 @@ class Attempts:
         slow_s = now - request.runs.started_at
         record_slow(request, slow.worker, slow_s)
         held = self._assignment((request,), member, now, counts_as_sample=False)
-        forward = self._begin(request, member, held)
+        [forward] = self._begin((request,), member, held)
         request.runs.select_try(slow.worker)  # if both fail, it is listed first
         self._core.actions.append(Hedge(forward, slow.worker, slow_s, request.arrived_at))
         self._occupy(member, held)
@@ -80,14 +80,14 @@ class Attempts:
         assert before is not None
         held = self._assignment((request,), member, now, before.counts_as_sample)
         held.is_replaced = before.is_replaced
-        self._core.actions.append(Continue(self._begin(request, member, held)))
+        [forward] = self._begin((request,), member, held)
+        self._core.actions.append(Continue(forward))
         self.hold(member, held)
 
     def start_batch(self, requests: list[Request], member: Member, now: float) -> None:
         """Send the requests to this worker in one message."""
         held = self._assignment(requests, member, now, counts_as_sample=True)
-        # Tuples are made from lists: CPython keeps thousands of those that a generator has filled.
-        tries = tuple([self._begin(request, member, held) for request in requests])
+        tries = tuple(self._begin(requests, member, held))
         self._requests.budget.record_first_tries(now, [one.attempt for one in tries].count(1))
         self._core.actions.append(ForwardBatch(member.worker, tries))
         self._occupy(member, held)
@@ -110,6 +110,7 @@ class Attempts:
             member.route = request.arrival.route
         ids: tuple[RequestId, ...] = (request.id,)
         if len(requests) > 1:
+            # From a list: CPython keeps thousands of the tuples that a generator has filled.
             ids = tuple([one.id for one in requests])
             request = max(requests, key=_DEADLINE)
         terms = Terms(
@@ -126,22 +127,36 @@ class Attempts:
         return Assignment(ids, terms, instants(terms, longest_s), counts_as_sample, longest_s)
 
     def _begin(
-        self, request: Request, member: Member, held: Assignment, wants_time: bool = False
-    ) -> Forward:
-        """Record a new attempt of the request, and return the action that sends it."""
-        if request.waits is not NO_WAITS or request.placement.affinity is not None:
-            self._end_waits(request)
+        self,
+        requests: Sequence[Request],
+        member: Member,
+        held: Assignment,
+        wants_time: bool = False,
+    ) -> list[Forward]:
+        """Record a new attempt for each request, and return the actions that send them."""
+        worker = member.worker
         now = held.terms.started_at
-        attempt = request.begin_attempt(member.worker, now, len(held.requests) > 1)
-        expires_at = held.instants.move_on_at
-        told_at = given_up_at(held.terms, expires_at, member.is_ours, member.has_supervisor)
-        if request.deadline < held.terms.deadline:  # in a batch
-            expires_at = min(expires_at, request.deadline)
-            told_at = min(told_at, request.deadline)
-        declined = _count_declined(request, member.pool) if request.history.tried else 0
-        return Forward(
-            member.worker, request.id, attempt, told_at - now, expires_at, wants_time, declined
-        )
+        last_deadline = held.terms.deadline
+        move_on_at = held.instants.move_on_at
+        last_told_at = given_up_at(held.terms, move_on_at, member.is_ours, member.has_supervisor)
+        is_batch = len(requests) > 1
+        tries: list[Forward] = []
+        for request in requests:
+            if request.waits is not NO_WAITS or request.placement.affinity is not None:
+                self._end_waits(request)
+            attempt = request.begin_attempt(worker, now, is_batch)
+            expires_at, told_at = move_on_at, last_told_at
+            deadline = request.deadline
+            if deadline < last_deadline:  # in a batch; two calls of min() would be slower
+                expires_at = deadline if deadline < expires_at else expires_at
+                told_at = deadline if deadline < told_at else told_at
+            declined = _count_declined(request, member.pool) if request.history.tried else 0
+            tries.append(
+                Forward(
+                    worker, request.id, attempt, told_at - now, expires_at, wants_time, declined
+                )
+            )
+        return tries
 
     def _end_waits(self, request: Request) -> None:
         """End the waits of a request whose attempt begins, and cancel their timers."""
