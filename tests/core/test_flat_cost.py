@@ -97,7 +97,7 @@ def play(rounds):
     story.actions.clear()
     return sys.getallocatedblocks()
 
-print(play(300), play(2000))
+print(play(300), play(4000))
 """
 
 
@@ -107,4 +107,4 @@ def test_memory_does_not_grow_with_requests_that_have_ended() -> None:
         [sys.executable, "-c", BATCHES], cwd=PROJECT, capture_output=True, check=True
     )
     before, after = map(int, done.stdout.split())
-    assert after < before + 500
+    assert after < before + 1500  # free lists take up to 600, and one such tuple takes 3,900
