@@ -35,6 +35,10 @@ class OverloadWatch:
             case ev.Kill() if any(self._is_open_at_deadline(id, now) for id in action.requests):
                 # After a pause of the loop, an earlier timer has ended the attempt.
                 self._surely_missed_s = 0.0
+            case ev.Refuse(reason=ev.Reason.EXHAUSTED) if self._is_open_at_deadline(
+                action.request, now
+            ):
+                self._surely_missed_s = 0.0  # the same
             case ev.Refuse() if is_shed(action):
                 self._check_shed(self._ledger.cases[action.request], action, now)
             case ev.Forward() if self._missed_s:
