@@ -30,20 +30,20 @@ def test_a_suspect_lets_the_requests_go_first_that_wait_for_busy_workers() -> No
     assert story.at(1001.3, answer("b"))[-1] == "1 -> b (attempt 2)"
 
 
-def test_a_suspect_leaves_the_last_idle_worker_of_a_busy_pool_for_one_try_timeout() -> None:
+def test_a_suspect_leaves_the_last_idle_worker_of_a_busy_pool_for_a_tenth_of_its_wait() -> None:
     story = Story("a", "b", "c", try_timeout_s=1.0, hang_kill_after_s=9.0)
     story.at(1000.0, request(1))
     story.at(1000.5, request(2, try_timeout_s=5.0))
-    assert story.at(1001.1, request(3), answer("c")) == ["3 -> c (attempt 1)", "3 <- 200 from c"]
-    assert story.at(1001.999) == []
-    assert story.at(1002.0) == ["1 -> c (attempt 2)"]
+    assert story.at(1001.05, request(3), answer("c")) == ["3 -> c (attempt 1)", "3 <- 200 from c"]
+    assert story.at(1001.099) == []
+    assert story.at(1001.101) == ["1 -> c (attempt 2)"]
 
 
 def test_that_wait_takes_at_most_half_of_the_time_that_is_left() -> None:
     story = Story("a", "b", "c", try_timeout_s=1.0, hang_kill_after_s=9.0)
     story.at(1000.0, request(1, timeout_s=1.5), request(2, try_timeout_s=5.0))
-    assert story.at(1001.249) == []
-    assert story.at(1001.25) == ["1 -> c (attempt 2)"]
+    assert story.at(1001.024) == []
+    assert story.at(1001.026) == ["1 -> c (attempt 2)"]
 
 
 def test_after_that_wait_a_suspect_goes_ahead_of_untried_requests() -> None:

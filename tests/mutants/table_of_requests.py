@@ -157,11 +157,9 @@ REQUESTS: dict[str, Slips] = {
     },
     "scheduling/suspects.py": {
         "a suspect goes beside another": ("return has_share and (", "return ("),
-        "a suspect gives way for ever": (
-            "has_waited=now >= self._waiting[request]",
-            "has_waited=False",
-        ),
-        "a suspect takes the last idle worker": ("len(pool.idle) > 1 or", "len(pool.idle) > 0 or"),
+        "a suspect gives way for ever": ("if now >= wait.ends_at:", "if False:"),
+        "a suspect takes the last idle worker": ("kept = 1 if", "kept = 0 if"),
+        "a suspect waits long beside an idle worker": ("(ends_at - now) / 10", "(ends_at - now)"),
         "a suspect that is held back takes no room in the queue": (
             "            self._requests.queue.set_aside(request)\n",
             "",

@@ -41,6 +41,7 @@ def note_try_failed(ledger: "Ledger", now: float, action: ev.TryFailed) -> None:
         _note_budget(ledger, now, case)
         if case.is_suspect:
             case.gives_way_until = now + min(ledger.limits.try_timeout_s, (case.deadline - now) / 2)
+            case.leaves_last_idle_until = now + (case.gives_way_until - now) / 10
     worker = ledger.roster.find(action.worker)
     if why is Why.TIMEOUT and attempt.times_out_at <= now and worker is not None:
         ledger.roster.be_overdue(worker, attempt, now)

@@ -172,7 +172,8 @@ class Case:
     waits_since: int = 0
     """How many tries there had been of all requests when it was queued."""
     gives_way_until: float | None = None
-    """Set while it waits as a suspect. Until then it leaves the last idle worker to others."""
+    """Set while it waits as a suspect. Until then it gets only an idle worker."""
+    leaves_last_idle_until: float = 0.0
     grace_ends_at: float | None = None
     """While nobody untried is alive: until when it waits for somebody to come back."""
     is_sticky: bool = False

@@ -125,7 +125,8 @@ def _has_its_turn(ledger: Ledger, now: float, case: Case) -> bool:
     if len(ledger.roster.slots) == 1:  # else one may hold this pool's share and wait for another
         others = [one for one in others if one.holder is not None]
     states = [worker.state for worker in ledger.roster.workers.values() if worker.pool == pool]
-    can_spare = states.count(State.IDLE) > 1 or State.BUSY not in states
+    kept = 1 if now < case.leaves_last_idle_until + TINY_S else 0
+    can_spare = states.count(State.IDLE) > kept or State.BUSY not in states
     has_waited = now >= case.gives_way_until + TINY_S
     has_share = len(others) < share_of_suspects(ledger, pool)
     return (has_share or not case.overdue) if has_waited else (has_share and can_spare)

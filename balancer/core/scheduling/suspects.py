@@ -3,12 +3,14 @@
 The rule:
 
 1. A request is a *suspect* once it has hung or blocked a worker, or has lost two.
-2. For one ``try_timeout``, suspects get only a quarter of a pool and leave the last idle worker of
-   a busy pool to others; a second run beside a late first one always keeps to the quarter.
-3. In workers with lanes, a suspect that may kill or block a process runs alone.
+2. For one ``try_timeout``, suspects get only idle workers, at most a quarter of a pool, and in the
+   first tenth of that time not the last idle worker of a busy pool.
+3. A second run beside a late first one always keeps to the quarter, and in workers with lanes, a
+   suspect that may kill or block a process runs alone.
 
-Without the quarter, a few bad requests take one worker after another, and good ones fail. Without
-the idle worker, a bad request goes ahead of good ones. Without an end of the wait, good requests
+Without the quarter, a few bad requests take one worker after another, and good ones fail. The last
+idle worker may be free only between two requests, so it is kept at first; but not for long, or the
+good request of a frozen worker would wait beside it. Without an end of the wait, good requests
 that have hung together would run one after another, and miss their deadlines.
 
 A suspect waits here, but counts towards the limits of the queue. When its turn comes, it is
@@ -20,6 +22,7 @@ out the third.
 from collections import Counter
 from dataclasses import replace
 from math import inf
+from typing import NamedTuple
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import Reason, SuspectsDue
@@ -36,6 +39,13 @@ SHARE = 4
 """Suspects get a pool's workers or lanes divided by this number, but at least one."""
 
 
+class _Wait(NamedTuple):
+    """The instants until which a suspect lets other requests go first."""
+
+    leaves_last_idle_until: float
+    ends_at: float
+
+
 class Suspects:
     """Keeps the suspects that wait for their next attempt, and decides when each may go."""
 
@@ -46,8 +56,7 @@ class Suspects:
         self._requests = requests
         self._scheduler = scheduler
         self._own_process = own_process
-        self._waiting: dict[Request, float] = {}
-        """Until when each lets other requests go first."""
+        self._waiting: dict[Request, _Wait] = {}
         self._admitted: dict[Request, Pool] = {}
         """Those that have had their turn, and now wait in the queue or run within their time."""
         self._alarm: Alarm | None = None
@@ -61,7 +70,8 @@ class Suspects:
             self._scheduler.schedule(request, now)
         elif self._requests.queue.has_room_for(request, self._core):
             self._requests.queue.set_aside(request)
-            self._waiting[request] = request.wait_ends_at(now, self._core.limits.try_timeout_s)
+            ends_at = request.wait_ends_at(now, self._core.limits.try_timeout_s)
+            self._waiting[request] = _Wait(now + (ends_at - now) / 10, ends_at)
             self.is_active = True
         else:
             self._requests.refuse(request, Reason.QUEUE_FULL, now)
@@ -81,7 +91,7 @@ class Suspects:
     def serve(self, now: float) -> None:
         """Let the suspects go whose turn has come. Set the timer for the next end of a wait."""
         is_open = self._core.open_requests.__contains__
-        self._waiting = {one: until for one, until in self._waiting.items() if is_open(one.id)}
+        self._waiting = {one: wait for one, wait in self._waiting.items() if is_open(one.id)}
         alone: dict[Pool, list[Request]] = {}
         sharing: dict[Request, Pool] = {}
         for request in sorted(self._waiting, key=lambda one: one.arrival.priority):
@@ -105,7 +115,7 @@ class Suspects:
         self._admitted = {one: at for one, at in self._admitted.items() if self._is_under_way(one)}
         taken = Counter(at for one, at in self._admitted.items() if self._takes_share(one, at))
         for request, pool in suspects.items():
-            if _has_turn(request, pool, taken[pool], has_waited=now >= self._waiting[request]):
+            if _has_turn(request, pool, taken[pool], self._waiting[request], now):
                 self._let_go(request, now)
                 self._admitted[request] = pool
                 taken[pool] += self._takes_share(request, pool)
@@ -140,16 +150,17 @@ class Suspects:
         self._requests.queue.end_aside(request)
 
     def _set_timer(self, now: float) -> None:
-        ends = [until for until in self._waiting.values() if until > now]
+        ends = [until for wait in self._waiting.values() for until in wait if until > now]
         due_at = min([*ends, self._own_process.needed_at])
         self._core.timers.cancel(self._alarm)
         if due_at < inf:
             self._alarm = self._core.timers.set(due_at, SuspectsDue())
 
 
-def _has_turn(request: Request, pool: Pool, taken: int, *, has_waited: bool) -> bool:
+def _has_turn(request: Request, pool: Pool, taken: int, wait: _Wait, now: float) -> bool:
     """Return True if a suspect may go to a pool in which ``taken`` others have their turn."""
     has_share = taken < max(1, len(pool.members) * pool.concurrency // SHARE)
-    if has_waited:
+    if now >= wait.ends_at:
         return has_share or not request.runs.overdue
-    return has_share and (len(pool.idle) > 1 or len(pool.idle) == pool.serving)
+    kept = 1 if now < wait.leaves_last_idle_until else 0
+    return has_share and (len(pool.idle) > kept or len(pool.idle) == pool.serving)
