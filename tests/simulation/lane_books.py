@@ -400,8 +400,10 @@ class LaneBooks:
                 self._note_spare(ev.SlotSpare(id.slot, self.slots[id.slot], is_free=False))
             case ev.Replace():
                 self._replaced_in.add(self.workers[action.worker].pool)
-                for run in self.workers[action.worker].runs.values():
-                    run.is_replaced |= run.requests == action.requests
+                runs = self.workers[action.worker].runs.values()
+                # A process may also hold the next attempt of the late request.
+                for run in [one for one in runs if one.requests == action.requests][:1]:
+                    run.is_replaced = True
             case ev.Ejected() | ev.Readmitted():
                 self.workers[action.worker].is_ejected = isinstance(action, ev.Ejected)
 
