@@ -57,7 +57,7 @@ _ONE_KIND_OF_FAULT = [
         "hang",
         "two requests that never end",
         [Fault(Injector.send_hanging_request, 3), Fault(Injector.send_hanging_request, 4)],
-        p99_max_s=0.1,  # for a while, two workers get a little more than their capacity
+        p99_max_s=0.06,
         latency_max_s=0.2,
     ),
     Row(
