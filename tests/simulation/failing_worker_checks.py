@@ -42,6 +42,8 @@ class SpoiltWatch:
         self._probations: defaultdict[ev.WorkerId, Probation] = defaultdict(Probation)
         self._replaced: set[str] = set()
         """The slots without a success since their worker was reported."""
+        self._recovered: set[str] = set()
+        """The pools in which a success has ended a probation."""
         self._failed: Worker | None = None
         """The worker whose handler has failed in the latest reply."""
 
@@ -53,6 +55,8 @@ class SpoiltWatch:
         if worker is None or self._ledger.limits.ejection_s is None:
             return
         if ends & {(Outcome.ANSWER, 200), (Outcome.DONE, 200)}:
+            if worker.errors >= PROBATION_FROM:
+                self._recovered.add(worker.pool)
             worker.errors = 0
             self._probations.pop(id, None)
             self._replaced.discard(id.slot)
@@ -77,6 +81,7 @@ class SpoiltWatch:
             raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_spoilt}, by {own}")
         own.is_reported |= is_reported
         is_first_pause = worker.errors == PROBATION_FROM and not self._others_with_errors(worker)
+        is_first_pause &= worker.pool not in self._recovered
         is_ejected = any(isinstance(action, ev.Ejected) for action in actions)
         if (is_first_pause or own.is_reported) and self._has_peer(worker) and not is_ejected:
             raise Violation(_PROMISE, f"{worker.id} stays in rotation after {own}")

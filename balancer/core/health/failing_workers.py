@@ -13,6 +13,8 @@ A worker that fails quickly would take all requests that wait for the busy other
 worker is healthy, it is paused after each error, until its next test is due. The first pause lasts
 at most 125 ms, so a few bad requests delay no good one for long. Each further one may last twice
 as long. The pauses of a round end after ``ejection`` for each request that is to pass.
+A worker is paused only after more errors in a row than any worker of its pool has recovered from,
+or after two failed tests. Otherwise mostly bad requests would keep healthy workers paused.
 
 A spoilt worker that the cluster has not started stays, and is ejected with a backoff. So does a
 replacement that fails in the same way before its first success. Without ``ejection``, none of this
@@ -24,7 +26,7 @@ from collections.abc import Sequence
 from balancer.core.core_state import CoreState
 from balancer.core.events import Outcome, Readmitted, Spoilt, WorkerReply
 from balancer.core.health.worker_ejection import doubled_s, eject
-from balancer.core.pools.error_streak import PROBATION_FROM, ErrorStreak
+from balancer.core.pools.error_streak import CLEAN_ROUND, PROBATION_FROM, ErrorStreak
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.pools.session_affinity import prefers
 from balancer.core.pools.worker_states import IN_ROTATION, LEAVING, Signal, State
@@ -95,12 +97,13 @@ class FailingWorkers:
 
     def _pause(self, member: Member, streak: ErrorStreak, now: float) -> None:
         limits = self._core.limits
+        is_unusual = streak.length > member.pool.harmless_errors or streak.points >= 2 * CLEAN_ROUND
         if streak.is_replaced:
             duration_s = limits.ejection_max_s  # its successor ends that
         elif streak.is_spoilt:
             duration_s = doubled_s(self._ejection_s, streak.ejections, limits)
             streak.ejections += 1
-        elif now < streak.pauses_end_at and _has_healthy_worker(member.pool):
+        elif is_unusual and now < streak.pauses_end_at and _has_healthy_worker(member.pool):
             grown_s = doubled_s(FIRST_PAUSE_S, streak.length - PROBATION_FROM, limits)
             duration_s = min(grown_s, streak.pauses_end_at - now)
         else:
@@ -121,7 +124,9 @@ class FailingWorkers:
 
 def _record_success(member: Member) -> None:
     pool = member.pool
-    pool.streaks.pop(member, None)
+    streak = pool.streaks.pop(member, None)
+    if streak is not None and streak.is_on_probation:
+        pool.harmless_errors = max(pool.harmless_errors, streak.length)
     for other in pool.streaks.values():
         other.round_successes += 1
     pool.replaced_slots.discard(member.slot)

@@ -178,6 +178,8 @@ class Pool:
         """How many requests a worker takes at once; the highest number if they differ."""
         self.streaks: dict[Member, ErrorStreak] = {}
         """The workers whose latest answers were errors of the handler."""
+        self.harmless_errors = 0
+        """The most errors in a row after which a worker on probation has succeeded again."""
         self.replaced_slots: set[str] = set()
         """The slots that have had no success since their worker was replaced as spoilt."""
         self.service = ServiceTime()
