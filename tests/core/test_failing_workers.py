@@ -176,10 +176,12 @@ def fail(story, worker, numbers, status=500):
     return said
 
 
-def waits_beside_a_long_job(bad):
-    """Return how long a good request waits that arrives together with so many bad ones."""
+def waits_beside_a_long_job(bad, bad_before=0):
+    """Return how long a good request waits that arrives together with so many bad ones. An earlier
+    good request has followed ``bad_before`` bad ones."""
+    before = [*[Job(0.1, 0, is_bad=True) for _ in range(bad_before)], Job(0.1, 0)]
     good = Job(1, 0)
-    Traffic(2, [Job(0, 9), *[Job(1, 0, is_bad=True) for _ in range(bad)], good])
+    Traffic(2, [Job(0, 9), *before, *[Job(1, 0, is_bad=True) for _ in range(bad)], good])
     assert good.status == 200
     return good.ended_at - good.sent_at
 
@@ -187,6 +189,11 @@ def waits_beside_a_long_job(bad):
 @pytest.mark.parametrize("bad", [3, 4, 5])
 def test_a_few_bad_requests_delay_a_good_one_by_less_than_a_second(bad):
     assert 0.1 <= waits_beside_a_long_job(bad) < 1
+
+
+def test_a_worker_is_paused_only_after_more_errors_than_its_pool_has_recovered_from():
+    assert waits_beside_a_long_job(4, bad_before=4) < 0.01
+    assert waits_beside_a_long_job(5, bad_before=4) >= 0.1
 
 
 def test_any_number_of_bad_requests_beside_a_long_job_pause_a_worker_for_one_ejection():
